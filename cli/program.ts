@@ -2,12 +2,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { NbosError } from '../core/errors.ts';
-import { lackOfMemory, watchHeap } from '../experiments/run/memory.ts';
+import { toOutOfMemoryError, watchHeap } from '../experiments/run/memory.ts';
 import { nearestWord } from '../traces/files/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
-import { interruption, type Program } from './arguments.ts';
+import { type CommandParser, interruptController } from './arguments.ts';
 import { groupedHelp, SHORT_HELP } from './help.ts';
-import { sourceStack } from './source-stack.ts';
+import { sourceMapStack } from './source-stack.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
@@ -25,8 +25,8 @@ function version(): string {
 }
 
 /** Builds the yargs parser with all commands. */
-function build(words: readonly string[]): Program {
-  const program: Program = yargs([...words])
+function build(words: readonly string[]): CommandParser {
+  const program: CommandParser = yargs([...words])
     .scriptName('nbos')
     .usage('Usage: $0 <command> [options]')
     .parserConfiguration({ 'camel-case-expansion': false, 'strip-dashed': true })
@@ -47,7 +47,7 @@ function build(words: readonly string[]): Program {
 }
 
 /** Converts a yargs message into a usage error, with a suggestion for an unknown word. */
-function usageError(message: string, at: Program): NbosError {
+function usageError(message: string, at: CommandParser): NbosError {
   const unknown = /^Unknown (argument|command)s?: (.+)$/.exec(message);
   const known = knownWords(at);
   if (unknown === null) {
@@ -90,7 +90,7 @@ function usageError(message: string, at: Program): NbosError {
 }
 
 /** Names the missing positional argument; yargs only reports a count. */
-function missingWord(message: string, at: Program): NbosError | undefined {
+function missingWord(message: string, at: CommandParser): NbosError | undefined {
   const [, got] = /^Not enough non-option arguments: got (\d+)/.exec(message) ?? [];
   if (got === undefined) return undefined;
   const inside = at as unknown as {
@@ -130,7 +130,7 @@ function unknownOption(known: readonly string[]): string | undefined {
 }
 
 /** The options and commands that yargs knows so far, read by methods that its typings omit. */
-function knownWords(at: Program): { options: string[]; commands: string[] } {
+function knownWords(at: CommandParser): { options: string[]; commands: string[] } {
   const inside = at as unknown as {
     getOptions(): { key: Record<string, unknown> };
     getInternalMethods(): { getCommandInstance(): { getCommands(): string[] } };
@@ -147,8 +147,8 @@ function decapitalize(text: string): string {
 
 /** Prints an error on one line; a stack follows only for a bug, or with NBOS_LOG=debug. */
 function complain(thrown: unknown): void {
-  const error = lackOfMemory(thrown) ?? thrown;
-  if (interruption.signal.aborted) {
+  const error = toOutOfMemoryError(thrown) ?? thrown;
+  if (interruptController.signal.aborted) {
     const isTold = error instanceof NbosError && error.code === 'interrupted';
     const message = isTold ? `${error.message}. ${error.hint}`.trim() : 'nothing was finished';
     process.stderr.write(`interrupted: ${message}\n`);
@@ -165,14 +165,14 @@ function complain(thrown: unknown): void {
     const stop = error.hint !== '' && /\w$|["')\]>]$/.test(error.message) ? '.' : '';
     process.stderr.write(`${error.code}: ${oneLine(`${error.message}${stop}${hint}`)}\n`);
     if (isDebugging && error.cause instanceof Error)
-      process.stderr.write(`caused by ${sourceStack(error.cause.stack ?? '')}\n`);
+      process.stderr.write(`caused by ${sourceMapStack(error.cause.stack ?? '')}\n`);
     return;
   }
   const system = systemFault(error);
   if (system !== undefined) process.stderr.write(`${system}\n`);
   else
     process.stderr.write(
-      `bug: ${error instanceof Error ? sourceStack(error.stack ?? '') : String(error)}\n`,
+      `bug: ${error instanceof Error ? sourceMapStack(error.stack ?? '') : String(error)}\n`,
     );
 }
 
@@ -213,8 +213,8 @@ quietOnClosedPipe(process.stderr);
 for (const signal of ['SIGINT', 'SIGTERM'] as const)
   process.on(signal, () => {
     // A second signal exits immediately.
-    if (interruption.signal.aborted) process.exit(INTERRUPTED);
-    interruption.abort();
+    if (interruptController.signal.aborted) process.exit(INTERRUPTED);
+    interruptController.abort();
   });
 const giveUp = (error: unknown): void => {
   complain(error);
@@ -231,7 +231,7 @@ try {
   else await build(words).parseAsync();
   // Report an interruption, except for offline commands such as `simulate`: if one of those returns
   // without throwing, it has finished its work despite the signal.
-  if (interruption.signal.aborted && !isOffline) complain(interruption.signal.reason);
+  if (interruptController.signal.aborted && !isOffline) complain(interruptController.signal.reason);
 } catch (error) {
   complain(error);
 }

@@ -8,7 +8,7 @@ const maps = new Map<string, SourceMap>();
  * Replaces the bundle's locations in a stack trace by those in the source files. Maps are read on
  * first use, whereas Node's --enable-source-maps would read them on every start.
  */
-export function sourceStack(stack: string): string {
+export function sourceMapStack(stack: string): string {
   return stack.replace(BUNDLED_PLACE, (place, url: string, line: string, column: string) => {
     const entry = mapOf(url)?.findEntry(Number(line) - 1, Number(column) - 1);
     if (entry === undefined || !('originalSource' in entry)) return place;

@@ -2,25 +2,25 @@
 
 import { hostBoundsOf, resolveConfig } from './config/config.ts';
 import type { PartialConfig } from './config/options.ts';
-import { ahead } from './policies/ahead.ts';
-import { fair } from './policies/fair.ts';
+import { aheadPolicy } from './policies/ahead.ts';
+import { fairPolicy } from './policies/fair.ts';
 import type { Policy } from './policies/policy.ts';
-import { shared } from './policies/shared.ts';
+import { sharedPolicy } from './policies/shared.ts';
 
-export const AUTO = {
+export const AUTO_POLICY = {
   name: 'auto',
   summary: 'chooses shared on a fixed cluster, and ahead on one that can grow',
 } as const;
 
 /** The policy that `auto` stands for on the cluster that these options describe. */
-export function autoPolicy(...layers: readonly PartialConfig[]): Policy {
-  const config = resolveConfig(ahead.defaults, { gpuSharing: 'managed' }, ...layers);
+export function chooseAutoPolicy(...layers: readonly PartialConfig[]): Policy {
+  const config = resolveConfig(aheadPolicy.defaults, { gpuSharing: 'managed' }, ...layers);
   const { min, max } = hostBoundsOf(config);
-  if (min < max && config.scaling !== 'none') return ahead;
-  return config.gpuSharing === 'none' ? fair : shared;
+  if (min < max && config.scaling !== 'none') return aheadPolicy;
+  return config.gpuSharing === 'none' ? fairPolicy : sharedPolicy;
 }
 
 /** Tells the user which policy `auto` chose, and why. */
-export function autoText(chosen: string): string {
-  return `auto chose ${chosen}, as the cluster ${chosen === ahead.name ? 'can' : 'cannot'} grow`;
+export function autoPolicyChoiceText(chosen: string): string {
+  return `auto chose ${chosen}, as the cluster ${chosen === aheadPolicy.name ? 'can' : 'cannot'} grow`;
 }

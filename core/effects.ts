@@ -1,6 +1,6 @@
-import type { Step } from './allocation/handover.ts';
+import type { HandoverStep } from './allocation/handover.ts';
 import type { TimerKind } from './events.ts';
-import type { Reason } from './reasons.ts';
+import type { DelayReason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
 import type { MemoryClaim } from './state/gpu.ts';
 
@@ -11,24 +11,24 @@ import type { MemoryClaim } from './state/gpu.ts';
  * that names an outcome with exactly one of its outcome events, unless a later effect
  * (`stop-container`, `abort`, `release-host`) made the answer pointless.
  */
-export type Effect =
+export type SchedulerEffect =
   | ProvisionHost
   | ReleaseHost
   | StartContainer
   | StopContainer
   | JoinReplica
-  | Execute
-  | SetRate
-  | Suspend
+  | ExecuteCell
+  | SetExecutionRate
+  | SuspendExecution
   | ParkExecution
   | ResumeExecution
-  | Abort
+  | AbortExecution
   | SetTimer
   | WriteCheckpoint
-  | Hibernate
+  | HibernateKernel
   | VacateGpu
-  | Reply
-  | Fact;
+  | ReplyToCell
+  | ReportFact;
 
 /** Requests a new host. The driver answers with the event `host-up` or `host-failed`. */
 export interface ProvisionHost {
@@ -89,7 +89,7 @@ export interface JoinReplica {
  * Runs a cell. The driver answers with `execution-released` and then `execution-replied`, or with
  * `execution-yielded` if the replica cannot run the cell.
  */
-export interface Execute {
+export interface ExecuteCell {
   kind: 'execute';
   execution: number;
   ticket: number;
@@ -123,10 +123,10 @@ export interface Execute {
    * how the scheduler expects the host to free the cell's GPUs; undefined if the GPU memory of idle
    * processes is not tracked
    */
-  cards: GpuPlan | undefined;
+  cards: GpuHandoverPlan | undefined;
 }
 /** The scheduler's prediction of how a host frees a cell's GPUs and prepares the cell's process. */
-export interface GpuPlan {
+export interface GpuHandoverPlan {
   /**
    * How the cell's process gets onto its GPUs. `new`: it uses GPUs for the first time. `kept`: it
    * still has them. `restored`: its GPU state returns from host memory. `rebuilt`: it restarts on
@@ -135,12 +135,12 @@ export interface GpuPlan {
    */
   readonly start: 'new' | 'kept' | 'restored' | 'rebuilt' | 'reloaded';
   /** the steps of `planHandover`, each with the session whose process takes it */
-  readonly steps: readonly Step<number>[];
+  readonly steps: readonly HandoverStep<number>[];
   /** set if the cell shares its GPU */
   readonly claim?: MemoryClaim;
 }
 /** Tells the driver the new speed (work per unit of wall time) of a running execution. */
-export interface SetRate {
+export interface SetExecutionRate {
   kind: 'set-rate';
   execution: number;
   ticket: number;
@@ -150,7 +150,7 @@ export interface SetRate {
  * Stops a running cell and stores its state. The driver answers with `execution-suspended`, unless
  * the cell ends first.
  */
-export interface Suspend {
+export interface SuspendExecution {
   kind: 'suspend';
   execution: number;
   ticket: number;
@@ -183,12 +183,12 @@ export interface ResumeExecution {
   cell: number;
   gpuMillis: number;
   rate: number;
-  cards: GpuPlan | undefined;
+  cards: GpuHandoverPlan | undefined;
 }
 /**
  * Cancels the run identified by `ticket`, whose process or GPU is lost. The driver does not answer.
  */
-export interface Abort {
+export interface AbortExecution {
   kind: 'abort';
   execution: number;
   ticket: number;
@@ -209,7 +209,7 @@ export interface WriteCheckpoint {
  * Ends the processes of an idle kernel. On success, `replica-recovering` follows for each replica,
  * and `container-started` once a cell has woken that replica.
  */
-export interface Hibernate {
+export interface HibernateKernel {
   kind: 'hibernate';
   session: number;
 }
@@ -225,7 +225,7 @@ export interface VacateGpu {
   host: number;
 }
 /** Answers a cell, whatever its status. `execution` is the scheduler's record, not a copy. */
-export interface Reply {
+export interface ReplyToCell {
   kind: 'reply';
   session: number;
   cell: number;
@@ -233,17 +233,17 @@ export interface Reply {
   execution: Readonly<Execution>;
 }
 /** An entry for reports, which needs no action. Emitted only with the option `facts`. */
-export interface Fact {
+export interface ReportFact {
   kind: 'fact';
-  fact: FactKind;
+  fact: ReportFactKind;
   host: number;
   session: number;
   cell: number;
   gpuMillis: number;
-  detail: Reason | string;
+  detail: DelayReason | string;
 }
 
-export type FactKind =
+export type ReportFactKind =
   | 'host-up'
   | 'host-down'
   | 'allocate'

@@ -1,7 +1,7 @@
 import type { HostType } from './config/options.ts';
-import type { JobFacts } from './job-facts.ts';
-import type { GpuMemory, Repeat } from './state/gpu.ts';
-import type { GpuWork, KeptGpus, ProcessFacts } from './state/kept.ts';
+import type { JobMetadata } from './job-metadata.ts';
+import type { GpuMemory, RerunCause } from './state/gpu.ts';
+import type { EvictionFacts, GpuHandoverWork, IdleGpuState } from './state/idle-gpu-state.ts';
 import type { ResourceVector } from './state/resources.ts';
 
 /**
@@ -11,14 +11,14 @@ import type { ResourceVector } from './state/resources.ts';
  * that the driver allocates. An outcome whose `ticket` or container is stale is ignored, so a
  * driver need not cancel work in progress.
  */
-export type Event =
+export type SchedulerEvent =
   | ClusterStarted
   | HostUp
   | HostFailed
   | HostReleased
   | HostLost
   | HostSuspected
-  | HostApart
+  | HostPartitioned
   | HostOffered
   | DrainRequested
   | DeviceExcluded
@@ -37,17 +37,17 @@ export type Event =
   | CellCancelled
   | MoveRequested
   | SessionPinned
-  | SessionLimited
-  | GpusKept
+  | GpuQuotaChanged
+  | IdleGpuStateReported
   | GpusMeasured
   | GpuVacated
   | MemoryExhausted
   | SessionReset
   | KernelStored
-  | KernelAway
+  | KernelUnreachable
   | KernelResized
   | ReplicaAdopted
-  | PrewarmedTaken
+  | PrewarmedProcessTaken
   | ExecutionYielded
   | ExecutionReleased
   | ExecutionReplied
@@ -56,24 +56,24 @@ export type Event =
   | SuspensionRefused
   | ExecutionResumed
   | ResumptionRefused
-  | MemoryAwaited
+  | GpuMemoryAwaited
   | CellInterrupted
-  | CellPrompted
-  | UserShared
-  | BatchEnded
+  | CellAwaitingInput
+  | UserShareChanged
+  | EventBatchEnded
   | TimerFired;
 
-export type EventKind = Event['kind'];
+export type SchedulerEventKind = SchedulerEvent['kind'];
 
 /** The first event of a new scheduler, which then requests the cluster's initial hosts. */
 export interface ClusterStarted {
   kind: 'cluster-started';
   at: number;
   /** facts about the live site; absent in the simulator, and in journals from before 0.6.0 */
-  site?: Site;
+  site?: LiveSiteInfo;
 }
 /** Facts about a live site, whose hosts join by themselves and say what they have. */
-export interface Site {
+export interface LiveSiteInfo {
   /** the number of hosts that have joined before, which a fixed cluster expects again */
   readonly knownHosts: number;
   /** whether a host may be requested, or kept, only for standby replicas */
@@ -131,7 +131,7 @@ export interface HostSuspected {
  * A host lacks a link to some other hosts, or (`on` false) has them all again. While it is apart,
  * no kernel gets replicas both there and elsewhere.
  */
-export interface HostApart {
+export interface HostPartitioned {
   kind: 'host-apart';
   at: number;
   host: number;
@@ -238,13 +238,13 @@ export interface CellSubmitted {
    * earlier jobs
    */
   isJob?: boolean;
-  job?: JobFacts | undefined;
+  job?: JobMetadata | undefined;
   /** the GPUs that suit this cell (see `state/gpu-types.ts`); default: those of its session */
   gpuType?: string;
   /** the cell must not share a GPU */
   wholeGpus?: boolean | undefined;
   /** set if the same code has failed on a shared GPU before */
-  repeat?: Repeat | undefined;
+  repeat?: RerunCause | undefined;
   /** the user was told that another GPU is free, and has interrupted the cell to run it there */
   leavesGpu?: true | undefined;
   /** equal for one user's jobs that run the same program, and so need about the same memory */
@@ -397,12 +397,12 @@ export interface SessionPinned {
   stays?: 'preferred' | 'tied' | 'required';
 }
 /** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
-export interface GpusKept {
+export interface IdleGpuStateReported {
   kind: 'cards-kept';
   at: number;
   container: number;
   /** the GPUs and GPU memory that the process keeps; omitted if it has not initialized CUDA */
-  kept?: KeptGpus | undefined;
+  kept?: IdleGpuState | undefined;
 }
 /** Reports the memory of a host's GPUs, in the order of their ids. Only shared GPUs need it. */
 export interface GpusMeasured {
@@ -450,7 +450,7 @@ export interface KernelStored {
  * With `on`, reports that the only copy of a kernel is on a lost host. The kernel gets no replica,
  * and its cells wait, until `replica-adopted`, or this event with `on` false.
  */
-export interface KernelAway {
+export interface KernelUnreachable {
   kind: 'kernel-away';
   at: number;
   session: number;
@@ -473,7 +473,7 @@ export interface ReplicaAdopted {
  * Reports that a replica without a process took over the process of a prewarmed container. The
  * scheduler removes that container from the prewarm pool.
  */
-export interface PrewarmedTaken {
+export interface PrewarmedProcessTaken {
   kind: 'prewarmed-taken';
   at: number;
   container: number;
@@ -512,12 +512,12 @@ export interface ExecutionReleased {
    * what the host did to prepare the cell's GPUs; omitted if no process was restarted or had its
    * GPU state moved to or from host memory
    */
-  cards?: GpuWork | undefined;
+  cards?: GpuHandoverWork | undefined;
   /**
    * GPU memory that the process keeps after the cell, and whether it can be parked or restarted.
    * Only the simulator sets this; live hosts send a `cards-kept` event instead.
    */
-  keeps?: ProcessFacts | undefined;
+  keeps?: EvictionFacts | undefined;
   /** the part of `runMs` that neighbours on a shared GPU added; only the simulator knows it */
   slowedMs?: number;
 }
@@ -582,7 +582,7 @@ export interface ExecutionResumed {
   at: number;
   execution: number;
   ticket: number;
-  cards?: GpuWork | undefined;
+  cards?: GpuHandoverWork | undefined;
 }
 /**
  * A suspended cell cannot resume on its shared GPU, because a neighbour has grown since the plan
@@ -598,7 +598,7 @@ export interface ResumptionRefused {
  * An allocation of a cell on a shared GPU has failed, and idle neighbours cannot free enough. The
  * cell waits in the queue, with the memory that it has, until it is resumed.
  */
-export interface MemoryAwaited {
+export interface GpuMemoryAwaited {
   kind: 'memory-awaited';
   at: number;
   execution: number;
@@ -615,14 +615,14 @@ export interface CellInterrupted {
   session: number;
 }
 /** The session's cell begins or ceases to wait for its user, at a prompt or a breakpoint. */
-export interface CellPrompted {
+export interface CellAwaitingInput {
   kind: 'cell-prompted';
   at: number;
   session: number;
   on: boolean;
 }
 /** The operator sets a user's fair-share weight and priority. */
-export interface UserShared {
+export interface UserShareChanged {
   kind: 'user-shared';
   at: number;
   user: number;
@@ -633,7 +633,7 @@ export interface UserShared {
   latelyGpuMillis?: number | undefined;
 }
 /** Sets a user's GPU quota: the most that the cells of all their sessions may hold at once. */
-export interface SessionLimited {
+export interface GpuQuotaChanged {
   kind: 'session-limited';
   at: number;
   session: number;
@@ -643,9 +643,9 @@ export interface SessionLimited {
 }
 /**
  * Tells the scheduler that no further event of the current batch follows, so that it makes its
- * deferred decisions. Needed if the previous call of `Core.step` had `more` set.
+ * deferred decisions. Needed if the previous call of `SchedulerCore.step` had `more` set.
  */
-export interface BatchEnded {
+export interface EventBatchEnded {
   kind: 'batch-ended';
   at: number;
 }

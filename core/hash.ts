@@ -3,7 +3,7 @@
  * for a random generator wherever a choice must depend only on what it is for: the same words give
  * the same number in every process and in whatever order they are asked.
  */
-export function hash4(a: number, b: number, c: number, d: number): number {
+export function hashFourIntegers(a: number, b: number, c: number, d: number): number {
   let h = 0x165667b1;
   h = round(h, a | 0);
   h = round(h, b | 0);

@@ -1,9 +1,9 @@
+import { LazyHostView, lazyHostViews } from './asking/lazy-views.ts';
 import { notebookLists } from './asking/notebook-lists.ts';
-import { HostWindow, hostWindows } from './asking/windows.ts';
 import { assert } from './errors.ts';
-import { isFailing } from './kernels/kernel.ts';
-import { Contenders } from './state/contenders.ts';
-import { type Execution, isUnderWay, partsOf } from './state/execution.ts';
+import { hasTooManyFailedStarts } from './kernels/kernel.ts';
+import { ContendingUsers } from './state/contenders.ts';
+import { type Execution, hostAllocationsOf, isUnderWay } from './state/execution.ts';
 import { isOnGpu } from './state/gpu.ts';
 import { countBits, excludedGpuMillis, type Host } from './state/host.ts';
 import {
@@ -11,10 +11,10 @@ import {
   equalVectors,
   isNonNegative,
   type ResourceVector,
-  vector,
+  resourceVector,
 } from './state/resources.ts';
 import { isBeingMoved } from './state/session.ts';
-import type { State } from './state/state.ts';
+import type { SchedulerState } from './state/state.ts';
 
 /** What sessions, executions and processes hold of one host, counted anew. */
 interface Sums {
@@ -27,7 +27,7 @@ interface Sums {
 type SumsOn = (host: number) => Sums;
 
 /** Asserts the invariants that must hold after every step. Costs a pass over the whole state. */
-export function checkInvariants(state: State): void {
+export function checkInvariants(state: SchedulerState): void {
   // Skip released hosts for speed: in a long run they are nearly the whole list.
   const hosts = state.hosts.filter((host) => host.state !== 'gone');
   const sums = new Map<number, Sums>();
@@ -48,10 +48,15 @@ export function checkInvariants(state: State): void {
 }
 
 function noSums(): Sums {
-  return { allocated: vector(0, 0, 0, 0), subscribed: vector(0, 0, 0, 0), devices: 0, running: 0 };
+  return {
+    allocated: resourceVector(0, 0, 0, 0),
+    subscribed: resourceVector(0, 0, 0, 0),
+    devices: 0,
+    running: 0,
+  };
 }
 
-function sumSessions(state: State, on: SumsOn): void {
+function sumSessions(state: SchedulerState, on: SumsOn): void {
   for (const session of state.sessions) {
     if (session === undefined || session.state === 'closed') continue;
     const hosts = new Set<number>();
@@ -77,7 +82,7 @@ function sumSessions(state: State, on: SumsOn): void {
         place === 'missing' &&
         !session.isAway &&
         session.waitingSince === -1 &&
-        !isFailing(state, session) &&
+        !hasTooManyFailedStarts(state, session) &&
         !isBeingMoved(session, index),
     );
     assert(!forgotten, `session ${session.id}: a missing replica that nothing will place`);
@@ -88,7 +93,7 @@ function sumSessions(state: State, on: SumsOn): void {
   }
 }
 
-function sumExecutions(state: State, on: SumsOn): void {
+function sumExecutions(state: SchedulerState, on: SumsOn): void {
   let waiting = 0;
   for (const execution of state.executions.slots) {
     if (execution.state === 'done') continue;
@@ -112,7 +117,7 @@ function sumExecutions(state: State, on: SumsOn): void {
       `execution ${execution.id}: waits without being in the queue`,
     );
     const runs = execution.state === 'running' || execution.state === 'suspending';
-    if (runs) for (const { host } of partsOf(execution)) on(host).running++;
+    if (runs) for (const { host } of hostAllocationsOf(execution)) on(host).running++;
     assert(!runs || isActive, `execution ${execution.id}: runs beside another of its kernel`);
     if (execution.state === 'kernel-wait' && isActive) {
       const coming = session.waitingSince !== -1 || session.replicas.length > 0;
@@ -120,7 +125,7 @@ function sumExecutions(state: State, on: SumsOn): void {
     }
     if (execution.host === -1 || state.reserves || execution.claim !== undefined) continue;
     let gpuMillis = 0;
-    for (const part of partsOf(execution)) {
+    for (const part of hostAllocationsOf(execution)) {
       gpuMillis += part.need.gpuMillis;
       addInto(on(part.host).allocated, part.need);
       claimDevices(on, part.host, part.devices, execution.session);
@@ -130,7 +135,7 @@ function sumExecutions(state: State, on: SumsOn): void {
   assert(waiting === state.queue.size, 'the queue holds other executions than those that wait');
 }
 
-function checkSuspended(state: State, execution: Execution): void {
+function checkSuspended(state: SchedulerState, execution: Execution): void {
   const { id, host, ticket, turn, container, ranOn } = execution;
   assert(
     host === -1 && turn?.pause !== undefined && turn.slice === undefined,
@@ -142,7 +147,7 @@ function checkSuspended(state: State, execution: Execution): void {
   assert(failed === 0, `execution ${id}: waits for a GPU that is excluded`);
 }
 
-function sumProcesses(state: State, host: Host, on: SumsOn): void {
+function sumProcesses(state: SchedulerState, host: Host, on: SumsOn): void {
   on(host.id).allocated.gpuMillis += 1000 * countBits(host.heldDevices);
   claimDevices(on, host.id, host.heldDevices, -1);
   for (const proc of host.processes) {
@@ -155,7 +160,7 @@ function sumProcesses(state: State, host: Host, on: SumsOn): void {
   }
 }
 
-function sumSharedGpus(state: State, host: Host, on: SumsOn): void {
+function sumSharedGpus(state: SchedulerState, host: Host, on: SumsOn): void {
   if (!state.sharesGpus) return;
   const sharers = state.runs!.on(host.id).filter(({ claim }) => claim !== undefined);
   for (const { claim, container } of host.processes) {
@@ -176,7 +181,7 @@ function claimDevices(on: SumsOn, host: number, mask: number, session: number): 
   on(host).devices |= mask;
 }
 
-function checkHost(state: State, host: Host, sums: Sums): void {
+function checkHost(state: SchedulerState, host: Host, sums: Sums): void {
   const { allocated, subscribed, devices, running } = sums;
   const place = `host ${host.id}`;
   assert(host.running === running, `${place}: count of running executions`);
@@ -186,7 +191,7 @@ function checkHost(state: State, host: Host, sums: Sums): void {
     `${place}: allocated is not the sum of its parts`,
   );
   assert(equalVectors(host.subscribed, subscribed), `${place}: subscribed is not the sum`);
-  const sum = vector(0, 0, excludedGpuMillis(host), 0);
+  const sum = resourceVector(0, 0, excludedGpuMillis(host), 0);
   addInto(sum, host.idle);
   addInto(sum, host.allocated);
   assert(equalVectors(sum, host.spec), `${place}: idle + allocated + excluded is not spec`);
@@ -200,7 +205,7 @@ function checkHost(state: State, host: Host, sums: Sums): void {
   assert(whole + shares === host.allocated.gpuMillis, `${place}: devices and GPUs differ`);
 }
 
-function checkContainers(state: State, hosts: readonly Host[]): void {
+function checkContainers(state: SchedulerState, hosts: readonly Host[]): void {
   let pooled = 0;
   for (const host of hosts) {
     pooled += host.pool.length;
@@ -212,7 +217,7 @@ function checkContainers(state: State, hosts: readonly Host[]): void {
   assert(pooled === state.totals.poolContainers, 'count of prewarmed containers');
 }
 
-function checkTotals(state: State, hosts: readonly Host[]): void {
+function checkTotals(state: SchedulerState, hosts: readonly Host[]): void {
   const { totals } = state;
   let provisioned = 0;
   let leased = 0;
@@ -237,7 +242,7 @@ function checkTotals(state: State, hosts: readonly Host[]): void {
   );
 }
 
-function checkRunIndex({ runs, hosts, executions }: State): void {
+function checkRunIndex({ runs, hosts, executions }: SchedulerState): void {
   if (runs === undefined) return;
   const underWay = executions.slots.filter(isUnderWay);
   const indexed = hosts.reduce((sum, { id }) => sum + runs.on(id).length, 0);
@@ -246,10 +251,10 @@ function checkRunIndex({ runs, hosts, executions }: State): void {
 }
 
 /** Fails if a host was changed without a call of `HostIndex.touch`. */
-function checkHostWindows(state: State): void {
+function checkHostWindows(state: SchedulerState): void {
   if (state.runs === undefined) return;
-  for (const cached of hostWindows(state, state.up.concat(state.pending, state.draining))) {
-    const fresh = new HostWindow(state, state.hosts[cached.id]!).refresh(0);
+  for (const cached of lazyHostViews(state, state.up.concat(state.pending, state.draining))) {
+    const fresh = new LazyHostView(state, state.hosts[cached.id]!).refresh(0);
     const isCurrent =
       cached.state === fresh.state &&
       cached.idleGpuMillis === fresh.idleGpuMillis &&
@@ -258,7 +263,7 @@ function checkHostWindows(state: State): void {
   }
 }
 
-function checkNotebookLists(state: State): void {
+function checkNotebookLists(state: SchedulerState): void {
   if (state.changedSessions === undefined) return;
   const { open, idleGroups } = notebookLists(state);
   const isOpen = open.every(({ session }) => state.sessions[session]!.state !== 'closed');
@@ -274,9 +279,9 @@ function checkNotebookLists(state: State): void {
   assert(unfiled === 0, 'number of the idle notebooks');
 }
 
-function checkContenders({ contenders, shares, sessions, executions }: State): void {
+function checkContenders({ contenders, shares, sessions, executions }: SchedulerState): void {
   if (contenders === undefined) return;
-  const recounted = new Contenders(shares);
+  const recounted = new ContendingUsers(shares);
   for (const execution of executions.slots) {
     const session = sessions[execution.session];
     if (session?.active === execution.slot) recounted.add(session, execution);

@@ -1,16 +1,16 @@
-import { timerView } from './asking/view-builders.ts';
+import { clusterViewForTimer } from './asking/view-builders.ts';
 import { NbosError } from './errors.ts';
-import { drainForPolicy, goOnDraining } from './kernels/drains.ts';
-import { prefersToStay, requestMove } from './kernels/moves.ts';
+import { continueDraining, drainForPolicy } from './kernels/drains.ts';
+import { prefersToStay, requestMove } from './kernels/migrations.ts';
 import type { PolicyAction } from './policies/policy.ts';
-import { markClaims } from './state/marks.ts';
+import { markClaimsDirty } from './state/dirty-marks.ts';
 import type { Session } from './state/session.ts';
-import type { State } from './state/state.ts';
+import type { SchedulerState } from './state/state.ts';
 
 /** Calls the policy's `onTimer` at multiples of `everyMs`, and performs the returned actions. */
 
 /** Sets the policy's timer if it is needed and not already set. Called after every step. */
-export function armPolicyTimer(state: State): void {
+export function armPolicyTimer(state: SchedulerState): void {
   const { everyMs, onTimer, whileIdle } = state.policy;
   if (everyMs === undefined || onTimer === undefined || state.policyTimerArmed) return;
   const hasWork = state.totals.running > 0 || state.queue.size > 0;
@@ -21,23 +21,24 @@ export function armPolicyTimer(state: State): void {
 }
 
 /** Calls the policy's `onTimer` hook and performs the actions that it returns. */
-export function runPolicyTimer(state: State): void {
+export function runPolicyTimer(state: SchedulerState): void {
   const { policy } = state;
   state.policyTimerArmed = false;
   if (policy.onTimer === undefined) return;
-  for (const action of policy.onTimer(timerView(state), state.policyState)) act(state, action);
-  goOnDraining(state);
+  for (const action of policy.onTimer(clusterViewForTimer(state), state.policyState))
+    act(state, action);
+  continueDraining(state);
   // `onTimer` may have changed policy state that the policy's `order` function reads.
   state.queue.sortAgain();
   // Another cell may now be first in the queue, so retry the waiting work.
-  markClaims(state);
+  markClaimsDirty(state);
 }
 
 /**
  * Performs a policy's action. Throws if the action names an unknown session, host or execution;
  * ignores an action that the rules forbid at the moment.
  */
-function act(state: State, action: PolicyAction): void {
+function act(state: SchedulerState, action: PolicyAction): void {
   switch (action.kind) {
     case 'suspend':
       suspend(state, action.execution);
@@ -63,24 +64,24 @@ function act(state: State, action: PolicyAction): void {
   }
 }
 
-function notebookOf(state: State, { session }: { readonly session: number }): Session {
+function notebookOf(state: SchedulerState, { session }: { readonly session: number }): Session {
   const known = state.sessions[session];
   if (known !== undefined && known.state !== 'closed') return known;
   throw fault(state, `names session ${session}, which is not open`, '`view.notebooks`');
 }
 
-function hostOf(state: State, id: number) {
+function hostOf(state: SchedulerState, id: number) {
   const host = state.hosts[id];
   if (host !== undefined && host.state !== 'gone') return host;
   throw fault(state, `names host ${id}, which is not there`, '`view.hosts`');
 }
 
-function fault({ policy }: State, what: string, list: string): NbosError {
+function fault({ policy }: SchedulerState, what: string, list: string): NbosError {
   const hint = `Name only what is in ${list}.`;
   return new NbosError('policy-failed', `onTimer() of policy ${policy.name} ${what}`, hint);
 }
 
-function suspend(state: State, id: number): void {
+function suspend(state: SchedulerState, id: number): void {
   const { policy } = state;
   if (policy.suspends !== true) {
     throw new NbosError(

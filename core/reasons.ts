@@ -3,7 +3,7 @@
  * codes appear in cells.csv, the logs and the web page. A completed cell gets the most significant
  * of the reasons that applied to it.
  */
-export const REASONS = {
+export const DELAY_REASONS = {
   immediate: 'one of its hosts had GPUs free at once',
   'executor-reused': 'the host that ran the cell before had GPUs free at once',
   prewarmed: 'it used a prewarmed container',
@@ -31,10 +31,10 @@ export const REASONS = {
   'aborted-cancelled': 'it was cancelled before it ran',
 } as const;
 
-export type Reason = keyof typeof REASONS;
+export type DelayReason = keyof typeof DELAY_REASONS;
 
 /** Why one host was refused for one piece of work; `explain` prints them host by host. */
-export const REFUSALS = {
+export const HOST_REFUSALS = {
   'not-up': 'the host does not answer',
   draining: 'the host is draining',
   'replica-present': 'it holds another replica of this kernel',
@@ -55,16 +55,16 @@ export const REFUSALS = {
   yielded: 'its replica there could not take this cell',
 } as const;
 
-export type Refusal = keyof typeof REFUSALS;
+export type HostRefusal = keyof typeof HOST_REFUSALS;
 
 /** The explanation of a reason code for users. An unknown code is returned unchanged. */
 export function reasonText(code: string): string {
   if (code === '') return 'the reason was not recorded';
-  return REASONS[code as Reason] ?? code;
+  return DELAY_REASONS[code as DelayReason] ?? code;
 }
 
 export function refusalText(code: string, hasReplica: boolean): string {
-  const words = REFUSALS[code as Refusal];
+  const words = HOST_REFUSALS[code as HostRefusal];
   const refused = words === undefined ? code : `refused: ${words}`;
   return hasReplica ? `${refused} (it holds a replica of this kernel)` : refused;
 }

@@ -1,99 +1,128 @@
-import { shouldStartAgain } from './allocation/free-gpu.ts';
-import { MEASURED_RULES } from './allocation/need.ts';
-import { PLAIN_RULES } from './allocation/plain-rules.ts';
-import { reportWait } from './allocation/wait-report.ts';
-import { adoptExecution, adoptReturned, adoptSession } from './cells/adoption.ts';
-import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
-import { exhausted, failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
-import { setQuota } from './cells/quota.ts';
-import { cancel, submit } from './cells/submit.ts';
+import { shouldRerunOnFreeGpu } from './allocation/free-gpu.ts';
+import { MEASURED_MEMORY_RULES } from './allocation/measured-memory-rules.ts';
+import { PLAIN_SHARING_MEMORY_RULES } from './allocation/plain-sharing-rules.ts';
+import { buildWaitReport } from './allocation/wait-report.ts';
+import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adoption.ts';
 import {
-  awaitMemory,
-  hurry,
-  parked,
-  resumed,
-  resumptionRefused,
-  suspensionRefused,
+  handleContainerLost,
+  handleDeviceExcluded,
+  handleDeviceRestored,
+  handleLossOfHost,
+} from './cells/losses.ts';
+import {
+  handleExecutionFailed,
+  handleExecutionReleased,
+  handleExecutionReplied,
+  handleExecutionSuspended,
+  handleExecutionYielded,
+  handleMemoryExhausted,
+} from './cells/outcomes.ts';
+import { setQuota } from './cells/quota.ts';
+import { cancelWaitingCell, submitCell } from './cells/submit.ts';
+import {
+  handleExecutionParked,
+  handleExecutionResumed,
+  handleResumptionRefused,
+  handleSuspensionRefused,
+  prioritizeInterruptedCell,
+  queueCellForMemory,
 } from './cells/suspension.ts';
 import type { Config } from './config/options.ts';
-import type { Effect } from './effects.ts';
+import type { SchedulerEffect } from './effects.ts';
 import { NbosError } from './errors.ts';
-import type { ContainerStarted, Event, EventKind, SessionOpened } from './events.ts';
-import { setPrompt } from './fair-share/prompts.ts';
-import { armTurnTimer, setShare, turnTimerFired } from './fair-share/ranks.ts';
-import { noteKept } from './gpus/processes.ts';
+import type {
+  ContainerStarted,
+  SchedulerEvent,
+  SchedulerEventKind,
+  SessionOpened,
+} from './events.ts';
+import { setAwaitingInput } from './fair-share/prompts.ts';
+import { armRankingTimer, handleRankingTimer, setUserShare } from './fair-share/ranks.ts';
+import { applyIdleGpuReport } from './gpus/processes.ts';
 import { couldEverFit } from './hosts/admission.ts';
-import { expectHost, provision } from './hosts/demand.ts';
-import { countFailedStart } from './hosts/failing.ts';
 import {
-  hostFailed,
-  hostReleased,
-  hostUp,
-  hostWorks,
+  clearStartBackoff,
+  handleHostFailed,
+  handleHostReleased,
+  handleHostUp,
   retryHost,
-  setApart,
+  setHostPartitioned,
   suspectHost,
 } from './hosts/lifecycle.ts';
-import { poolContainerStarted } from './hosts/pool.ts';
-import { openSite } from './hosts/site.ts';
+import { handlePoolContainerStarted } from './hosts/prewarm-pool.ts';
+import { addUnrequestedHost, provision } from './hosts/provisioning.ts';
+import { initLiveSite } from './hosts/site.ts';
+import { countFailedStart } from './hosts/start-failures.ts';
 import { checkInvariants } from './invariants.ts';
-import { setAway } from './kernels/away.ts';
 import { requestDrain } from './kernels/drains.ts';
-import { closeSession, markActive, openKernel, stopKernel } from './kernels/kernel.ts';
-import { migrationOf, moveJoined, moveStarted, requestMove } from './kernels/moves.ts';
-import { armReclamation, reclaim } from './kernels/reclamation.ts';
+import { closeSession, markActiveCell, openKernel, stopKernel } from './kernels/kernel.ts';
 import {
-  replicaReady,
-  replicaRecovering,
-  replicaStarted,
+  handleMigrationJoined,
+  handleMigrationStarted,
+  migrationOf,
+  requestMove,
+} from './kernels/migrations.ts';
+import { armIdleTimeout, reclaimIdleKernel } from './kernels/reclamation.ts';
+import {
+  handleReplicaContainerUp,
+  handleReplicaReady,
+  handleReplicaRecovering,
+  handleStartSucceeded,
   retryStart,
-  startSucceeded,
 } from './kernels/replicas.ts';
 import { resizeKernel } from './kernels/resizing.ts';
-import { beginRound, emptyForLong } from './kernels/scaling.ts';
+import { beginScalingRound, handleEmptyHostTimer } from './kernels/scaling.ts';
+import { setKernelUnreachable } from './kernels/unreachable.ts';
 import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
-import { settle } from './settle.ts';
-import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
+import { runSchedulingPass } from './scheduling-pass.ts';
+import {
+  handleGpusMeasured,
+  handleGpuVacated,
+  handleSessionReset,
+  learnNeedFromReport,
+} from './sharing/reports.ts';
+import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
-import { markHost } from './state/marks.ts';
-import { mustStay } from './state/must-stay.ts';
+import { mustStayOnReplica } from './state/must-stay.ts';
 import type { WaitReport } from './state/plan.ts';
-import { ZERO } from './state/resources.ts';
+import { ZERO_RESOURCES } from './state/resources.ts';
 import { gpuUseOf, newSession, type Session } from './state/session.ts';
-import { restoreState, type Snapshot, takeSnapshot } from './state/snapshot.ts';
-import { addSession, type CoreOptions, newState, type State } from './state/state.ts';
+import { restoreState, type SchedulerSnapshot, takeSnapshot } from './state/snapshot.ts';
+import { addSession, newState, type SchedulerOptions, type SchedulerState } from './state/state.ts';
 import { advanceTotals } from './state/totals.ts';
 
-type EventOf<K extends EventKind> = Extract<Event, { kind: K }>;
-type Handlers = { readonly [K in EventKind]: (state: State, event: EventOf<K>) => void };
+type EventOf<K extends SchedulerEventKind> = Extract<SchedulerEvent, { kind: K }>;
+type Handlers = {
+  readonly [K in SchedulerEventKind]: (state: SchedulerState, event: EventOf<K>) => void;
+};
 
 /**
  * One handler per event kind. A handler updates the state, and lists the kernels, cells and hosts
- * about which `settle` must then decide.
+ * about which `runSchedulingPass` must then decide.
  */
 const HANDLERS: Handlers = {
   'cluster-started': (state, { site }) => {
-    if (site !== undefined) openSite(state, site);
-    for (let count = 0; count < state.bounds.initial; count++) expectHost(state);
+    if (site !== undefined) initLiveSite(state, site);
+    for (let count = 0; count < state.bounds.initial; count++) addUnrequestedHost(state);
   },
   'host-up': (state, event) => {
-    hostUp(state, event);
+    handleHostUp(state, event);
     if (event.isSuspect) suspectHost(state, event.host, true);
   },
-  'host-failed': (state, { host }) => hostFailed(state, host),
-  'host-released': (state, { host }) => hostReleased(state, host),
-  'host-lost': (state, { host }) => hostLost(state, host),
+  'host-failed': (state, { host }) => handleHostFailed(state, host),
+  'host-released': (state, { host }) => handleHostReleased(state, host),
+  'host-lost': (state, { host }) => handleLossOfHost(state, host),
   'host-suspected': (state, { host, on }) => suspectHost(state, host, on),
-  'host-apart': (state, { host, on }) => setApart(state, host, on),
+  'host-apart': (state, { host, on }) => setHostPartitioned(state, host, on),
   'host-offered': (state, { isRunning }) => {
-    if (isRunning) expectHost(state);
-    else provision(state, ZERO, '');
+    if (isRunning) addUnrequestedHost(state);
+    else provision(state, ZERO_RESOURCES, '');
   },
   'drain-requested': (state, event) => requestDrain(state, event),
-  'device-excluded': (state, event) => deviceExcluded(state, event),
-  'device-restored': (state, { host, device }) => deviceRestored(state, host, device),
+  'device-excluded': (state, event) => handleDeviceExcluded(state, event),
+  'device-restored': (state, { host, device }) => handleDeviceRestored(state, host, device),
   'session-opened': (state, event) => openSession(state, event),
   'session-closed': (state, { session: id }) => {
     const session = state.sessions[id];
@@ -101,23 +130,23 @@ const HANDLERS: Handlers = {
     session.state = 'closing';
     if (session.active === -1) closeSession(state, session);
   },
-  'cell-submitted': (state, event) => submit(state, event),
+  'cell-submitted': (state, event) => submitCell(state, event),
   'container-started': (state, event) => containerStarted(state, event),
   'container-failed': (state, { container: id }) => {
     const container = state.containers.get(id);
     if (container?.state !== 'starting') return;
     if (container.role !== 'pool') countFailedStart(state, state.hosts[container.host]!);
-    containerLost(state, container, true);
+    handleContainerLost(state, container, true);
   },
   'container-lost': (state, { container: id, isFailedStart }) => {
     const container = state.containers.get(id);
     if (container === undefined) return;
     if (isFailedStart) countFailedStart(state, state.hosts[container.host]!);
-    containerLost(state, container, isFailedStart ?? container.state === 'starting');
+    handleContainerLost(state, container, isFailedStart ?? container.state === 'starting');
   },
   'prewarmed-taken': (state, { container: id }) => {
     const container = state.containers.get(id);
-    if (container?.role === 'pool') containerLost(state, container, false);
+    if (container?.role === 'pool') handleContainerLost(state, container, false);
   },
   'replica-joined': (state, { container: id, stateReadMs }) => {
     const container = state.containers.get(id);
@@ -125,72 +154,72 @@ const HANDLERS: Handlers = {
     const session = state.sessions[container.session]!;
     const migration = migrationOf(session, id);
     const replica = session.replicas[container.replica];
-    if (migration !== undefined) moveJoined(state, session, migration, stateReadMs);
-    else if (replica?.container === id) replicaReady(state, session, replica);
+    if (migration !== undefined) handleMigrationJoined(state, session, migration, stateReadMs);
+    else if (replica?.container === id) handleReplicaReady(state, session, replica);
   },
   'replica-recovering': (state, { container: id }) => {
     const container = state.containers.get(id);
     const session = container && state.sessions[container.session];
-    if (session !== undefined) replicaRecovering(state, session, container!);
+    if (session !== undefined) handleReplicaRecovering(state, session, container!);
   },
   'session-adopted': (state, event) => adoptSession(state, event),
-  'replica-adopted': (state, event) => adoptReturned(state, event),
-  'kernel-away': (state, event) => setAway(state, event),
+  'replica-adopted': (state, event) => adoptReturnedReplica(state, event),
+  'kernel-away': (state, event) => setKernelUnreachable(state, event),
   'kernel-resized': (state, event) => resizeKernel(state, event),
   'execution-adopted': (state, event) => adoptExecution(state, event),
-  'execution-failed': (state, event) => failed(state, event),
-  'cell-cancelled': (state, { session, cell }) => cancel(state, session, cell),
+  'execution-failed': (state, event) => handleExecutionFailed(state, event),
+  'cell-cancelled': (state, { session, cell }) => cancelWaitingCell(state, session, cell),
   'move-requested': (state, event) => requestMove(state, event),
   'session-pinned': (state, { session, pinned, stays }) => {
     const known = state.sessions[session];
     if (known === undefined) return;
-    if (mustStay(state, known) && stays !== known.stays) markActive(state, known);
+    if (mustStayOnReplica(state, known) && stays !== known.stays) markActiveCell(state, known);
     known.pinned = pinned;
     if (known.stays !== stays) known.stays = stays;
   },
   'session-limited': (state, event) => setQuota(state, event),
   'cards-kept': (state, event) => {
-    noteKept(state, event.container, event.kept);
-    if (state.sharesGpus) observeKept(state, event);
+    applyIdleGpuReport(state, event.container, event.kept);
+    if (state.sharesGpus) learnNeedFromReport(state, event);
   },
-  'gpus-measured': (state, event) => gpusMeasured(state, event),
-  'gpu-vacated': (state, event) => gpuVacated(state, event),
-  'memory-exhausted': (state, event) => exhausted(state, event),
-  'session-reset': (state, { session }) => sessionReset(state, session),
+  'gpus-measured': (state, event) => handleGpusMeasured(state, event),
+  'gpu-vacated': (state, event) => handleGpuVacated(state, event),
+  'memory-exhausted': (state, event) => handleMemoryExhausted(state, event),
+  'session-reset': (state, { session }) => handleSessionReset(state, session),
   'kernel-stored': (state, { session, on }) => {
     const known = state.sessions[session];
     if (known?.state !== 'open' || known.active !== -1 || !state.keepsKernels) return;
     if (on) stopKernel(state, known);
     else if (known.kernel === 'idle') openKernel(state, known);
   },
-  'execution-yielded': (state, event) => yielded(state, event),
-  'execution-released': (state, event) => released(state, event),
-  'execution-replied': (state, event) => replied(state, event),
-  'execution-suspended': (state, event) => suspended(state, event),
-  'execution-parked': (state, event) => parked(state, event),
-  'suspension-refused': (state, event) => suspensionRefused(state, event),
-  'execution-resumed': (state, event) => resumed(state, event),
-  'resumption-refused': (state, event) => resumptionRefused(state, event),
-  'cell-interrupted': (state, { session }) => hurry(state, session),
-  'memory-awaited': (state, event) => awaitMemory(state, event),
-  'cell-prompted': (state, event) => setPrompt(state, event),
-  'user-shared': (state, event) => setShare(state, event),
+  'execution-yielded': (state, event) => handleExecutionYielded(state, event),
+  'execution-released': (state, event) => handleExecutionReleased(state, event),
+  'execution-replied': (state, event) => handleExecutionReplied(state, event),
+  'execution-suspended': (state, event) => handleExecutionSuspended(state, event),
+  'execution-parked': (state, event) => handleExecutionParked(state, event),
+  'suspension-refused': (state, event) => handleSuspensionRefused(state, event),
+  'execution-resumed': (state, event) => handleExecutionResumed(state, event),
+  'resumption-refused': (state, event) => handleResumptionRefused(state, event),
+  'cell-interrupted': (state, { session }) => prioritizeInterruptedCell(state, session),
+  'memory-awaited': (state, event) => queueCellForMemory(state, event),
+  'cell-prompted': (state, event) => setAwaitingInput(state, event),
+  'user-shared': (state, event) => setUserShare(state, event),
   'batch-ended': () => undefined,
   timer: (state, { timer, key }) => {
-    if (timer === 'scaling') beginRound(state);
-    else if (timer === 'empty-host') emptyForLong(state, key);
-    else if (timer === 'reclaim') reclaim(state, key);
-    else if (timer === 'pin') markActive(state, state.sessions[key]!);
+    if (timer === 'scaling') beginScalingRound(state);
+    else if (timer === 'empty-host') handleEmptyHostTimer(state, key);
+    else if (timer === 'reclaim') reclaimIdleKernel(state, key);
+    else if (timer === 'pin') markActiveCell(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
-    else if (timer === 'turns') turnTimerFired(state);
-    else if (timer === 'resume') markHost(state, key);
-    else if (timer === 'sharing') markHost(state, key, 0);
+    else if (timer === 'turns') handleRankingTimer(state);
+    else if (timer === 'resume') markHostDirty(state, key);
+    else if (timer === 'sharing') markHostDirty(state, key, 0);
     else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },
 };
 
-function openSession(state: State, event: SessionOpened): void {
+function openSession(state: SchedulerState, event: SessionOpened): void {
   const { session: id, need, gpuType, at, replicas, isStored } = event;
   if (state.sessions[id] !== undefined) {
     throw new NbosError('event-invalid', `session ${id} was opened twice`);
@@ -203,63 +232,66 @@ function openSession(state: State, event: SessionOpened): void {
   addSession(state, session);
   if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
   openKernel(state, session);
-  armReclamation(state, session);
+  armIdleTimeout(state, session);
 }
 
-function containerStarted(state: State, event: ContainerStarted): void {
+function containerStarted(state: SchedulerState, event: ContainerStarted): void {
   const { container: id, isLogOnly, isExecutor } = event;
   const container = state.containers.get(id);
   // A prewarmed process has no log, so it starts on a full disk too.
   if (container !== undefined && container.role !== 'pool' && !isLogOnly)
-    hostWorks(state, state.hosts[container.host]!);
+    clearStartBackoff(state, state.hosts[container.host]!);
   if (container?.state !== 'starting') return;
   container.state = 'ready';
   if (container.role === 'pool') {
-    poolContainerStarted(state, container);
+    handlePoolContainerStarted(state, container);
     return;
   }
   const session = state.sessions[container.session]!;
   const migration = migrationOf(session, id);
-  startSucceeded(session, container.host);
+  handleStartSucceeded(session, container.host);
   // After an outage, the replica that ran the last cell may return at another index. Record that
   // index, so that the next cell runs in the same process.
   if (isExecutor && migration === undefined) {
     session.lastReplica = container.replica;
     session.lastContainer = id;
   }
-  if (container.role === 'execution') markActive(state, session);
-  else if (migration === undefined) replicaStarted(state, session, container);
-  else moveStarted(state, session, migration);
+  if (container.role === 'execution') markActiveCell(state, session);
+  else if (migration === undefined) handleReplicaContainerUp(state, session, container);
+  else handleMigrationStarted(state, session, migration);
 }
 
 /**
  * The scheduler: events in, effects out. The same configuration and events give byte-equal effects,
  * in every process and on every machine.
  */
-export class Core {
-  readonly state: State;
+export class SchedulerCore {
+  readonly state: SchedulerState;
   /** stands in for every session that `forget` has dropped */
-  readonly #closedSession: Session = { ...newSession(-1, ZERO, '', 0, 0), state: 'closed' };
+  readonly #closedSession: Session = {
+    ...newSession(-1, ZERO_RESOURCES, '', 0, 0),
+    state: 'closed',
+  };
 
-  private constructor(state: State) {
+  private constructor(state: SchedulerState) {
     this.state = state;
   }
 
   /** Creates a scheduler with empty state. The first event must be `cluster-started`. */
-  static create(config: Config, policy: Policy, options: CoreOptions = {}): Core {
-    return new Core(emptyState(config, policy, options));
+  static create(config: Config, policy: Policy, options: SchedulerOptions = {}): SchedulerCore {
+    return new SchedulerCore(emptyState(config, policy, options));
   }
 
   /** Restores a scheduler from a snapshot taken under the same policy and configuration. */
   static restore(
-    snapshot: Snapshot,
+    snapshot: SchedulerSnapshot,
     config: Config,
     policy: Policy,
-    options: CoreOptions = {},
-  ): Core {
+    options: SchedulerOptions = {},
+  ): SchedulerCore {
     const state = emptyState(config, policy, options);
     restoreState(state, snapshot);
-    return new Core(state);
+    return new SchedulerCore(state);
   }
 
   /**
@@ -269,7 +301,7 @@ export class Core {
    * `event-invalid` for an event that contradicts the scheduler's state, and `policy-failed` for a
    * policy that breaks its contract.
    */
-  step(event: Event, more = false): readonly Effect[] {
+  step(event: SchedulerEvent, more = false): readonly SchedulerEffect[] {
     const { state } = this;
     if (event.at < state.now) {
       throw new NbosError(
@@ -280,12 +312,12 @@ export class Core {
     state.effects = [];
     state.now = event.at;
     advanceTotals(state.totals, event.at, state.config.replicas);
-    (HANDLERS[event.kind] as (state: State, event: Event) => void)(state, event);
+    (HANDLERS[event.kind] as (state: SchedulerState, event: SchedulerEvent) => void)(state, event);
     state.inBatch = more;
     if (more) return state.effects;
-    settle(state);
+    runSchedulingPass(state);
     armPolicyTimer(state);
-    if (state.takesTurns) armTurnTimer(state);
+    if (state.takesTurns) armRankingTimer(state);
     return state.effects;
   }
 
@@ -300,16 +332,16 @@ export class Core {
 
   /** Why a queued cell is waiting. Does not change the scheduler's state. */
   whyWaits(cell: Execution): WaitReport {
-    return reportWait(this.state, cell);
+    return buildWaitReport(this.state, cell);
   }
 
   /** Whether the cell's user should interrupt it, and run it again on a GPU that is free. */
   shouldStartAgain(cell: Execution, canMove: (session: number) => boolean): boolean {
-    return shouldStartAgain(this.state, cell, canMove);
+    return shouldRerunOnFreeGpu(this.state, cell, canMove);
   }
 
   /** Returns the state as plain JSON data, for `restore`. */
-  snapshot(): Snapshot {
+  snapshot(): SchedulerSnapshot {
     return takeSnapshot(this.state);
   }
 
@@ -319,8 +351,8 @@ export class Core {
   }
 }
 
-function emptyState(config: Config, policy: Policy, options: CoreOptions): State {
-  const memory = config.gpuSharing === 'plain' ? PLAIN_RULES : MEASURED_RULES;
+function emptyState(config: Config, policy: Policy, options: SchedulerOptions): SchedulerState {
+  const memory = config.gpuSharing === 'plain' ? PLAIN_SHARING_MEMORY_RULES : MEASURED_MEMORY_RULES;
   return newState(config, policy, placementOf(config), memory, options);
 }
 

@@ -1,5 +1,10 @@
 import { MAX_JOBS_PER_GPU } from './allocation/sweeps.ts';
-import type { Cause, Objection, Shortage, WaitReport } from './state/plan.ts';
+import type {
+  GpuMemoryShortage,
+  PlannerWaitCause,
+  PreemptionObjection,
+  WaitReport,
+} from './state/plan.ts';
 
 /**
  * The messages that explain why a cell waits for GPUs. Cell notes, the status, `nbos explain` and
@@ -7,7 +12,7 @@ import type { Cause, Objection, Shortage, WaitReport } from './state/plan.ts';
  * because that depends on when other cells end.
  */
 
-const CAUSES: Readonly<Record<Cause, string>> = {
+const CAUSES: Readonly<Record<PlannerWaitCause, string>> = {
   'no-gpus': '',
   'running-cells': '',
   paused: 'It gave way to other work, and its GPUs are not available again yet.',
@@ -30,7 +35,7 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   'before-move': 'Its notebook moves to another GPU once its variables are saved.',
 };
 
-const OBJECTIONS: Readonly<Record<Objection, string>> = {
+const OBJECTIONS: Readonly<Record<PreemptionObjection, string>> = {
   'under-way': 'A running cell is about to be suspended.',
   'time-slice': 'A running cell may finish its time slice first.',
   'slow-to-park': 'A running cell is slow to suspend, so it gets a longer time slice.',
@@ -51,7 +56,7 @@ const OBJECTIONS: Readonly<Record<Objection, string>> = {
   'no-turns': 'On this cluster, running cells keep their GPUs until they end.',
 };
 
-const ORIGINS: Readonly<Record<NonNullable<Shortage['origin']>, string>> = {
+const ORIGINS: Readonly<Record<NonNullable<GpuMemoryShortage['origin']>, string>> = {
   context: 'It needs GPU memory to start CUDA.',
   repeat:
     'It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.',
@@ -60,10 +65,10 @@ const ORIGINS: Readonly<Record<NonNullable<Shortage['origin']>, string>> = {
 };
 
 /** Who reads an explanation: the cell's owner, or somebody else, such as an administrator. */
-export type Reader = 'owner' | 'other';
+export type ExplanationAudience = 'owner' | 'other';
 
 /** The explanations that address the owner, for other readers. */
-const FOR_OTHERS: Readonly<Partial<Record<Cause | Objection, string>>> = {
+const FOR_OTHERS: Readonly<Partial<Record<PlannerWaitCause | PreemptionObjection, string>>> = {
   quota: "Its owner's other cells have all the GPUs that the owner may hold at once.",
   'sweep-unmeasured':
     "It starts once the GPU memory of its owner's previous job has been measured.",
@@ -85,10 +90,10 @@ export const FREE_GPU_ADVICE =
  * Explains a wait in sentences, or returns '' if the cell's position in the queue is explanation
  * enough. `gbText` formats a size that is given in MB.
  */
-export function waitText(
+export function cellWaitText(
   { cause, shortage, objection }: WaitReport,
   gbText: (mb: number) => string,
-  reader: Reader = 'owner',
+  reader: ExplanationAudience = 'owner',
 ): string {
   const figures = shortage === undefined ? [] : shortageText(shortage, gbText);
   const own = reader === 'owner' ? {} : FOR_OTHERS;
@@ -100,7 +105,7 @@ export function waitText(
 }
 
 function shortageText(
-  { needMb, roomMb, totalMb, origin }: Shortage,
+  { needMb, roomMb, totalMb, origin }: GpuMemoryShortage,
   gbText: (mb: number) => string,
 ): string[] {
   if (needMb <= roomMb) return [];

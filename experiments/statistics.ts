@@ -6,7 +6,7 @@ import { mean as meanOf } from '../traces/native/quantiles.ts';
  * A mean and its confidence interval. For a sample of one value, `low` and `high` are NaN; for an
  * empty sample, `mean` is NaN too.
  */
-export interface Interval {
+export interface ConfidenceInterval {
   readonly mean: number;
   readonly low: number;
   readonly high: number;
@@ -15,26 +15,32 @@ export interface Interval {
 }
 
 /** The values that a measure can take. */
-export interface Range {
+export interface ValueRange {
   readonly min: number;
   readonly max: number;
 }
 
-export const ANY_VALUE: Range = { min: Number.NEGATIVE_INFINITY, max: Number.POSITIVE_INFINITY };
+export const UNBOUNDED_RANGE: ValueRange = {
+  min: Number.NEGATIVE_INFINITY,
+  max: Number.POSITIVE_INFINITY,
+};
 const CONFIDENCE = 0.95;
 
 /** The range of a column of summary.csv, or of a measure derived from it. */
-export function rangeOf(name: string): Range {
+export function measureRangeOf(name: string): ValueRange {
   const canBeNegative = name.startsWith('saved_') || name === 'margin';
   const isFraction = unitOf(name) === 'share' || name === 'knows_future';
-  return { min: canBeNegative ? ANY_VALUE.min : 0, max: isFraction ? 1 : ANY_VALUE.max };
+  return {
+    min: canBeNegative ? UNBOUNDED_RANGE.min : 0,
+    max: isFraction ? 1 : UNBOUNDED_RANGE.max,
+  };
 }
 
 /**
  * Student's 95 % confidence interval of a mean, cut off where the measure cannot go. Values that
  * are not finite, as of a run with nothing to measure, are left out.
  */
-export function tInterval(all: readonly number[], range = ANY_VALUE): Interval {
+export function tInterval(all: readonly number[], range = UNBOUNDED_RANGE): ConfidenceInterval {
   const values = all.filter(Number.isFinite);
   const count = values.length;
   const mean = meanOf(values);
@@ -53,14 +59,14 @@ export function tInterval(all: readonly number[], range = ANY_VALUE): Interval {
 export function pairedInterval(
   own: readonly number[],
   other: readonly number[],
-  { min, max } = ANY_VALUE,
-): Interval {
+  { min, max } = UNBOUNDED_RANGE,
+): ConfidenceInterval {
   const differences = own.map((value, seed) => value - other[seed]!);
   return tInterval(differences, { min: min - max, max: max - min });
 }
 
 /** Whether the interval of a difference includes zero. One seed has no interval, and so no tie. */
-export function isTie({ low, high }: Interval): boolean {
+export function isTie({ low, high }: ConfidenceInterval): boolean {
   return low <= 0 && high >= 0;
 }
 
@@ -73,7 +79,7 @@ export interface CurvePoint {
  * The empirical distribution function of `sorted` with at most about `limit` points: evenly spaced
  * in rank, and closer in both tails, so that a figure shows p99.9 as well as the middle.
  */
-export function thinCdf(sorted: ArrayLike<number>, limit = 300): CurvePoint[] {
+export function downsampledCdf(sorted: ArrayLike<number>, limit = 300): CurvePoint[] {
   const n = sorted.length;
   if (n === 0) return [];
   const ranks = new Set<number>([0, n - 1]);

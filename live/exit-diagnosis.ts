@@ -8,7 +8,7 @@ export interface MemoryLimit {
 }
 
 /** How a process or a container ended, as far as it is known. */
-export interface Exit {
+export interface ProcessExit {
   code: number | null;
   signal?: string | null;
   /** Set only if the OS reported an OOM kill. `true` stands for a container's limit. */
@@ -142,7 +142,7 @@ const TOLD: readonly (readonly [RegExp, Meaning])[] = [
 ];
 
 /** What ended a kernel, and what to do about it. */
-export function diagnoseExit(exit: Exit): ExitDiagnosis {
+export function diagnoseExit(exit: ProcessExit): ExitDiagnosis {
   const { code, signal = null, outOfMemory = false, words = '' } = exit;
   const number = signal === null ? 0 : (constants.signals[signal as NodeJS.Signals] ?? 0);
   const value = code ?? 128 + number;
@@ -162,16 +162,16 @@ function meaningOfOom(limit: true | MemoryLimit): Meaning {
 }
 
 /** The message that agents log, with `kernel` and `exit`, when a kernel process dies. */
-export const DEATH_LOGGED = 'a kernel process has died';
+export const KERNEL_DEATH_LOG_MESSAGE = 'a kernel process has died';
 
 /** Separates a process's exit status from its last output, in one-line reports. */
-export const LAST_WORDS = '; its last words: ';
+export const LAST_OUTPUT_SEPARATOR = '; its last words: ';
 
 /**
  * Parses the one-line description of a process's exit that agents log, and returns advice for it.
  */
-export function adviceFor(told: string): string {
-  const [how = '', words = ''] = told.split(LAST_WORDS);
+export function adviceForExitText(told: string): string {
+  const [how = '', words = ''] = told.split(LAST_OUTPUT_SEPARATOR);
   const code = /exit code (\d+)/.exec(how)?.[1];
   const signal = /signal (SIG[A-Z0-9]+)/.exec(how)?.[1] ?? null;
   if (code === undefined && signal === null) return '';

@@ -15,14 +15,14 @@ const MAX = 1e15;
 const MAX_TIMER_MS = 2e9;
 
 /** Bounds for a limit that may also be set to 0. */
-export const OR_ZERO: Bounds = { min: 0 };
+export const ZERO_ALLOWED_BOUNDS: Bounds = { min: 0 };
 /** Bounds for a duration that is never passed to a timer, and so may exceed Node's timer limit. */
-export const NO_TIMER: Bounds = { max: MAX };
+export const BEYOND_TIMER_BOUNDS: Bounds = { max: MAX };
 /** Bounds for the silence of a host, which must span two of its heartbeats. */
-export const SILENCE_BOUNDS: Bounds = { min: 500 };
+export const HOST_SILENCE_BOUNDS: Bounds = { min: 500 };
 
 /** How long the gateway waits for a host's answer to a request. */
-export const HOST_ANSWER_MS = 10_000;
+export const HOST_ANSWER_TIMEOUT_MS = 10_000;
 /** Upper bound of the migration timeout `moveMs`: Node's `fetch` gives up after five minutes. */
 export const MAX_MOVE_MS = 290_000;
 /** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
@@ -38,7 +38,7 @@ const UNITS: readonly (readonly [end: string, unit: string])[] = [
 ];
 
 /** Extracts the default value of each limit from a table of limit definitions. */
-export function defaultsOf<const W extends Written>(written: W): Limits<W> {
+export function limitDefaultsOf<const W extends Written>(written: W): Limits<W> {
   const values = Object.entries(written).map(([name, limit]) => [
     name,
     typeof limit === 'number' ? limit : limit[0],
@@ -47,7 +47,10 @@ export function defaultsOf<const W extends Written>(written: W): Limits<W> {
 }
 
 /** Converts a table of limit definitions into options for `--set` and `--config`. */
-export function optionsOf(group: OptionGroup, written: Written): Record<string, NumberOption> {
+export function limitsToOptions(
+  group: OptionGroup,
+  written: Written,
+): Record<string, NumberOption> {
   const options = Object.entries(written).flatMap(([name, limit]) => {
     if (typeof limit === 'number') return [];
     const [value, meaning, own] = limit;

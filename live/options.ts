@@ -22,10 +22,10 @@ export const LIVE_OPTIONS = {
 };
 
 /** Values that override the defaults of a live system's limits, by option name. */
-export type GivenLimits = Readonly<Record<string, number>>;
+export type LimitOverrides = Readonly<Record<string, number>>;
 
 /** Those of a site's limits that its hosts read. */
-export function limitsOfHosts(limits: GivenLimits): GivenLimits {
+export function limitsOfHosts(limits: LimitOverrides): LimitOverrides {
   return Object.fromEntries(Object.entries(limits).filter(([name]) => !(name in OF_GATEWAY)));
 }
 
@@ -45,7 +45,7 @@ const MINIMUMS = [
  * defaults for those not given. Returns `given` unchanged.
  * @throws NbosError config-bad-value
  */
-export function consistentLimits(given: GivenLimits): GivenLimits {
+export function reconcileLimits(given: LimitOverrides): LimitOverrides {
   const limitOf = (name: string): number => given[name] ?? LIVE_OPTIONS[name]!.default;
   for (const [name, times, other, harm] of MINIMUMS) {
     const min = times * limitOf(other);
@@ -63,7 +63,7 @@ export function consistentLimits(given: GivenLimits): GivenLimits {
  * If `hibernateAfterMin` is given, resets the site's `keepAwakeDays`, which would override it.
  * @throws NbosError config-bad-value
  */
-export function withOneTimer(given: GivenLimits): GivenLimits {
+export function withSingleHibernateTimer(given: LimitOverrides): LimitOverrides {
   if (!('hibernateAfterMin' in given)) return given;
   if (!given['keepAwakeDays']) return { ...given, keepAwakeDays: 0 };
   throw new NbosError(

@@ -1,28 +1,28 @@
 import type { Config } from '../core/config/options.ts';
 import type {
-  Effect,
-  Execute,
+  ExecuteCell,
   JoinReplica,
   ParkExecution,
   ProvisionHost,
   ResumeExecution,
+  SchedulerEffect,
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
-import { roomToSuspendMb } from '../core/gpus/parking.ts';
-import { processIn } from '../core/state/gpu.ts';
-import type { State } from '../core/state/state.ts';
+import { hostMbForSuspension } from '../core/gpus/parking.ts';
+import { processInContainer } from '../core/state/gpu.ts';
+import type { SchedulerState } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
+import { advanceCellRun, newCellRun, type SimulatedCellRun } from './cell-run.ts';
 import type { FaultPlan } from './chance/faults.ts';
-import { GpuHabits } from './chance/gpu-habits.ts';
-import { type Latencies, POOL } from './chance/latency.ts';
+import { GpuUsageModel } from './chance/gpu-usage-model.ts';
+import { type LatencyModel, POOL_SESSION_NUMBER } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
-import { KIND, PRIORITY } from './event-kinds.ts';
-import { GpuCosts, workOf } from './gpu-costs.ts';
+import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
+import { GpuCosts, handoverWorkOf } from './gpu-costs.ts';
 import type { EventHeap } from './heap.ts';
-import { newRun, progress, type Run } from './run.ts';
-import { SharedGpus } from './shared-gpus.ts';
-import { SharedRuns } from './shared-runs.ts';
+import { SharedGpuRunSimulator } from './shared-gpu-runs.ts';
+import { SharedGpuModel } from './shared-gpus.ts';
 
 /**
  * The simulated hosts, containers and stores. Answers each effect with its outcome event after a
@@ -33,7 +33,7 @@ export class SimCluster {
    * the simulated progress of each running cell, at the cell's index in the scheduler's execution
    * table
    */
-  readonly runs: Run[] = [];
+  readonly runs: SimulatedCellRun[] = [];
   /**
    * for each container that is joining a kernel: the time for its Raft commits and for reading
    * state
@@ -41,17 +41,17 @@ export class SimCluster {
   readonly joins = new Map<number, { migrationMs: number; stateReadMs: number }>();
   /** by session: how many more times an injected fault makes the chosen replica decline a cell */
   readonly yieldNext = new Map<number, number>();
-  private readonly state: State;
+  private readonly state: SchedulerState;
   private readonly config: Config;
   private readonly trace: Trace;
   private readonly heap: EventHeap;
-  private readonly latencies: Latencies;
+  private readonly latencies: LatencyModel;
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
   private readonly cards: GpuCosts;
-  readonly habits: GpuHabits;
+  readonly habits: GpuUsageModel;
   /** undefined unless cells share GPUs */
-  readonly shared: SharedRuns | undefined;
+  readonly shared: SharedGpuRunSimulator | undefined;
   /**
    * by session: the work that its current cell did before being suspended, in ms at normal speed
    */
@@ -81,10 +81,10 @@ export class SimCluster {
   private readonly renews: boolean;
 
   constructor(
-    state: State,
+    state: SchedulerState,
     trace: Trace,
     heap: EventHeap,
-    latencies: Latencies,
+    latencies: LatencyModel,
     faults: FaultPlan,
   ) {
     const { config } = state;
@@ -95,15 +95,15 @@ export class SimCluster {
     this.latencies = latencies;
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies, config);
-    this.habits = new GpuHabits(trace, config, this.traits);
+    this.habits = new GpuUsageModel(trace, config, this.traits);
     // Only kernels have state to save, and a job log may have millions of sessions.
     const kernels = state.keepsKernels ? trace.sessions.count : 0;
     this.cards = new GpuCosts(config, kernels, latencies, this.traits, this.habits);
     this.shared = state.sharesGpus
-      ? new SharedRuns({
+      ? new SharedGpuRunSimulator({
           state,
           heap,
-          gpus: new SharedGpus(state, trace.sessions.count, this.traits, this.habits),
+          gpus: new SharedGpuModel(state, trace.sessions.count, this.traits, this.habits),
           habits: this.habits,
           costs: this.cards,
           scheduleEnd: (run) => this.scheduleEnd(run.execution, run),
@@ -120,7 +120,7 @@ export class SimCluster {
   }
 
   /** Simulates one of the scheduler's effects, and schedules the event that reports its outcome. */
-  perform(effect: Effect, now: number): void {
+  perform(effect: SchedulerEffect, now: number): void {
     switch (effect.kind) {
       case 'execute':
         this.execute(effect, now);
@@ -128,8 +128,8 @@ export class SimCluster {
       case 'set-timer':
         this.heap.push(
           effect.timer === 'reclaim' ? this.reclaimAt(effect.key, effect.at) : effect.at,
-          effect.timer === 'scaling' ? PRIORITY.scaling : PRIORITY.timer,
-          KIND.timer,
+          effect.timer === 'scaling' ? SIM_EVENT_PRIORITY.scaling : SIM_EVENT_PRIORITY.timer,
+          SIM_EVENT_KIND.timer,
           TIMER_KINDS.indexOf(effect.timer),
           effect.key,
         );
@@ -144,7 +144,11 @@ export class SimCluster {
         this.provision(effect, now);
         break;
       case 'release-host':
-        this.push(now + this.latencies.hostStopMs(effect.host), KIND.hostReleased, effect.host);
+        this.push(
+          now + this.latencies.hostStopMs(effect.host),
+          SIM_EVENT_KIND.hostReleased,
+          effect.host,
+        );
         break;
       case 'set-rate':
         this.setRate(effect.execution, effect.ticket, effect.rate, now);
@@ -160,7 +164,7 @@ export class SimCluster {
         break;
       case 'hibernate': {
         const savedAt = now + this.cards.untilSavedMs(effect.session, now);
-        this.push(savedAt, KIND.hibernated, effect.session);
+        this.push(savedAt, SIM_EVENT_KIND.hibernated, effect.session);
         break;
       }
       case 'vacate-gpu':
@@ -179,7 +183,7 @@ export class SimCluster {
   }
 
   private push(at: number, kind: number, a: number, b = 0): void {
-    this.heap.push(at, PRIORITY.outcome, kind, a, b);
+    this.heap.push(at, SIM_EVENT_PRIORITY.outcome, kind, a, b);
   }
 
   /**
@@ -201,14 +205,15 @@ export class SimCluster {
     // would get every notebook that is open by then.
     const isUp = this.config.fixed && now === 0;
     const at = isUp ? now : now + this.latencies.hostStartMs(host);
-    this.push(at, fails ? KIND.hostFailed : KIND.hostUp, host);
+    this.push(at, fails ? SIM_EVENT_KIND.hostFailed : SIM_EVENT_KIND.hostUp, host);
   }
 
   private startContainer(effect: StartContainer, now: number): void {
     const { session, container, host, cell, attempt, start } = effect;
     // Choose the three numbers that seed the container's random start time. A pool container has no
     // session or cell, so its id is used instead.
-    const [a, b, c] = session === -1 ? [POOL, container, 0] : [session, cell, attempt];
+    const [a, b, c] =
+      session === -1 ? [POOL_SESSION_NUMBER, container, 0] : [session, cell, attempt];
     if (session !== -1) this.fetchDataset(session, Math.max(0, cell), host, now);
     if (session !== -1) this.startedFor[session] = container;
     let ms = 0;
@@ -222,7 +227,11 @@ export class SimCluster {
     }
     ms = Math.round(ms * this.faults.slowStartFactorAt(now));
     const fails = this.hasFaults && this.faults.containerStartFails(a, b, c);
-    this.push(now + ms, fails ? KIND.containerFailed : KIND.containerStarted, container);
+    this.push(
+      now + ms,
+      fails ? SIM_EVENT_KIND.containerFailed : SIM_EVENT_KIND.containerStarted,
+      container,
+    );
   }
 
   /** Starts the download of the session's data set to the host, unless it is there or coming. */
@@ -258,7 +267,7 @@ export class SimCluster {
       this.reads.set(container, { host: effect.host, readMs, endsAt });
     }
     this.joins.set(container, { migrationMs, stateReadMs });
-    this.push(now + migrationMs + stateReadMs, KIND.replicaJoined, container);
+    this.push(now + migrationMs + stateReadMs, SIM_EVENT_KIND.replicaJoined, container);
   }
 
   /** Frees the link's time that a crashed container has not used for reading its state. */
@@ -274,14 +283,14 @@ export class SimCluster {
     const { rebuildMs, stateLoadMbPerS } = this.config;
     const bytes = this.traits.stateBytes(session, this.lastCell[session]!);
     const ms = Math.round(rebuildMs + bytes / 1000 / stateLoadMbPerS);
-    this.push(now + ms, KIND.containerStarted, container);
+    this.push(now + ms, SIM_EVENT_KIND.containerStarted, container);
   }
 
-  private execute(effect: Execute, now: number): void {
+  private execute(effect: ExecuteCell, now: number): void {
     const { session, cell, attempt, execution, ticket, host } = effect;
     let run = this.runs[execution];
     if (run === undefined) {
-      run = newRun(execution);
+      run = newCellRun(execution);
       this.runs[execution] = run;
     }
     run.ticket = ticket;
@@ -300,7 +309,7 @@ export class SimCluster {
     run.electionMs = this.latencies.electionMs(voters, session, cell, attempt, changes);
     if (this.yields(effect)) {
       run.releaseAt = -1;
-      this.push(now + run.electionMs, KIND.yielded, execution, ticket);
+      this.push(now + run.electionMs, SIM_EVENT_KIND.yielded, execution, ticket);
       return;
     }
     this.lastExecutor[session] = effect.container;
@@ -319,11 +328,11 @@ export class SimCluster {
     else this.shared!.awaitCode(run, effect.cards);
   }
 
-  private chargeDevices(effect: Execute, run: Run, at: number): void {
+  private chargeDevices(effect: ExecuteCell, run: SimulatedCellRun, at: number): void {
     const plan = effect.gpuMillis > 0 ? effect.cards : undefined;
     const isScript = plan?.claim !== undefined && this.habits.runsScripts(run.session);
     run.staysOnGpus = plan !== undefined && !isScript;
-    run.cards = plan && workOf(plan);
+    run.cards = plan && handoverWorkOf(plan);
     if (plan !== undefined) {
       // A script loads its own model, within the cell's run time.
       run.deviceLoadMs = isScript
@@ -339,7 +348,7 @@ export class SimCluster {
       effect.unloadDevice && effect.gpuMillis > 0 ? this.latencies.deviceUnloadMs(modelMb) : 0;
   }
 
-  private yields(effect: Execute): boolean {
+  private yields(effect: ExecuteCell): boolean {
     const { session, cell, attempt, voters } = effect;
     if (voters === 0) return false;
     const left = this.yieldNext.get(session);
@@ -354,7 +363,7 @@ export class SimCluster {
   /**
    * Time before the cell has its inputs: the longer of the state read and the data set download.
    */
-  private stateReadMs(effect: Execute, now: number): number {
+  private stateReadMs(effect: ExecuteCell, now: number): number {
     const { session, cell, attempt, host } = effect;
     const datasetMs = Math.max(0, this.fetchDataset(session, cell, host, now) - now);
     if (!effect.readState) return datasetMs;
@@ -368,17 +377,17 @@ export class SimCluster {
     return this.trace.cells.durationMs[this.trace.sessions.firstCell[session]! + cell]!;
   }
 
-  private scheduleEnd(execution: number, run: Run): void {
+  private scheduleEnd(execution: number, run: SimulatedCellRun): void {
     run.endAt = Math.round(run.rateSince + (run.workMs - run.doneMs) / run.rate);
     run.writeMs = 0;
     if (run.writeState === 'critical')
       run.writeMs = this.writeMs(run, run.endAt + run.deviceUnloadMs);
     else if (this.config.releaseAfter === 'commit') run.writeMs = this.smallCommitMs(run);
     run.releaseAt = run.endAt + run.deviceUnloadMs + run.writeMs;
-    this.push(run.releaseAt, KIND.released, execution, run.ticket);
+    this.push(run.releaseAt, SIM_EVENT_KIND.released, execution, run.ticket);
   }
 
-  private writeMs(run: Pick<Run, 'session' | 'cell' | 'attempt'>, at: number): number {
+  private writeMs(run: Pick<SimulatedCellRun, 'session' | 'cell' | 'attempt'>, at: number): number {
     const bytes = this.traits.stateBytes(run.session, run.cell);
     const waits = this.faults.storeServesAtMs(at) - at;
     return waits + this.latencies.stateWriteMs(bytes, run.session, run.cell, run.attempt);
@@ -388,14 +397,14 @@ export class SimCluster {
    * Time to commit a cell's small variables to the kernel's Raft log; 0 if the cell's reply does
    * not wait for that commit. A kernel with a single replica also commits, to its own log.
    */
-  private smallCommitMs({ session, cell, attempt, voters, writeState }: Run): number {
+  private smallCommitMs({ session, cell, attempt, voters, writeState }: SimulatedCellRun): number {
     const isCommitted = writeState === 'background' || (writeState === 'none' && voters <= 1);
     if (!isCommitted || this.config.replyAfter === 'run') return 0;
     return this.latencies.raftCommitMs(voters, session, cell, attempt);
   }
 
   /** Records that a run has released its GPUs, and schedules the cell's reply. */
-  released(execution: number, run: Run, now: number): void {
+  released(execution: number, run: SimulatedCellRun, now: number): void {
     const { session, cell, attempt } = run;
     this.lastCell[session] = cell;
     this.isUnsaved[session] = Number(run.writeState === 'none');
@@ -408,7 +417,7 @@ export class SimCluster {
     }
     run.replyMs = this.latencies.replyHopMs(session, cell, attempt);
     run.releaseAt = -1;
-    this.push(now + run.commitMs + run.replyMs, KIND.replied, execution, run.ticket);
+    this.push(now + run.commitMs + run.replyMs, SIM_EVENT_KIND.replied, execution, run.ticket);
   }
 
   private setRate(execution: number, ticket: number, rate: number, now: number): void {
@@ -416,7 +425,7 @@ export class SimCluster {
     // Ignore a stale run, or one whose code has ended: the rate affects only the speed of user
     // code.
     if (run.ticket !== ticket || now >= run.endAt) return;
-    progress(run, now);
+    advanceCellRun(run, now);
     run.rate = rate * (run.rate / run.ownRate);
     run.ownRate = rate;
     if (run.sharedGpu === -1 || run.releaseAt !== -1) this.scheduleEnd(execution, run);
@@ -442,7 +451,7 @@ export class SimCluster {
     this.workDone[run.session]! += run.doneMs;
     run.releaseAt = -1;
     const writeMs = this.writeMs(run, now + run.deviceUnloadMs);
-    this.push(now + run.deviceUnloadMs + writeMs, KIND.suspended, execution, ticket);
+    this.push(now + run.deviceUnloadMs + writeMs, SIM_EVENT_KIND.suspended, execution, ticket);
   }
 
   /**
@@ -460,29 +469,31 @@ export class SimCluster {
     else if (usedMb > mostMb || this.overfillsRam(run, usedMb))
       run.suspension = { kind, why: 'large', usedMb };
     else {
-      progress(run, now);
+      advanceCellRun(run, now);
       this.shared?.stop(run, now);
       run.endAt = Number.POSITIVE_INFINITY;
       run.releaseAt = -1;
       run.suspension = { kind: 'execution-parked', usedMb };
       ms = this.cards.suspendMs(run);
     }
-    this.push(now + ms, KIND.suspension, execution, ticket);
+    this.push(now + ms, SIM_EVENT_KIND.suspension, execution, ticket);
   }
 
   /** Whether the run's memory would not fit beside that of the runs which its host is parking. */
-  private overfillsRam(run: Run, usedMb: number): boolean {
+  private overfillsRam(run: SimulatedCellRun, usedMb: number): boolean {
     const host = this.state.hosts[run.host]!;
     let parkingMb = 0;
     let returningMb = 0;
     for (const { slot, state, nomination, container } of this.state.runs!.on(host.id)) {
       // `runs` has no entry yet for a cell that the scheduler started in this same step.
       const suspension = this.runs[slot]?.suspension;
-      if (nomination?.isDue) returningMb += processIn(host, container)?.keptMb ?? 0;
+      if (nomination?.isDue) returningMb += processInContainer(host, container)?.keptMb ?? 0;
       const isParking = state === 'suspending' && suspension?.kind === 'execution-parked';
       if (isParking && slot !== run.execution) parkingMb += suspension.usedMb!;
     }
-    return parkingMb > 0 && parkingMb + usedMb > roomToSuspendMb(this.state, host) + returningMb;
+    return (
+      parkingMb > 0 && parkingMb + usedMb > hostMbForSuspension(this.state, host) + returningMb
+    );
   }
 
   private resume({ execution, ticket, rate, cards }: ResumeExecution, now: number): void {
@@ -490,8 +501,8 @@ export class SimCluster {
     run.rate = rate;
     run.ownRate = rate;
     run.rateSince = now + this.cards.resumeMs(run, cards, now);
-    run.suspension = { kind: 'execution-resumed', cards: cards && workOf(cards) };
-    this.push(run.rateSince, KIND.suspension, execution, ticket);
+    run.suspension = { kind: 'execution-resumed', cards: cards && handoverWorkOf(cards) };
+    this.push(run.rateSince, SIM_EVENT_KIND.suspension, execution, ticket);
     if (cards?.claim === undefined) this.scheduleEnd(execution, run);
     else this.shared!.awaitCode(run, cards);
   }

@@ -1,34 +1,34 @@
 import type { Config } from '../core/config/options.ts';
-import type { Effect } from '../core/effects.ts';
-import { type Event, TIMER_KINDS } from '../core/events.ts';
-import type { JobFacts } from '../core/job-facts.ts';
+import type { SchedulerEffect } from '../core/effects.ts';
+import { type SchedulerEvent, TIMER_KINDS } from '../core/events.ts';
+import type { JobMetadata } from '../core/job-metadata.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { Core } from '../core/scheduler.ts';
-import { type CoreOptions, knowsUsers } from '../core/state/state.ts';
+import { SchedulerCore } from '../core/scheduler.ts';
+import { type SchedulerOptions, schedulingDependsOnUsers } from '../core/state/state.ts';
 import { type Trace, UNKNOWN_MB } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
-import { needsWholeGpus } from './chance/gpu-habits.ts';
-import { Latencies } from './chance/latency.ts';
+import { needsWholeGpus } from './chance/gpu-usage-model.ts';
+import { LatencyModel } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
-import { KIND, PRIORITY } from './event-kinds.ts';
+import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
 import { EventHeap } from './heap.ts';
-import { sharesOf } from './shares.ts';
-import { Workload } from './workload.ts';
+import { userShareEvents } from './user-shares.ts';
+import { SimulatedUsers } from './workload.ts';
 
 /** Callbacks that see every event of a simulation and the scheduler's response, in order. */
-export interface Observer {
+export interface SimulationObserver {
   /**
    * Called before each event with its time `at`, while the scheduler has not yet seen the event.
    */
   before(at: number): void;
   /** Called after the scheduler has handled an event, with the effects that it returned. */
-  after(event: Event, effects: readonly Effect[]): void;
+  after(event: SchedulerEvent, effects: readonly SchedulerEffect[]): void;
 }
 
 /**
  * Settings of the simulator's event loop, together with those that it passes on to the scheduler.
  */
-export interface EngineOptions extends CoreOptions {
+export interface EngineOptions extends SchedulerOptions {
   /** whether to check the scheduler's state for consistency as events are handled */
   readonly check?: boolean;
   /** end the simulation once all sessions have closed, without waiting for hosts to be released */
@@ -41,10 +41,10 @@ export interface EngineOptions extends CoreOptions {
  * The event loop of one simulation: pops the next event, passes it to the scheduler, and simulates
  * the resulting effects. The events' timestamps are the only clock.
  */
-export class Engine {
-  readonly core: Core;
+export class SimulationEngine {
+  readonly core: SchedulerCore;
   readonly cluster: SimCluster;
-  readonly workload: Workload;
+  readonly workload: SimulatedUsers;
   events = 0;
   effects = 0;
   replies = 0;
@@ -54,7 +54,7 @@ export class Engine {
   private readonly check: boolean;
   private readonly endsWithUsers: boolean;
   private readonly forgetsSessions: boolean;
-  private readonly observer: Observer;
+  private readonly observer: SimulationObserver;
   private readonly gpuTypes: readonly string[];
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's facts, such as its user or its peak */
@@ -75,7 +75,7 @@ export class Engine {
     trace: Trace,
     policy: Policy,
     config: Config,
-    observer: Observer,
+    observer: SimulationObserver,
     options: EngineOptions = {},
   ) {
     this.trace = trace;
@@ -84,13 +84,13 @@ export class Engine {
     this.forgetsSessions = options.forgetsSessions ?? false;
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
-    this.core = Core.create(config, policy, { ...options, spreads: true });
+    this.core = SchedulerCore.create(config, policy, { ...options, spreads: true });
     this.readsJobs =
-      knowsUsers(this.core.state) ||
+      schedulingDependsOnUsers(this.core.state) ||
       Boolean(policy.order ?? policy.rate ?? policy.place) ||
       trace.sessions.gpuMemoryMb !== undefined;
     if (needsWholeGpus(trace, config)) this.wholeGpus = true;
-    const latencies = new Latencies(config);
+    const latencies = new LatencyModel(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(this.core.state, trace, this.heap, latencies, this.faults);
     this.randomFaults =
@@ -99,11 +99,11 @@ export class Engine {
       config.deviceExcludedPerDay > 0 ||
       config.containerCrashPerDay > 0;
     this.faults.scheduled.forEach((fault, index) => {
-      this.heap.push(fault.atMs, PRIORITY.fault, KIND.fault, index, 0);
+      this.heap.push(fault.atMs, SIM_EVENT_PRIORITY.fault, SIM_EVENT_KIND.fault, index, 0);
     });
     this.dispatch({ kind: 'cluster-started', at: 0 });
-    for (const event of sharesOf(trace, this.core.state)) this.dispatch(event);
-    this.workload = new Workload(trace, config, this.heap, latencies);
+    for (const event of userShareEvents(trace, this.core.state)) this.dispatch(event);
+    this.workload = new SimulatedUsers(trace, config, this.heap, latencies);
   }
 
   /**
@@ -131,14 +131,14 @@ export class Engine {
    * decisions until the last such event.
    */
   private hasMore(at: number): boolean {
-    return this.heap.peekAtMs() === at && this.heap.peekPriority() <= PRIORITY.cell;
+    return this.heap.peekAtMs() === at && this.heap.peekPriority() <= SIM_EVENT_PRIORITY.cell;
   }
 
   /**
    * Passes an event to the scheduler and simulates the resulting effects. Callers outside this
    * class must set `event.at` to the current simulated time.
    */
-  dispatch(event: Event): void {
+  dispatch(event: SchedulerEvent): void {
     const { at } = event;
     this.observer.before(at);
     const effects = this.core.step(event, this.isBatching || this.hasMore(at));
@@ -164,13 +164,13 @@ export class Engine {
 
   private handle(kind: number, a: number, b: number, at: number): void {
     switch (kind) {
-      case KIND.cell:
+      case SIM_EVENT_KIND.cell:
         this.cellArrives(a, b, at);
         break;
-      case KIND.released:
+      case SIM_EVENT_KIND.released:
         this.release(a, b, at);
         break;
-      case KIND.replied: {
+      case SIM_EVENT_KIND.replied: {
         const run = this.cluster.runs[a]!;
         if (run.ticket !== b) return;
         this.dispatch({
@@ -183,44 +183,44 @@ export class Engine {
         });
         break;
       }
-      case KIND.containerStarted:
+      case SIM_EVENT_KIND.containerStarted:
         this.dispatch({ kind: 'container-started', at, container: a });
         break;
-      case KIND.timer:
+      case SIM_EVENT_KIND.timer:
         // Drop an outdated idle timeout, which would stop the kernel before its checkpoint is
         // written.
         if (TIMER_KINDS[a] === 'reclaim' && at < this.cluster.checkpointedAt[b]!) return;
         this.dispatch({ kind: 'timer', at, timer: TIMER_KINDS[a]!, key: b });
         break;
-      case KIND.replicaJoined: {
+      case SIM_EVENT_KIND.replicaJoined: {
         const parts = this.cluster.joins.get(a)!;
         this.cluster.joins.delete(a);
         this.cluster.reads.delete(a);
         this.dispatch({ kind: 'replica-joined', at, container: a, ...parts });
         break;
       }
-      case KIND.sessionOpen:
+      case SIM_EVENT_KIND.sessionOpen:
         this.openSession(a, at);
         break;
-      case KIND.sessionClose:
+      case SIM_EVENT_KIND.sessionClose:
         this.dispatch({ kind: 'session-closed', at, session: a });
         break;
-      case KIND.suspended:
+      case SIM_EVENT_KIND.suspended:
         this.suspended(a, b, at);
         break;
-      case KIND.suspension: {
+      case SIM_EVENT_KIND.suspension: {
         const { ticket, suspension } = this.cluster.runs[a]!;
         // A literal that begins with a spread would get a new hidden class from V8 each time.
         if (ticket === b) this.dispatch({ at, execution: a, ticket, ...suspension! });
         break;
       }
-      case KIND.hibernated:
+      case SIM_EVENT_KIND.hibernated:
         this.hibernate(a, at);
         break;
-      case KIND.codeStarted:
-      case KIND.observed:
-      case KIND.exhausted:
-      case KIND.vacated: {
+      case SIM_EVENT_KIND.codeStarted:
+      case SIM_EVENT_KIND.observed:
+      case SIM_EVENT_KIND.exhausted:
+      case SIM_EVENT_KIND.vacated: {
         const event = this.onSharedGpu(kind, a, b, at);
         if (event !== undefined) this.dispatch(event);
         break;
@@ -230,19 +230,19 @@ export class Engine {
     }
   }
 
-  private onSharedGpu(kind: number, a: number, b: number, at: number): Event | undefined {
+  private onSharedGpu(kind: number, a: number, b: number, at: number): SchedulerEvent | undefined {
     const shared = this.cluster.shared!;
-    if (kind === KIND.vacated) return shared.vacated(a, b, at);
+    if (kind === SIM_EVENT_KIND.vacated) return shared.vacated(a, b, at);
     const run = this.cluster.runs[a]!;
     if (run.ticket !== b) return undefined;
-    if (kind === KIND.observed) return shared.observed(run, at);
+    if (kind === SIM_EVENT_KIND.observed) return shared.observed(run, at);
     const events =
-      kind === KIND.exhausted ? shared.exhausted(run, at) : shared.codeStarted(run, at);
+      kind === SIM_EVENT_KIND.exhausted ? shared.exhausted(run, at) : shared.codeStarted(run, at);
     for (const event of events) this.dispatchInBatch(event);
     return undefined;
   }
 
-  private dispatchInBatch(event: Event): void {
+  private dispatchInBatch(event: SchedulerEvent): void {
     this.isBatching = true;
     this.dispatch(event);
     this.isBatching = false;
@@ -277,7 +277,7 @@ export class Engine {
     for (const container of ended) this.dispatch({ kind: 'replica-recovering', at, container });
   }
 
-  private jobFacts(session: number, index: number): JobFacts {
+  private jobFacts(session: number, index: number): JobMetadata {
     const { sessions, cells, models, users } = this.trace;
     const dueInMs = cells.dueInMs?.[index] ?? -1;
     const peakMb = sessions.gpuMemoryMb?.[session] ?? UNKNOWN_MB;
@@ -348,38 +348,38 @@ export class Engine {
   }
 
   private handleRare(kind: number, a: number, b: number, at: number): void {
-    if (kind > KIND.fault) this.randomFault(kind, a, b, at);
+    if (kind > SIM_EVENT_KIND.fault) this.randomFault(kind, a, b, at);
     else this.handleHost(kind, a, b, at);
   }
 
   private randomFault(kind: number, a: number, b: number, at: number): void {
     this.pendingFaults--;
-    if (kind === KIND.deviceBack) {
+    if (kind === SIM_EVENT_KIND.deviceBack) {
       this.dispatch({ kind: 'device-restored', at, host: a, device: b });
     } else if (!this.strikesNobody()) {
-      if (kind === KIND.hostLoss) this.loseHost(a, at);
-      else if (kind === KIND.deviceFault) this.excludeDevice(a, b, at);
+      if (kind === SIM_EVENT_KIND.hostLoss) this.loseHost(a, at);
+      else if (kind === SIM_EVENT_KIND.deviceFault) this.excludeDevice(a, b, at);
       else this.crash(a, b, at);
     }
   }
 
   private handleHost(kind: number, a: number, b: number, at: number): void {
     switch (kind) {
-      case KIND.hostUp:
+      case SIM_EVENT_KIND.hostUp:
         this.dispatch({ kind: 'host-up', at, host: a });
         if (this.randomFaults) this.armHostFaults(a, at);
         break;
-      case KIND.hostFailed:
+      case SIM_EVENT_KIND.hostFailed:
         this.dispatch({ kind: 'host-failed', at, host: a });
         break;
-      case KIND.hostReleased:
+      case SIM_EVENT_KIND.hostReleased:
         this.dispatch({ kind: 'host-released', at, host: a });
         this.cluster.forgetHost(a);
         break;
-      case KIND.containerFailed:
+      case SIM_EVENT_KIND.containerFailed:
         this.dispatch({ kind: 'container-failed', at, container: a });
         break;
-      case KIND.yielded: {
+      case SIM_EVENT_KIND.yielded: {
         const run = this.cluster.runs[a]!;
         if (run.ticket === b) {
           this.dispatch({ kind: 'execution-yielded', at, execution: a, ticket: b });
@@ -394,18 +394,18 @@ export class Engine {
   private armHostFaults(host: number, at: number): void {
     const { hosts, hostTypes } = this.core.state;
     const { lossPerDay } = hostTypes[hosts[host]!.type]!;
-    this.later(this.faults.nextHostLossMs(host, at, lossPerDay), KIND.hostLoss, host, 0);
-    this.later(this.faults.nextDeviceExclusionMs(host, 0, at), KIND.deviceFault, host, 0);
+    this.later(this.faults.nextHostLossMs(host, at, lossPerDay), SIM_EVENT_KIND.hostLoss, host, 0);
+    this.later(this.faults.nextDeviceExclusionMs(host, 0, at), SIM_EVENT_KIND.deviceFault, host, 0);
   }
 
   private armCrash(session: number, k: number, at: number): void {
-    this.later(this.faults.nextContainerCrashMs(session, k, at), KIND.crash, session, k);
+    this.later(this.faults.nextContainerCrashMs(session, k, at), SIM_EVENT_KIND.crash, session, k);
   }
 
   private later(at: number, kind: number, a: number, b: number): void {
     if (!Number.isFinite(at)) return;
     this.pendingFaults++;
-    this.heap.push(at, PRIORITY.fault, kind, a, b);
+    this.heap.push(at, SIM_EVENT_PRIORITY.fault, kind, a, b);
   }
 
   /**
@@ -427,8 +427,13 @@ export class Engine {
     if (known.state === 'gone') return;
     const device = this.faults.excludedDevice(host, k, known.spec.gpuMillis / 1000);
     this.dispatch({ kind: 'device-excluded', at, host, device, reason: 'fault' });
-    this.later(at + DEVICE_EXCLUDED_MS, KIND.deviceBack, host, device);
-    this.later(this.faults.nextDeviceExclusionMs(host, k + 1, at), KIND.deviceFault, host, k + 1);
+    this.later(at + DEVICE_EXCLUDED_MS, SIM_EVENT_KIND.deviceBack, host, device);
+    this.later(
+      this.faults.nextDeviceExclusionMs(host, k + 1, at),
+      SIM_EVENT_KIND.deviceFault,
+      host,
+      k + 1,
+    );
   }
 
   private crash(session: number, k: number, at: number): void {

@@ -1,5 +1,5 @@
 /** The kinds of events in the simulator's heap, with the meaning of their arguments `a` and `b`. */
-export const KIND = {
+export const SIM_EVENT_KIND = {
   hostUp: 0, // argument `a` is the host id
   hostFailed: 1, // argument `a` is the host id
   hostReleased: 2, // argument `a` is the host id
@@ -32,7 +32,7 @@ export const KIND = {
  * The order of simulated events within one millisecond, lowest number first. Events that free
  * capacity come before those that request capacity, and the autoscaler runs last.
  */
-export const PRIORITY = {
+export const SIM_EVENT_PRIORITY = {
   outcome: 1,
   fault: 2,
   session: 3,

@@ -15,10 +15,10 @@ const READ = /\bexpected(Ms|PeakMb)\b/;
 const READERS = new WeakSet<Policy>();
 
 /**
- * Records that the wrapped policy `guarded` knows the future, if the original `policy` or its source
- * file mentions such a field. Returns `guarded`.
+ * Records that the wrapped policy `guarded` knows the future, if the original `policy` or its
+ * source file mentions such a field. Returns `guarded`.
  */
-export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
+export function inheritForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
   const code = fileText.replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, '');
   if (READ.test(code) || reads(policy)) READERS.add(guarded);
   return guarded;

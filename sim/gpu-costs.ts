@@ -1,12 +1,11 @@
 import type { Config } from '../core/config/options.ts';
-import type { Execute, GpuPlan } from '../core/effects.ts';
-import type { GpuWork, ProcessFacts } from '../core/state/kept.ts';
-import type { GpuHabits } from './chance/gpu-habits.ts';
-import type { Latencies } from './chance/latency.ts';
-
+import type { ExecuteCell, GpuHandoverPlan } from '../core/effects.ts';
+import type { EvictionFacts, GpuHandoverWork } from '../core/state/idle-gpu-state.ts';
+import type { SimulatedCellRun } from './cell-run.ts';
+import type { GpuUsageModel } from './chance/gpu-usage-model.ts';
+import type { LatencyModel } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import { HostDisk } from './host-disk.ts';
-import type { Run } from './run.ts';
 
 const BYTES_PER_MB = 1e6;
 
@@ -16,9 +15,9 @@ const BYTES_PER_MB = 1e6;
  */
 export class GpuCosts {
   readonly #config: Config;
-  readonly #latencies: Latencies;
+  readonly #latencies: LatencyModel;
   readonly #traits: SessionTraits;
-  readonly #habits: GpuHabits;
+  readonly #habits: GpuUsageModel;
   /** by session: number of the latest cell that ran on GPUs; -1 before the first */
   readonly #cell: Int32Array;
   /** by session: id of the container in which its latest GPU cell ran; -1 before the first */
@@ -47,9 +46,9 @@ export class GpuCosts {
   constructor(
     config: Config,
     sessions: number,
-    latencies: Latencies,
+    latencies: LatencyModel,
     traits: SessionTraits,
-    habits: GpuHabits,
+    habits: GpuUsageModel,
   ) {
     this.#config = config;
     this.#habits = habits;
@@ -67,7 +66,7 @@ export class GpuCosts {
   /**
    * Time from `now` until the cell's model is on its GPUs, including the time to free those GPUs.
    */
-  loadMs({ session, cell, container }: Execute, plan: GpuPlan, now: number): number {
+  loadMs({ session, cell, container }: ExecuteCell, plan: GpuHandoverPlan, now: number): number {
     const config = this.#config;
     const isCurrent = this.#container[session] === container;
     let ms = this.clearMs(session, plan, now);
@@ -88,7 +87,7 @@ export class GpuCosts {
   }
 
   /** Time until the other processes have freed the GPUs. They do so in parallel. */
-  clearMs(session: number, { steps, claim }: GpuPlan, now: number): number {
+  clearMs(session: number, { steps, claim }: GpuHandoverPlan, now: number): number {
     let clearMs = claim === undefined ? 0 : Math.max(0, this.#settledAt[session]! - now);
     let copyMs = 0;
     for (const { kind, of } of steps) {
@@ -126,15 +125,15 @@ export class GpuCosts {
   }
 
   /** GPU memory that a running cell uses: the size of its model, excluding CUDA contexts. */
-  runningMb({ session, cell }: Run): number {
+  runningMb({ session, cell }: SimulatedCellRun): number {
     return this.#traits.modelMb(session, cell);
   }
 
-  suspendMs(run: Run): number {
+  suspendMs(run: SimulatedCellRun): number {
     return Math.round(this.#config.parkMs + this.runningMb(run) / this.#config.parkGbPerS);
   }
 
-  resumeMs(run: Run, plan: GpuPlan | undefined, now: number): number {
+  resumeMs(run: SimulatedCellRun, plan: GpuHandoverPlan | undefined, now: number): number {
     const { unparkMs, unparkGbPerS } = this.#config;
     const clearMs = plan === undefined ? 0 : this.clearMs(run.session, plan, now);
     if (run.isQueued && plan?.start !== 'restored') return Math.round(clearMs);
@@ -173,7 +172,7 @@ export class GpuCosts {
   /**
    * Time to copy the model off the GPU after a cell, in order to save it; 0 if saving is put off.
    */
-  unloadMs({ session, cell, workMs }: Run): number {
+  unloadMs({ session, cell, workMs }: SimulatedCellRun): number {
     if (this.#config.gpuSharing === 'plain' || this.#copiesAfterReply) return 0;
     const copyMs = this.#latencies.deviceUnloadMs(this.#traits.modelMb(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
@@ -194,7 +193,7 @@ export class GpuCosts {
    * Records the end of a run on GPUs. Returns how much GPU memory the process keeps, and whether it
    * can be parked or restarted.
    */
-  released(run: Run, now: number): ProcessFacts {
+  released(run: SimulatedCellRun, now: number): EvictionFacts {
     const { session } = run;
     this.#cell[session] = run.cell;
     this.#container[session] = run.container;
@@ -206,7 +205,7 @@ export class GpuCosts {
     };
   }
 
-  #planSave({ session, cell, host, workMs }: Run, now: number): void {
+  #planSave({ session, cell, host, workMs }: SimulatedCellRun, now: number): void {
     const copyMs = this.#copyMs(session);
     const saves = this.#savesAfter(session, cell, workMs, copyMs);
     const { saveShare, saveIdleMs } = this.#config;
@@ -239,7 +238,7 @@ export class GpuCosts {
  * Converts the scheduler's plan for a cell's GPUs to the report that a real host would send.
  * Undefined if no process is parked, restarted, restored or rebuilt.
  */
-export function workOf({ start, steps }: GpuPlan): GpuWork | undefined {
+export function handoverWorkOf({ start, steps }: GpuHandoverPlan): GpuHandoverWork | undefined {
   if (steps.length === 0) return undefined;
   const parkings = steps.filter(({ kind }) => kind === 'park').length;
   const restarts = steps.filter(({ kind }) => kind === 'end').length - Number(start === 'rebuilt');

@@ -2,8 +2,8 @@ import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { gpuTimeOf } from '../traces/native/measures.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { allowsSharing, GpuHabits, needsWholeGpus } from './chance/gpu-habits.ts';
-import { Latencies } from './chance/latency.ts';
+import { allowsSharing, GpuUsageModel, needsWholeGpus } from './chance/gpu-usage-model.ts';
+import { LatencyModel } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
 
 /** What a trace's cells ask of the GPUs under one policy. */
@@ -18,8 +18,8 @@ export function gpuDemandOf(trace: Trace, policy: Policy, config: Config): GpuDe
   if (!allowsSharing(policy, config) || needsWholeGpus(trace, config))
     return { busyGpuMs: gpuTimeOf(trace).busyGpuMs, blankLoads: 0 };
   const { sessions, cells, shapes, endMs } = trace;
-  const traits = new SessionTraits(trace, new Latencies(config), config);
-  const habits = new GpuHabits(trace, config, traits);
+  const traits = new SessionTraits(trace, new LatencyModel(config), config);
+  const habits = new GpuUsageModel(trace, config, traits);
   let busyGpuMs = 0;
   let blankLoads = 0;
   let hasLoads = false;

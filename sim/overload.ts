@@ -1,7 +1,7 @@
 import { hostBoundsOf, hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import type { State } from '../core/state/state.ts';
+import type { SchedulerState } from '../core/state/state.ts';
 import { peakReservedGpus } from '../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 
@@ -18,7 +18,7 @@ function gpuCapacity(config: Config, hostTypes: readonly HostType[]): number {
 }
 
 /** Whether each open session has a cell that waits for GPUs or its kernel, and nothing runs. */
-export function everyoneWaits(state: State): boolean {
+export function everyoneWaits(state: SchedulerState): boolean {
   return state.sessions.every((session) => {
     if (session === undefined || session.state === 'closed') return true;
     const active = state.executions.slots[session.active];

@@ -2,18 +2,18 @@ import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
-import { AUTO, autoPolicy } from '../core/auto-policy.ts';
+import { AUTO_POLICY, chooseAutoPolicy } from '../core/auto-policy.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { parseConfig } from '../traces/files/config.ts';
-import { suggestion } from '../traces/files/suggest.ts';
-import { noteForesight } from './foresight.ts';
+import { didYouMeanHint } from '../traces/files/suggest.ts';
+import { inheritForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
 import { throwSite } from './policy-stack.ts';
 
-export { configFor } from './run-config.ts';
+export { buildRunConfig } from './run-config.ts';
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {
@@ -37,7 +37,8 @@ export async function resolvePolicy(
   nameOrPath: string,
   ...cluster: readonly PartialConfig[]
 ): Promise<ResolvedPolicy> {
-  if (nameOrPath === AUTO.name) return { policy: autoPolicy(...cluster), hash: '', file: '' };
+  if (nameOrPath === AUTO_POLICY.name)
+    return { policy: chooseAutoPolicy(...cluster), hash: '', file: '' };
   if (Object.hasOwn(POLICIES, nameOrPath))
     return { policy: POLICIES[nameOrPath]!, hash: '', file: '' };
   if (isPath(nameOrPath)) return loadPolicyFile(nameOrPath);
@@ -53,7 +54,7 @@ export async function resolvePolicy(
     `no policy is named "${nameOrPath}"`,
     file
       ? `Did you mean the file ${file}?`
-      : suggestion(nameOrPath, [...Object.keys(POLICIES), AUTO.name]),
+      : didYouMeanHint(nameOrPath, [...Object.keys(POLICIES), AUTO_POLICY.name]),
   );
 }
 
@@ -79,7 +80,7 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
     throw new NbosError('policy-invalid', message, '', { cause: error });
   }
   const own = checkPolicy(unwrapDefault(loaded), path);
-  const policy = noteForesight(guardPolicy(own, path), own, readFileSync(file, 'utf8'));
+  const policy = inheritForesight(guardPolicy(own, path), own, readFileSync(file, 'utf8'));
   return { policy, hash: hashWithImports(file), file };
 }
 
@@ -175,7 +176,7 @@ function checkTraits(policy: Policy, where: string): Policy {
 }
 
 /** Validates a policy object from a script, and wraps its functions with `guardPolicy`. */
-export function adoptPolicy(value: unknown): Policy {
+export function validateAndGuardPolicy(value: unknown): Policy {
   if (typeof value !== 'object' || value === null)
     throw new NbosError(
       'policy-invalid',
@@ -193,7 +194,7 @@ function checkMembers(value: object, where: string): Policy {
       throw new NbosError(
         'policy-invalid',
         `${where}: unknown member "${issue.keys[0]}"`,
-        suggestion(issue.keys[0]!, Object.keys(POLICY.shape)),
+        didYouMeanHint(issue.keys[0]!, Object.keys(POLICY.shape)),
       );
     const member = issue.path.join('.');
     const found = member in value ? '' : ', found nothing';

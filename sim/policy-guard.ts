@@ -1,7 +1,7 @@
 import { NbosError } from '../core/errors.ts';
 import type { GpuChoice, Place, Policy } from '../core/policies/policy.ts';
-import { FROM_SHARED, shared } from '../core/policies/shared.ts';
-import { noteForesight } from './foresight.ts';
+import { SHARED_POLICY_HOOK_MARK, sharedPolicy } from '../core/policies/shared.ts';
+import { inheritForesight } from './foresight.ts';
 import { throwSite } from './policy-stack.ts';
 
 const NAN_HINT =
@@ -76,9 +76,10 @@ export function guardPolicy(policy: Policy, where: string): Policy {
   for (const [name, [words, fits]] of Object.entries(RETURNS)) {
     const own = guarded[name] as Pure | undefined;
     if (own === undefined) continue;
-    if (Reflect.get(own, FROM_SHARED) === name) {
-      // Leave hooks inherited from `shared` unwrapped: the scheduler recognises them by identity.
-      guarded[name] = Reflect.get(shared, name);
+    if (Reflect.get(own, SHARED_POLICY_HOOK_MARK) === name) {
+      // Leave hooks inherited from `sharedPolicy` unwrapped: the scheduler recognises them by
+      // identity.
+      guarded[name] = Reflect.get(sharedPolicy, name);
       continue;
     }
     guarded[name] = function guardedCall(...values: never[]): unknown {
@@ -96,7 +97,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
       );
     };
   }
-  return noteForesight(guarded as unknown as Policy, policy);
+  return inheritForesight(guarded as unknown as Policy, policy);
 }
 
 function failure(error: unknown, name: string, where: string): NbosError {

@@ -1,20 +1,20 @@
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
-import { NO_JOB_FACTS } from '../core/job-facts.ts';
+import { NO_JOB_METADATA } from '../core/job-metadata.ts';
 import type { ExecutionView, Policy } from '../core/policies/policy.ts';
-import { vector } from '../core/state/resources.ts';
-import { optionsOf } from '../core/state/state.ts';
+import { resourceVector } from '../core/state/resources.ts';
+import { policyOptionsOf } from '../core/state/state.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { configFor } from './policy-file.ts';
-import { modelsOf } from './scenarios.ts';
-import { type RunResult, simulate } from './simulate.ts';
+import { buildRunConfig } from './policy-file.ts';
+import { modelSizeOptions } from './scenarios.ts';
+import { type RunResult, simulateToFolder } from './simulate.ts';
 
 /**
  * The result of one conformance check of a policy. `fault` describes the failure, or is '' on
  * success.
  */
-export interface SuiteOutcome {
+export interface ConformanceResult {
   readonly check: string;
   readonly fault: string;
 }
@@ -33,8 +33,8 @@ interface Check {
 export async function runPolicySuite(
   policy: Policy,
   signal?: AbortSignal,
-): Promise<SuiteOutcome[]> {
-  const outcomes: SuiteOutcome[] = [];
+): Promise<ConformanceResult[]> {
+  const outcomes: ConformanceResult[] = [];
   for (const { name } of CHECKS) outcomes.push(await runPolicyCheck(policy, name, signal));
   return outcomes;
 }
@@ -44,7 +44,7 @@ export async function runPolicyCheck(
   policy: Policy,
   check: string,
   signal?: AbortSignal,
-): Promise<SuiteOutcome> {
+): Promise<ConformanceResult> {
   try {
     const { run } = CHECKS.find(({ name }) => name === check)!;
     return { check, fault: await run(policy, signal) };
@@ -69,12 +69,12 @@ const MINUTE_MS = 60_000;
  * policy that never starts a cell would make the check hang.
  */
 const MAX_DAYS = 3;
-const GPU = vector(4_000, 16_000, 1_000, 16_000);
+const GPU = resourceVector(4_000, 16_000, 1_000, 16_000);
 
 function gpus(count: number) {
   const { cpuMillis, memoryMb, gpuMillis, vramMb } = GPU;
   const share = Math.max(1, count);
-  return vector(cpuMillis * share, memoryMb * share, gpuMillis * count, vramMb * count);
+  return resourceVector(cpuMillis * share, memoryMb * share, gpuMillis * count, vramMb * count);
 }
 
 /**
@@ -109,8 +109,8 @@ async function play(
   layer: PartialConfig,
 ): Promise<CheckedRun> {
   const untilMs = MAX_DAYS * 1_440 * MINUTE_MS;
-  const config = configFor(policy, { hosts: 6, minHosts: 1, bufferHosts: 1, untilMs }, layer);
-  const result = await simulate({ trace, policy, config, check: true, signal });
+  const config = buildRunConfig(policy, { hosts: 6, minHosts: 1, bufferHosts: 1, untilMs }, layer);
+  const result = await simulateToFolder({ trace, policy, config, check: true, signal });
   return { ...result, traceCells: trace.cells.count };
 }
 
@@ -131,7 +131,7 @@ const CHECKS: readonly Check[] = [
   {
     name: 'its configuration is complete and legal',
     run: (policy) => {
-      configFor(policy);
+      buildRunConfig(policy);
       return '';
     },
   },
@@ -208,7 +208,7 @@ async function starvesNoCell(policy: Policy, signal: AbortSignal | undefined): P
     [100, 1],
     [5, 23],
   ] as const) {
-    const layer = { ...site, ...modelsOf(gb), cellGpuLoad: percent / 100 };
+    const layer = { ...site, ...modelSizeOptions(gb), cellGpuLoad: percent / 100 };
     const fault = allAnswered(await play(policy, trace, signal, layer));
     if (fault !== '')
       return `at ${percent} % load, with ${gb} GB models on GPUs of 24 GB, ${fault}`;
@@ -243,7 +243,7 @@ function consistentOrder(policy: Policy): string {
       deadlineMs: id % 2 === 0 ? -1 : (10 - id) * MINUTE_MS,
     }),
   );
-  const state = policy.state?.(optionsOf(policy, {})) ?? {};
+  const state = policy.state?.(policyOptionsOf(policy, {})) ?? {};
   for (const a of views)
     for (const b of views) {
       const forth = order(a, b, state);
@@ -258,11 +258,11 @@ function consistentOrder(policy: Policy): string {
 function positiveRate(policy: Policy): string {
   const { rate } = policy;
   if (rate === undefined) return '';
-  const state = policy.state?.(optionsOf(policy, {})) ?? {};
+  const state = policy.state?.(policyOptionsOf(policy, {})) ?? {};
   for (const coRunners of [0, 1, 7])
     for (const gpuMillis of [0, 500, 1_000, 8_000, 32_000]) {
       const place = { hosts: Math.max(1, gpuMillis / 8_000), hostType: 'default', coRunners };
-      const value = rate({ ...NO_JOB_FACTS, ...place, session: 0, cell: 0, gpuMillis }, state);
+      const value = rate({ ...NO_JOB_METADATA, ...place, session: 0, cell: 0, gpuMillis }, state);
       if (!(Number.isFinite(value) && value > 0)) return `rate gave ${value}`;
     }
   return '';

@@ -3,7 +3,7 @@ import type { Config, PartialConfig } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { allowsSharing, needsWholeGpus } from './chance/gpu-habits.ts';
+import { allowsSharing, needsWholeGpus } from './chance/gpu-usage-model.ts';
 
 const NO_TURNS =
   'strictOrder switches turns off: no cell is suspended for another, and an allocation fails instead of waiting for memory that running cells hold.';
@@ -40,7 +40,7 @@ export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Tra
 }
 
 /** Warns that plain sharing is favoured on a log of jobs whose GPU memory is only assumed. */
-export function unlikeWarnings(config: Config, trace: Trace): string[] {
+export function unfairComparisonWarnings(config: Config, trace: Trace): string[] {
   const isFavoured =
     config.gpuSharing === 'plain' && needsWholeGpus(trace, { ...config, gpuSharing: 'managed' });
   if (!isFavoured) return [];

@@ -9,16 +9,16 @@ import {
 import { NbosError } from '../core/errors.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { suggestion } from '../traces/files/suggest.ts';
-import { withSizesAsGiven } from './scenarios.ts';
+import { didYouMeanHint } from '../traces/files/suggest.ts';
+import { preferGivenModelSizes } from './scenarios.ts';
 
 /**
  * Builds and validates a run's configuration. The policy's defaults override the global defaults,
- * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is one
- * replica, as in a live system.
+ * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is
+ * one replica, as in a live system.
  */
-export function configFor(policy: Policy, ...given: readonly PartialConfig[]): Config {
-  const layers = given.map(withSizesAsGiven);
+export function buildRunConfig(policy: Policy, ...given: readonly PartialConfig[]): Config {
+  const layers = given.map(preferGivenModelSizes);
   const usual = resolveConfig(policy.defaults, ...layers);
   const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
   const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;
@@ -27,7 +27,7 @@ export function configFor(policy: Policy, ...given: readonly PartialConfig[]): C
     throw new NbosError(
       'policy-unknown',
       `no placement is named "${config.placement}"`,
-      suggestion(config.placement, Object.keys(PLACEMENTS)),
+      didYouMeanHint(config.placement, Object.keys(PLACEMENTS)),
     );
   if (config.queueOrder === 'policy' && policy.order === undefined)
     throw new NbosError(
@@ -43,7 +43,7 @@ export function configFor(policy: Policy, ...given: readonly PartialConfig[]): C
     throw new NbosError(
       'config-unknown-key',
       `policyOptions: the policy ${policy.name} has no option "${unknown}"`,
-      suggestion(unknown, own),
+      didYouMeanHint(unknown, own),
     );
   if (config.replicas > 1 && !policy.replicated)
     throw new NbosError(
@@ -54,9 +54,9 @@ export function configFor(policy: Policy, ...given: readonly PartialConfig[]): C
   return config;
 }
 
-/** Merges layers of options into one, from which `configFor` makes the same configuration. */
+/** Merges layers of options into one, from which `buildRunConfig` makes the same configuration. */
 export function mergeOptions(...layers: readonly PartialConfig[]): PartialConfig {
-  const entries = layers.flatMap((layer) => Object.entries(withSizesAsGiven(layer)));
+  const entries = layers.flatMap((layer) => Object.entries(preferGivenModelSizes(layer)));
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
@@ -78,7 +78,7 @@ export function nonDefaultOptions(config: Config, policy: Policy | undefined): P
  * Applies `changes` to the options of a recorded run, for another simulation under `policy`. Leaves
  * out the recorded options that this policy or the changes rule out.
  */
-export function changedOptions(
+export function applyOptionChanges(
   policy: Policy,
   recorded: PartialConfig,
   changes: PartialConfig,

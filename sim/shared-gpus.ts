@@ -1,42 +1,52 @@
 import {
-  type GpuHost,
-  type Handover,
+  type HandoverHost,
+  type HandoverPlan,
+  type HandoverStep,
   isWorthQueuing,
   planHandover,
-  type Step,
 } from '../core/allocation/handover.ts';
-import { gpuHostOf } from '../core/allocation/host-view.ts';
-import { contextMbOf, occupiedMb, occupies, RESERVE_MB } from '../core/gpus/booking.ts';
-import { processWith } from '../core/gpus/processes.ts';
-import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
+import { handoverHostOf } from '../core/allocation/host-view.ts';
+import {
+  cudaContextMbOf,
+  DRIVER_RESERVE_MB,
+  occupiedMb,
+  occupiesGpu,
+} from '../core/gpus/booking.ts';
+import { copyProcessWith } from '../core/gpus/processes.ts';
+import { hasCudaStarted, processInContainer, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
-import type { ProcessFacts } from '../core/state/kept.ts';
-import type { State } from '../core/state/state.ts';
-import { counted } from '../core/text.ts';
-import { STREAMS, uniform } from './chance/draws.ts';
-import type { GpuHabits } from './chance/gpu-habits.ts';
-import { sharedSpeed } from './chance/gpu-load.ts';
+import type { EvictionFacts } from '../core/state/idle-gpu-state.ts';
+import type { SchedulerState } from '../core/state/state.ts';
+import { pluralize } from '../core/text.ts';
+import type { SimulatedCellRun } from './cell-run.ts';
+import { sharedGpuSpeed } from './chance/gpu-load.ts';
+import type { GpuUsageModel } from './chance/gpu-usage-model.ts';
+import { RANDOM_STREAMS, uniform } from './chance/random-draws.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
-import type { Run } from './run.ts';
 
 /**
  * What really happens on shared GPUs: how much memory each cell takes, whether it fits, and how
  * much cells slow each other. The scheduler sees none of this before a host has observed it.
  */
-export class SharedGpus {
-  readonly #state: State;
+export class SharedGpuModel {
+  readonly #state: SchedulerState;
   readonly #traits: SessionTraits;
-  readonly #habits: GpuHabits;
+  readonly #habits: GpuUsageModel;
   /** by session: the number of its GPU cells that have completed */
   readonly #cells: Uint32Array;
   /** by session: the highest memory that its host has seen it use */
   readonly #seenMb: Float64Array;
   /** by host and GPU: the runs whose code is executing */
-  readonly #running = new Map<number, Set<Run>>();
+  readonly #running = new Map<number, Set<SimulatedCellRun>>();
   /** the sessions whose model alone exceeds every GPU of their host */
   readonly #oversized = new Set<number>();
 
-  constructor(state: State, sessions: number, traits: SessionTraits, habits: GpuHabits) {
+  constructor(
+    state: SchedulerState,
+    sessions: number,
+    traits: SessionTraits,
+    habits: GpuUsageModel,
+  ) {
     this.#habits = habits;
     this.#state = state;
     this.#traits = traits;
@@ -45,49 +55,49 @@ export class SharedGpus {
   }
 
   /** The runs that are executing on the GPU of this run. The caller keeps the set up to date. */
-  runsBeside({ host, sharedGpu }: Run): Set<Run> {
+  runsBeside({ host, sharedGpu }: SimulatedCellRun): Set<SimulatedCellRun> {
     const key = host * MAX_DEVICES + sharedGpu;
     if (!this.#running.has(key)) this.#running.set(key, new Set());
     return this.#running.get(key)!;
   }
 
   /** The speed of each of the runs on one GPU, relative to a run that is alone. */
-  speedOf(runs: ReadonlySet<Run>): number {
+  speedOf(runs: ReadonlySet<SimulatedCellRun>): number {
     const { cellGpuLoad, switchingShare } = this.#state.config;
     const busy = [...runs].filter(({ load }) => load > 0);
     if (busy.length <= 1) return 1;
     // Multiply a uniform GPU load: a sum would gather rounding errors.
     const total = cellGpuLoad * busy.length || busy.reduce((sum, { load }) => sum + load, 0);
-    return sharedSpeed(total, switchingShare);
+    return sharedGpuSpeed(total, switchingShare);
   }
 
   /** The memory that the run's code takes, apart from an oversized batch. */
-  needMb(run: Run): number {
+  needMb(run: SimulatedCellRun): number {
     if (this.#habits.leavesGpuUnused(run)) return 0;
     const { seed, peakShare } = this.#state.config;
     return this.#memoryMb(
       run,
-      1 + peakShare * uniform(seed, STREAMS.peak, run.session, run.cell, 0),
+      1 + peakShare * uniform(seed, RANDOM_STREAMS.peak, run.session, run.cell, 0),
     );
   }
 
   /** The memory of the run's process from the start of the cell's code to its end. */
-  peakMb(run: Run): number {
+  peakMb(run: SimulatedCellRun): number {
     return Math.max(run.needMb, this.#heldMb(run));
   }
 
-  #heldMb(run: Run): number {
+  #heldMb(run: SimulatedCellRun): number {
     if (!this.#keepsCache(run)) return 0;
-    return processIn(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0;
+    return processInContainer(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0;
   }
 
   /** As PyTorch does, a process keeps a cell's peak as its cache. */
-  #keepsCache({ sharedGpu }: Run): boolean {
+  #keepsCache({ sharedGpu }: SimulatedCellRun): boolean {
     return sharedGpu !== -1;
   }
 
   /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */
-  #memoryMb({ session, cell, host }: Run, factor: number): number {
+  #memoryMb({ session, cell, host }: SimulatedCellRun, factor: number): number {
     const { gpuContextMb } = this.#state.config;
     const grown = Math.min(1, (this.#cells[session]! + 1) / this.#habits.growthCells(session));
     const modelMb = this.#traits.modelMb(session, cell);
@@ -104,12 +114,12 @@ export class SharedGpus {
   warnings(): string[] {
     if (this.#oversized.size === 0) return [];
     return [
-      `the model of ${counted(this.#oversized.size, 'session')} is larger than any GPU, and was taken to fill one. Check --gpu-gb, or gpuSizesMb, which is in MB and takes precedence`,
+      `the model of ${pluralize(this.#oversized.size, 'session')} is larger than any GPU, and was taken to fill one. Check --gpu-gb, or gpuSizesMb, which is in MB and takes precedence`,
     ];
   }
 
   /** Whether the run's peak fits beside what its neighbours use, or were promised. */
-  fits(run: Run): boolean {
+  fits(run: SimulatedCellRun): boolean {
     const { memoryMb } = this.#state.hosts[run.host]!.gpus[run.sharedGpu]!;
     return memoryMb === 0 || run.needMb <= this.#heldMb(run) || run.needMb <= this.roomMb(run);
   }
@@ -118,29 +128,29 @@ export class SharedGpus {
    * The GPU memory that other processes leave to the run. A CUDA context that is booked but not yet
    * created takes none.
    */
-  roomMb(run: Run): number {
+  roomMb(run: SimulatedCellRun): number {
     const { gpus, processes } = this.#state.hosts[run.host]!;
     const gpu = gpus[run.sharedGpu]!;
     const running = [...this.runsBeside(run)];
     let mb = gpu.memoryMb;
     for (const other of processes) {
-      if (other.container === run.container || !occupies(other, run.sharedGpu)) continue;
+      if (other.container === run.container || !occupiesGpu(other, run.sharedGpu)) continue;
       const theirs = running.find(({ container }) => container === other.container);
-      const isOnlyContext = !hasCuda(other) && occupiedMb(other) <= contextMbOf(gpu);
+      const isOnlyContext = !hasCudaStarted(other) && occupiedMb(other) <= cudaContextMbOf(gpu);
       mb -= Math.max(isOnlyContext ? 0 : occupiedMb(other), theirs?.needMb ?? 0);
     }
     return mb;
   }
 
   /** What a run that does not fit holds once it has taken all free memory; 0 without a context. */
-  grownMb(run: Run): number {
+  grownMb(run: SimulatedCellRun): number {
     const mb = Math.max(this.#heldMb(run), this.roomMb(run));
     return mb < this.#state.config.gpuContextMb ? 0 : mb;
   }
 
   /** The steps by which idle neighbours make room for `needMb`, or for as much as they can. */
-  planRoom(run: Run, needMb: number): Omit<Handover<TrackedProcess>, 'blockers'> {
-    const own = processIn(this.#state.hosts[run.host]!, run.container);
+  planRoom(run: SimulatedCellRun, needMb: number): Omit<HandoverPlan<TrackedProcess>, 'blockers'> {
+    const own = processInContainer(this.#state.hosts[run.host]!, run.container);
     if (own === undefined) return { steps: [], isShort: true };
     const claim = { needMb, spareMb: 0 };
     const { steps, isShort } = planHandover(this.#hostOf(run), own, [run.sharedGpu], claim);
@@ -148,46 +158,46 @@ export class SharedGpus {
   }
 
   /** The steps by which idle neighbours keep the reserve free beside the run. None is ended. */
-  planReserve(run: Run): readonly Step<TrackedProcess>[] {
-    const own = processIn(this.#state.hosts[run.host]!, run.container);
-    const spareMb = this.peakMb(run) + RESERVE_MB;
+  planReserve(run: SimulatedCellRun): readonly HandoverStep<TrackedProcess>[] {
+    const own = processInContainer(this.#state.hosts[run.host]!, run.container);
+    const spareMb = this.peakMb(run) + DRIVER_RESERVE_MB;
     if (own === undefined || run.needMb === 0 || spareMb <= this.roomMb(run)) return [];
     const host = this.#hostOf(run);
     const processes = host.processes.map((each) =>
-      each.isBusy && each !== own ? processWith(each, { canPark: false }) : each,
+      each.isBusy && each !== own ? copyProcessWith(each, { canPark: false }) : each,
     );
     const claim = { needMb: 0, spareMb };
     const { steps } = planHandover({ ...host, processes }, own, [run.sharedGpu], claim);
     return steps.filter(({ of }) => of !== own);
   }
 
-  isWorthQueuing(run: Run): boolean {
-    const own = processIn(this.#state.hosts[run.host]!, run.container);
+  isWorthQueuing(run: SimulatedCellRun): boolean {
+    const own = processInContainer(this.#state.hosts[run.host]!, run.container);
     const { sharedGpu, needMb, isQueued } = run;
     return own !== undefined && isWorthQueuing(this.#hostOf(run), own, sharedGpu, needMb, isQueued);
   }
 
   /** The run's host as its agent sees it, with the present size of the running cells. */
-  #hostOf(run: Run): GpuHost<TrackedProcess> {
+  #hostOf(run: SimulatedCellRun): HandoverHost<TrackedProcess> {
     const host = this.#state.hosts[run.host]!;
     const running = [...this.runsBeside(run)];
     const processes = host.processes.map((each) => {
       const theirs = running.find(({ container }) => container === each.container);
       return theirs === undefined
         ? each
-        : processWith(each, { keptMb: Math.max(each.keptMb, theirs.needMb) });
+        : copyProcessWith(each, { keptMb: Math.max(each.keptMb, theirs.needMb) });
     });
-    return gpuHostOf(this.#state, host, processes);
+    return handoverHostOf(this.#state, host, processes);
   }
 
   /** Observes the run's memory, and returns the highest that its session has shown so far. */
-  observe(run: Run): number {
+  observe(run: SimulatedCellRun): number {
     this.#seenMb[run.session] = Math.max(this.#seenMb[run.session]!, this.peakMb(run));
     return this.#seenMb[run.session]!;
   }
 
   /** Counts a completed GPU cell, and returns the memory that its process keeps. */
-  completed(run: Run, { canPark, canRestart }: ProcessFacts): ProcessFacts {
+  completed(run: SimulatedCellRun, { canPark, canRestart }: EvictionFacts): EvictionFacts {
     const peakMb = this.observe(run);
     const usedMb = Math.max(0, this.#memoryMb(run, 1) - this.#state.config.gpuContextMb);
     const hasCache = this.#keepsCache(run) && !this.#habits.emptiesCache(run);

@@ -1,9 +1,9 @@
-import { Output, type OutputOptions } from './record/output.ts';
+import { type OutputOptions, SimulationReportWriter } from './record/output.ts';
 import { type RunResult, runSimulation, type SimulationOptions } from './simulation.ts';
 
 export type { RunResult, RunTimings } from './simulation.ts';
 
-/** The arguments of `simulate`: those of the simulation, and the folder for its reports. */
+/** The arguments of `simulateToFolder`: those of the simulation, and the folder for its reports. */
 export interface SimulateOptions extends SimulationOptions, OutputOptions {}
 
 /**
@@ -11,6 +11,6 @@ export interface SimulateOptions extends SimulationOptions, OutputOptions {}
  * same trace, policy, configuration and seed give the same reports, byte for byte.
  * @throws NbosError as `runSimulation`; file-exists, file-unwritable
  */
-export function simulate(options: SimulateOptions): Promise<RunResult> {
-  return runSimulation(options, () => new Output(options));
+export function simulateToFolder(options: SimulateOptions): Promise<RunResult> {
+  return runSimulation(options, () => new SimulationReportWriter(options));
 }

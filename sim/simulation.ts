@@ -3,21 +3,21 @@ import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { stoodStillMs } from '../core/state/execution.ts';
-import type { State } from '../core/state/state.ts';
-import { counted } from '../core/text.ts';
-import { type Oracle, oracleOf } from '../traces/inspect/oracle.ts';
-import { NoteList } from '../traces/native/notes.ts';
+import { totalSuspendedMs } from '../core/state/execution.ts';
+import type { SchedulerState } from '../core/state/state.ts';
+import { pluralize } from '../core/text.ts';
+import { type IdealGpuUsage, idealGpuUsageOf } from '../traces/inspect/oracle.ts';
+import { ImportNoteList } from '../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { withAmpleHosts } from './ample-hosts.ts';
-import { Engine } from './engine.ts';
-import { fitToCluster } from './fit.ts';
+import { SimulationEngine } from './engine.ts';
+import { fitToCluster } from './fit-to-cluster.ts';
 import { gpuDemandOf } from './gpu-demand.ts';
 import { everyoneWaits, overloadWarnings } from './overload.ts';
-import { policyWarnings, unlikeWarnings } from './policy-warnings.ts';
-import { type Explained, Recorder, type RecorderTargets } from './record/recorder.ts';
+import { policyWarnings, unfairComparisonWarnings } from './policy-warnings.ts';
+import { type ExplainedDecision, Recorder, type RecorderTargets } from './record/recorder.ts';
 import type { EndedRun } from './record/reports.ts';
-import { type Summary, summarize } from './record/summary.ts';
+import { type RunSummary, summarize } from './record/summary.ts';
 
 /** Number of events between progress reports and checks of the abort signal. */
 const SLICE = 20_000;
@@ -32,7 +32,7 @@ const MAX_YEARS = 200;
 export interface SimulationOptions {
   readonly trace: Trace;
   readonly policy: Policy;
-  /** the full configuration, as `configFor` makes it */
+  /** the full configuration, as `buildRunConfig` makes it */
   readonly config: Config;
   /** whether to check the scheduler's state for consistency as events are handled (slow) */
   readonly check?: boolean;
@@ -55,8 +55,8 @@ export interface SimulationOptions {
 /** Receives what a run records: a folder of reports, or the chart of a page. */
 export interface RunOutput {
   /** Returns the receivers of the rows that are produced while the run goes on. */
-  open(config: Config, oracle: Oracle, traceEndMs: number): RecorderTargets;
-  close(run: EndedRun, summary: Summary): void;
+  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderTargets;
+  close(run: EndedRun, summary: RunSummary): void;
   finish?(outcome: Readonly<Record<string, unknown>>): void;
   abort?(): void;
 }
@@ -74,7 +74,7 @@ export interface RunTimings extends Readonly<Record<string, number>> {
  */
 export interface RunResult {
   /** the row of summary.csv by column name */
-  readonly summary: Summary;
+  readonly summary: RunSummary;
   readonly warnings: readonly string[];
   /**
    * notes on cells that no single host could hold, and that were therefore dropped, shrunk, spread
@@ -84,7 +84,7 @@ export interface RunResult {
   readonly timings: RunTimings;
   readonly events: number;
   readonly effects: number;
-  readonly explanation: readonly Explained[];
+  readonly explanation: readonly ExplainedDecision[];
 }
 
 /**
@@ -101,28 +101,31 @@ export async function runSimulation(
   const { policy } = options;
   const config = withAmpleHosts(options.config, options.trace);
   checkRunnable(policy, config, options.trace);
-  const notes = new NoteList();
+  const notes = new ImportNoteList();
   const trace = fitToCluster(options.trace, policy, config, notes);
   const { busyGpuMs, blankLoads } = gpuDemandOf(trace, policy, config);
   if (blankLoads > 0 && !options.importNotes?.some(({ code }) => code === 'gpu-load-missing')) {
-    const message = `a GPU load is drawn for ${counted(blankLoads, 'cell')} without gpu_utilization_pct`;
+    const message = `a GPU load is drawn for ${pluralize(blankLoads, 'cell')} without gpu_utilization_pct`;
     notes.add('gpu-load-missing', message, '', blankLoads);
   }
   const warnings = overloadWarnings(trace, policy, config, notes.list(), busyGpuMs);
-  warnings.push(...policyWarnings(policy, config, trace), ...unlikeWarnings(config, trace));
+  warnings.push(
+    ...policyWarnings(policy, config, trace),
+    ...unfairComparisonWarnings(config, trace),
+  );
   for (const warning of warnings) options.onWarning?.(warning);
-  const oracle = oracleOf(trace);
+  const oracle = idealGpuUsageOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);
   const speeds = hostTypesOf(config).flatMap(({ gpus, speed }) => (gpus > 0 ? speed : []));
   const fastest = speeds.some((speed) => speed !== 1)
-    ? oracleOf(trace, Math.max(...speeds))
+    ? idealGpuUsageOf(trace, Math.max(...speeds))
     : undefined;
   const output = createOutput();
   try {
     const targets = output.open(config, fastest ?? oracle, traceEndMs);
     const { counts } = options;
     const recorder = new Recorder(trace, config, traceEndMs, { ...targets, counts });
-    const engine = new Engine(trace, policy, config, recorder, {
+    const engine = new SimulationEngine(trace, policy, config, recorder, {
       facts: targets.events !== undefined || options.explain !== undefined,
       explain: options.explain ?? null,
       check: options.check ?? false,
@@ -163,7 +166,7 @@ export async function runSimulation(
  * The time by which the trace's sessions have all closed and its cells would all have run without
  * waiting, or the time limit `untilMs` if that comes first.
  */
-function traceEndOf(trace: Trace, oracle: Oracle, { untilMs }: Config): number {
+function traceEndOf(trace: Trace, oracle: IdealGpuUsage, { untilMs }: Config): number {
   const endMs = Math.max(trace.endMs, oracle.timesMs.at(-1) ?? 0);
   const cutMs = untilMs > 0 ? Math.min(untilMs, endMs) : endMs;
   if (cutMs <= MAX_YEARS * YEAR_MS) return cutMs;
@@ -219,7 +222,7 @@ function checkRunnable(policy: Policy, config: Config, trace: Trace): void {
 }
 
 async function drive(
-  engine: Engine,
+  engine: SimulationEngine,
   recorder: Recorder,
   config: Config,
   options: SimulationOptions,
@@ -248,12 +251,12 @@ async function drive(
  * Whether only waiting work is left, as when hosts keep failing to come up and are requested for
  * ever. Checked when a whole slice of events had no submission and no reply.
  */
-function isStuck({ workload, core }: Engine): boolean {
+function isStuck({ workload, core }: SimulationEngine): boolean {
   return workload.isExhausted && everyoneWaits(core.state);
 }
 
 function isAnswered(
-  engine: Engine,
+  engine: SimulationEngine,
   recorder: Recorder,
   explain: { readonly session: number; readonly cell: number },
 ): boolean {
@@ -270,7 +273,7 @@ function isAnswered(
  * When the simulation ended: at its last event, or at the time limit `untilMs` if some sessions had
  * not closed by then.
  */
-function endOf(state: State, trace: Trace, config: Config): number {
+function endOf(state: SchedulerState, trace: Trace, config: Config): number {
   let closed = 0;
   for (const session of state.sessions) if (session?.state === 'closed') closed++;
   return closed < trace.sessions.count ? Math.max(state.now, config.untilMs) : state.now;
@@ -281,7 +284,7 @@ function endOf(state: State, trace: Trace, config: Config): number {
  * unfinished although the run had no time limit.
  */
 function closeRun(
-  engine: Engine,
+  engine: SimulationEngine,
   recorder: Recorder,
   config: Config,
   cutAt: number,
@@ -294,7 +297,7 @@ function closeRun(
     const run = engine.cluster.runs[execution.slot];
     if (run === undefined || run.ticket !== execution.ticket) return 0;
     const ms = Math.min(cutAt, run.endAt) - Math.min(cutAt, run.startAt);
-    return ms - stoodStillMs(execution, cutAt);
+    return ms - totalSuspendedMs(execution, cutAt);
   });
   const stuck = recorder.unfinished - before;
   if (stuck === 0 || config.untilMs > 0) return [];

@@ -1,7 +1,7 @@
 import type { Config } from '../core/config/options.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import type { Latencies } from './chance/latency.ts';
-import { KIND, PRIORITY } from './event-kinds.ts';
+import type { LatencyModel } from './chance/latency.ts';
+import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
 import type { EventHeap } from './heap.ts';
 
 /**
@@ -10,18 +10,18 @@ import type { EventHeap } from './heap.ts';
  * replay, cells are submitted at their times in the trace, even if earlier cells are unanswered.
  * The event heap holds at most one submission per session.
  */
-export class Workload {
+export class SimulatedUsers {
   /** for each session: the submission time, in ms, of its most recently scheduled cell */
   readonly submittedAt: Float64Array;
   /** number of cells, over all sessions, that have reached the scheduler so far */
   submitted = 0;
   private readonly trace: Trace;
   private readonly heap: EventHeap;
-  private readonly latencies: Latencies;
+  private readonly latencies: LatencyModel;
   private readonly open: boolean;
   private opened = 0;
 
-  constructor(trace: Trace, config: Config, heap: EventHeap, latencies: Latencies) {
+  constructor(trace: Trace, config: Config, heap: EventHeap, latencies: LatencyModel) {
     this.trace = trace;
     this.heap = heap;
     this.latencies = latencies;
@@ -89,16 +89,22 @@ export class Workload {
     if (this.opened === this.trace.sessions.count) return;
     const session = this.opened++;
     const at = this.trace.sessions.startMs[session]!;
-    this.heap.push(Math.max(0, at), PRIORITY.session, KIND.sessionOpen, session, 0);
+    this.heap.push(
+      Math.max(0, at),
+      SIM_EVENT_PRIORITY.session,
+      SIM_EVENT_KIND.sessionOpen,
+      session,
+      0,
+    );
   }
 
   private submit(session: number, cell: number, at: number, notBefore: number): void {
     this.submittedAt[session] = at;
     const arrives = Math.max(notBefore, at + this.latencies.gatewayHopMs(session, cell, 1));
-    this.heap.push(arrives, PRIORITY.cell, KIND.cell, session, cell);
+    this.heap.push(arrives, SIM_EVENT_PRIORITY.cell, SIM_EVENT_KIND.cell, session, cell);
   }
 
   private close(session: number, at: number): void {
-    this.heap.push(at, PRIORITY.close, KIND.sessionClose, session, 0);
+    this.heap.push(at, SIM_EVENT_PRIORITY.close, SIM_EVENT_KIND.sessionClose, session, 0);
   }
 }

@@ -229,15 +229,15 @@ const LIFECYCLE = 'live/gateway/kernels/lifecycle/';
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS = [
   /^core\/(backoff|kernels\/resizing)\.ts$/,
-  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|losses|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/,
-  /^core\/state\/(must-stay|resources|room-to-adopt|session)\.ts$/,
+  /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|losses|process-pins|summaries)|gateway\/(limits|kernels\/(execute-request|start-request))))\.ts$/,
+  /^core\/state\/(must-stay|resources|adoption-capacity|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,
 ];
 
 test('the state machine of a kernel does no I/O, and calls no other part of the gateway', () => {
   const isInside = (path: string): boolean => path.startsWith(LIFECYCLE);
   const files = ALL.filter(
-    ({ path }) => isInside(path) || /gateway\/kernels\/(kernel|life)\.ts$/.test(path),
+    ({ path }) => isInside(path) || /gateway\/kernels\/(kernel|lifecycle-state)\.ts$/.test(path),
   );
   assert.ok(files.length > 10);
   const wrong = files.flatMap((source) => [

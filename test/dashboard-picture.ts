@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { minBy } from '../core/min-by.ts';
-import { readMemoryCourse } from '../experiments/report/memory-course.ts';
+import { readMemoryTimeline } from '../experiments/report/memory-timeline.ts';
 import { untilTrue } from './live/stacks/dashboard-page.ts';
 import { PROJECT_ROOT } from './skip.ts';
 import { launchChromium } from './support/chromium.ts';
@@ -11,7 +11,7 @@ import { launchChromium } from './support/chromium.ts';
 const run = process.argv[2] ?? 'results/server/day/auto';
 
 // The picture shows full GPUs, with as many running, idle and parked notebooks as can be had.
-const { hour } = minBy(await readMemoryCourse(run), ({ gb }) => [
+const { hour } = minBy(await readMemoryTimeline(run), ({ gb }) => [
   -Math.min(gb.running, gb.idle, gb.parked) * (gb.running + gb.idle - gb.waiting),
 ])!;
 const words = [join(PROJECT_ROOT, 'dist/cli/main.js'), 'view', run, '--json'];

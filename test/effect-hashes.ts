@@ -6,15 +6,15 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Effect } from '../core/effects.ts';
-import type { Event } from '../core/events.ts';
+import type { SchedulerEffect } from '../core/effects.ts';
+import type { SchedulerEvent } from '../core/events.ts';
 import { eventLine } from '../core/record/journal.ts';
-import { Core } from '../core/scheduler.ts';
+import { SchedulerCore } from '../core/scheduler.ts';
 import {
   type JournalPart,
+  journalPartPolicy,
   parseJournal,
-  policyOf,
-  whyNotRepeated,
+  whyReplayDiverges,
 } from '../experiments/fidelity/journal.ts';
 import { KINDS, type Watcher } from './random-play.ts';
 import { PROJECT_ROOT } from './skip.ts';
@@ -25,7 +25,7 @@ const RUNS_PER_ROUND = KINDS.reduce((sum, [, , , share]) => sum + share, 0);
 /** The hash of all effects that `play` shows to its watcher, or the error that it throws. */
 function hashOf(play: (watch: Watcher) => void): string {
   const hash = createHash('sha256');
-  const watch = (event: Event, effects: readonly Effect[]): void => {
+  const watch = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     // A reply holds the scheduler's whole record of the cell, whose layout is no decision.
     const { decided } = eventLine(event, effects);
     const others = effects.filter(({ kind }) => kind !== 'reply');
@@ -42,8 +42,8 @@ function hashOf(play: (watch: Watcher) => void): string {
 function replay(part: JournalPart, watch: Watcher): void {
   const { config, start, lines } = part;
   const core = start.snapshot
-    ? Core.restore(start.snapshot, config, policyOf(part))
-    : Core.create(config, policyOf(part));
+    ? SchedulerCore.restore(start.snapshot, config, journalPartPolicy(part))
+    : SchedulerCore.create(config, journalPartPolicy(part));
   for (const line of lines) if (line.t === 'event') watch(line.event, core.step(line.event));
 }
 
@@ -56,7 +56,7 @@ for (const name of readdirSync(DATA, { recursive: true, encoding: 'utf8' }).sort
   const text = name.endsWith('.ndjson') ? readFileSync(join(DATA, name), 'utf8') : '';
   if (!text.startsWith('{"t":"start"')) continue;
   for (const part of await parseJournal(text, name)) {
-    const verdict = whyNotRepeated(part) === '' ? 'repeats' : 'opens from its record';
+    const verdict = whyReplayDiverges(part) === '' ? 'repeats' : 'opens from its record';
     console.log(`journal\t${name}\t${hashOf((watch) => replay(part, watch))}\t${verdict}`);
   }
 }

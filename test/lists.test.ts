@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../core/config/options.ts';
 import { ERROR_CODES } from '../core/errors.ts';
-import { REASONS, REFUSALS } from '../core/reasons.ts';
+import { DELAY_REASONS, HOST_REFUSALS } from '../core/reasons.ts';
 import { sources } from './source-files.ts';
 
 const PROGRAM = sources().filter(({ path }) => !path.startsWith('test/'));
@@ -32,14 +32,14 @@ test('every error code is thrown', () => {
 // words such as 'draining' and 'prewarmed' also name states.
 test('every reason is given to some cell', () => {
   const given = (code: string): string =>
-    `(\\b(noteReason|reject|giveUp|awaitTurn)\\([^;]*|\\breason(:| =) |: Reason \\{((?!\\n\\})[^])*)'${code}'`;
-  assert.equal(unused(REASONS, 'core/reasons.ts', given), []);
+    `(\\b(recordDelayReason|rejectExecution|giveUp|queueSuspendedCell)\\([^;]*|\\breason(:| =) |: DelayReason \\{((?!\\n\\})[^])*)'${code}'`;
+  assert.equal(unused(DELAY_REASONS, 'core/reasons.ts', given), []);
 });
 
 test('every refusal is returned for some host', () => {
   const returned = (code: string): string =>
-    `: Refusal \\| null \\{((?!\\n\\})[^])*return '${code}'|\\brefusal = '${code}'`;
-  assert.equal(unused(REFUSALS, 'core/reasons.ts', returned), []);
+    `: HostRefusal \\| null \\{((?!\\n\\})[^])*return '${code}'|\\brefusal = '${code}'`;
+  assert.equal(unused(HOST_REFUSALS, 'core/reasons.ts', returned), []);
 });
 
 test.run();

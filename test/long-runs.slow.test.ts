@@ -1,16 +1,16 @@
 // time-limit: 900 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Effect } from '../core/effects.ts';
-import type { Event } from '../core/events.ts';
-import { refusalOf } from '../core/hosts/admission.ts';
-import { whyNotMoved } from '../core/kernels/moves.ts';
+import type { SchedulerEffect } from '../core/effects.ts';
+import type { SchedulerEvent } from '../core/events.ts';
+import { hostRefusalOf } from '../core/hosts/admission.ts';
+import { whyNotMoved } from '../core/kernels/migrations.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import type { Core } from '../core/scheduler.ts';
+import type { SchedulerCore } from '../core/scheduler.ts';
 import { type Execution, isUnderWay } from '../core/state/execution.ts';
-import { Engine, type Observer } from '../sim/engine.ts';
-import { configFor } from '../sim/policy-file.ts';
+import { SimulationEngine, type SimulationObserver } from '../sim/engine.ts';
+import { buildRunConfig } from '../sim/policy-file.ts';
 import { synthesize } from '../traces/synthesize/index.ts';
 import { Dice } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
@@ -21,7 +21,7 @@ const COUNT = seedCount(15);
 const SLICE = 400;
 
 /** Half a day of 40 notebooks on hosts that fail often, with an operator who moves and drains. */
-function heavyRun(policy: Policy, seed: number, observer: Observer): Engine {
+function heavyRun(policy: Policy, seed: number, observer: SimulationObserver): SimulationEngine {
   const dice = new Dice(seed);
   const hosts = dice.of([1, 3, 12, 12]);
   const faults = {
@@ -34,13 +34,13 @@ function heavyRun(policy: Policy, seed: number, observer: Observer): Engine {
   };
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
   const shape = { hosts: Math.max(hosts, replicas), fixed: dice.chance(20) };
-  const config = configFor(policy, { ...faults, ...shape, replicas, seed });
+  const config = buildRunConfig(policy, { ...faults, ...shape, replicas, seed });
   const trace = synthesize({ profile: 'adobe-15s', sessions: 40, hours: 12, seed });
-  return new Engine(trace, policy, config, observer);
+  return new SimulationEngine(trace, policy, config, observer);
 }
 
 /** What an operator may do at any time; a host that is lost or released is left alone. */
-function operate(engine: Engine, dice: Dice): void {
+function operate(engine: SimulationEngine, dice: Dice): void {
   const { state } = engine.core;
   const at = state.now;
   const host = dice.between(0, Math.max(0, state.hosts.length - 1));
@@ -57,7 +57,7 @@ function operate(engine: Engine, dice: Dice): void {
   else if (kind === 4) engine.dispatch({ kind: 'kernel-stored', at, session, on: dice.chance(60) });
 }
 
-const NOBODY: Observer = { before: () => undefined, after: () => undefined };
+const NOBODY: SimulationObserver = { before: () => undefined, after: () => undefined };
 
 for (const policy of Object.values(POLICIES)) {
   test(`${policy.name}: ${COUNT} half days of heavy faults from seed ${FIRST_SEED}`, () => {
@@ -83,14 +83,14 @@ for (const policy of Object.values(POLICIES)) {
 }
 
 /** Finds a cell that starts on a silent host, or while its kernel's last one may run on one. */
-class SilentRuns implements Observer {
-  core: Core | undefined;
+class SilentRuns implements SimulationObserver {
+  core: SchedulerCore | undefined;
   readonly faults: string[] = [];
   met = 0;
 
   before(): void {}
 
-  after(_: Event, effects: readonly Effect[]): void {
+  after(_: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     if (this.core === undefined) return;
     const { hosts, executions } = this.core.state;
     const silent = executions.slots.filter(
@@ -125,21 +125,21 @@ test('while hosts are silent for long, no kernel gets a second running cell', ()
 });
 
 /** Every question that commands and pages ask of the scheduler. */
-function askEverything({ state }: Core): void {
+function askEverything({ state }: SchedulerCore): void {
   for (const session of state.sessions) {
     if (session === undefined || session.state === 'closed') continue;
     for (const replica of session.replicas.keys())
       for (const host of [-1, 0, 1, 2]) whyNotMoved(state, session, replica, host);
     const execution = state.executions.slots[session.active];
     if (execution === undefined) continue;
-    for (const host of state.hosts) refusalOf(state, host, session, execution, true);
+    for (const host of state.hosts) hostRefusalOf(state, host, session, execution, true);
   }
 }
 
 test('questions between events change nothing that is decided later', () => {
   const effectsOf = (policy: Policy, seed: number, asks: boolean): string[] => {
     const lines: string[] = [];
-    const after = (event: Event, effects: readonly Effect[]): void => {
+    const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
       const plain = effects.map((effect) => ({ ...effect, execution: undefined }));
       lines.push(`${event.at} ${event.kind} ${JSON.stringify(plain)}`);
     };
@@ -154,16 +154,16 @@ test('questions between events change nothing that is decided later', () => {
 });
 
 /** The longest time that one and the same cell, or kernel, was first in its queue. */
-class LongestHead implements Observer {
+class LongestHead implements SimulationObserver {
   cellMs = 0;
   kernelMs = 0;
   private cell = { id: -1, since: 0 };
   private kernel = { id: -1, since: 0 };
-  core: Core | undefined;
+  core: SchedulerCore | undefined;
 
   before(): void {}
 
-  after({ at }: Event): void {
+  after({ at }: SchedulerEvent): void {
     const state = this.core?.state;
     if (state === undefined) return;
     const cell = state.queue.oldest()?.id ?? -1;
@@ -183,9 +183,15 @@ test('on a crowded cluster whoever is first is served before long', () => {
   for (const policy of Object.values(POLICIES)) {
     for (const seed of [1, 2, 3]) {
       const trace = synthesize({ profile: 'adobe-15s', sessions: 40, hours: 12, seed });
-      const config = configFor(policy, { hosts, fixed: true, starvationMs, replicas: 1, seed });
+      const config = buildRunConfig(policy, {
+        hosts,
+        fixed: true,
+        starvationMs,
+        replicas: 1,
+        seed,
+      });
       const heads = new LongestHead();
-      const engine = new Engine(trace, policy, config, heads);
+      const engine = new SimulationEngine(trace, policy, config, heads);
       heads.core = engine.core;
       while (engine.advance(10_000, Number.POSITIVE_INFINITY));
       const { firstCell, startMs, endMs } = trace.sessions;

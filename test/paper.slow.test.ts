@@ -2,9 +2,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../core/policies/index.ts';
-import { configFor } from '../sim/policy-file.ts';
-import type { Summary } from '../sim/record/summary.ts';
-import { simulate } from '../sim/simulate.ts';
+import { buildRunConfig } from '../sim/policy-file.ts';
+import type { RunSummary } from '../sim/record/summary.ts';
+import { simulateToFolder } from '../sim/simulate.ts';
 import { synthesizeDemo } from '../traces/synthesize/index.ts';
 
 /** The claims of Carver et al. (ASPLOS 2026) that a simulation can show, as orderings. */
@@ -15,17 +15,19 @@ const MIN_COLD_START_MS = 5_000;
 
 /** Made once, since it takes as long as a run. */
 const TRACES = new Map(SEEDS.map((seed) => [seed, synthesizeDemo({ seed })]));
-const runs = new Map<string, Promise<Summary>>();
+const runs = new Map<string, Promise<RunSummary>>();
 
 /** The summary of a policy on the workload of a seed; each is run once. */
-function run(name: string, seed: number, replicas?: number): Promise<Summary> {
+function run(name: string, seed: number, replicas?: number): Promise<RunSummary> {
   const key = `${name} ${seed} ${replicas}`;
   let known = runs.get(key);
   if (known === undefined) {
     const policy = POLICIES[name]!;
     const layer = replicas === undefined ? {} : { replicas };
-    const config = configFor(policy, CLUSTER, { seed }, layer);
-    known = simulate({ trace: TRACES.get(seed)!, policy, config }).then(({ summary }) => summary);
+    const config = buildRunConfig(policy, CLUSTER, { seed }, layer);
+    known = simulateToFolder({ trace: TRACES.get(seed)!, policy, config }).then(
+      ({ summary }) => summary,
+    );
     runs.set(key, known);
   }
   return known;
@@ -37,7 +39,7 @@ function claim(title: string, check: (seed: number) => Promise<void>): void {
   });
 }
 
-const of = (summary: Summary, column: string): number => {
+const of = (summary: RunSummary, column: string): number => {
   const value = summary[column];
   assert.type(value, 'number', `${column} of ${summary['policy']}`);
   return value as number;

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert';
-import type { Effect } from '../core/effects.ts';
-import type { Event } from '../core/events.ts';
-import { tctOf } from '../core/record/cell-row.ts';
-import { isUnderWay, STEP } from '../core/state/execution.ts';
-import type { State } from '../core/state/state.ts';
-import { Engine, type Observer } from '../sim/engine.ts';
+import type { SchedulerEffect } from '../core/effects.ts';
+import type { SchedulerEvent } from '../core/events.ts';
+import { taskCompletionMs } from '../core/record/cell-row.ts';
+import { CELL_STEP_INDEX, isUnderWay } from '../core/state/execution.ts';
+import type { SchedulerState } from '../core/state/state.ts';
+import { SimulationEngine, type SimulationObserver } from '../sim/engine.ts';
 import { AgentLedgers } from './agent-ledgers.ts';
 import {
   Dice,
@@ -26,18 +26,18 @@ const MAX_EVENTS = 200_000;
 const LONGEST_RUN_MS = 7 * 24 * 3_600_000;
 
 /** Sees each step of a run. A run that is watched skips the costly checks of the invariants. */
-export type Watcher = Observer['after'];
+export type Watcher = SimulationObserver['after'];
 
 /** Counts over all runs of this process. */
 export const counts = { suspensions: 0 };
 
 function newEngine(
   { trace, policy, config }: RandomRun,
-  observer: Observer,
+  observer: SimulationObserver,
   watch: Watcher | undefined,
-): Engine {
+): SimulationEngine {
   const options = { check: watch === undefined, facts: true };
-  return new Engine(
+  return new SimulationEngine(
     trace,
     policy,
     config,
@@ -47,12 +47,12 @@ function newEngine(
 }
 
 /** Checks what a client sees: each cell answered once, and its delays add up. */
-class Client implements Observer {
+class Client implements SimulationObserver {
   readonly answered = new Set<string>();
 
   before(): void {}
 
-  after(event: Event, effects: readonly Effect[]): void {
+  after(event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== 'reply') continue;
       const { session, cell, execution } = effect;
@@ -60,14 +60,21 @@ class Client implements Observer {
       assert.not.ok(this.answered.has(`${session}/${cell}`), `${name} is answered twice`);
       this.answered.add(`${session}/${cell}`);
       const tct = event.at - execution.submittedAt;
-      assert.is(tctOf(execution), tct, `${name}: steps ${execution.steps} do not add up to ${tct}`);
+      assert.is(
+        taskCompletionMs(execution),
+        tct,
+        `${name}: steps ${execution.steps} do not add up to ${tct}`,
+      );
       for (const ms of execution.steps) assert.ok(ms >= 0, `${name}: steps ${execution.steps}`);
     }
   }
 }
 
 /** Fails a run that does not end. The autoscaler's periodic timer alone is no sign of that. */
-function checkBounded({ events, core }: Engine, { scaleIntervalMs }: RandomRun['config']): void {
+function checkBounded(
+  { events, core }: SimulationEngine,
+  { scaleIntervalMs }: RandomRun['config'],
+): void {
   const ticks = Math.min(core.state.now, LONGEST_RUN_MS) / scaleIntervalMs;
   assert.ok(events - ticks < MAX_EVENTS, `still going on after ${events} events`);
 }
@@ -94,12 +101,12 @@ export function runWithAgents(drawn: RandomRun, watch?: Watcher): void {
 export function runWithFairShare(
   drawn: RandomRun,
   watch?: Watcher,
-  prepare?: (engine: Engine) => void,
+  prepare?: (engine: SimulationEngine) => void,
 ): void {
   const { trace, config } = drawn;
   const serving = new SuspensionsServe();
   const client = new Client();
-  const after = (event: Event, effects: readonly Effect[]): void => {
+  const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     client.after(event, effects);
     if (event.at > 0) serving.after(engine.core.state, event, effects);
     for (const effect of effects) {
@@ -109,12 +116,12 @@ export function runWithFairShare(
       const { steps, slowedMs } = effect.execution;
       // The end of a slowed run and its slowdown are rounded separately.
       const roundingMs = config.gpuSharing === 'none' ? 0 : 1;
-      const errorMs = Math.abs(steps[STEP.run]! - slowedMs - durationMs!);
+      const errorMs = Math.abs(steps[CELL_STEP_INDEX.run]! - slowedMs - durationMs!);
       assert.ok(errorMs <= roundingMs, `session ${effect.session}: run time is off by ${errorMs}`);
       counts.suspensions += effect.execution.suspensions;
     }
   };
-  const engine: Engine = newEngine(drawn, { before() {}, after }, watch);
+  const engine: SimulationEngine = newEngine(drawn, { before() {}, after }, watch);
   prepare?.(engine);
   markBackground(engine, (session, cell) => (session + cell + config.seed) % 5 === 0);
   const dice = new Dice(config.seed);
@@ -156,7 +163,7 @@ export function runAsNewSite(drawn: RandomRun, watch?: Watcher): void {
   });
 }
 
-function checkDrained(state: State): void {
+function checkDrained(state: SchedulerState): void {
   const { totals } = state;
   assert.is(state.queue.size, 0, 'executions wait for GPUs');
   assert.is(state.placementQueue.size, 0, 'kernels wait for hosts');

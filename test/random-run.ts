@@ -1,15 +1,15 @@
-import { autoPolicy } from '../core/auto-policy.ts';
+import { chooseAutoPolicy } from '../core/auto-policy.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
-import { hash4 } from '../core/hash.ts';
+import { hashFourIntegers } from '../core/hash.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
-import { fair } from '../core/policies/fair.ts';
+import { fairPolicy } from '../core/policies/fair.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy, PolicyAction } from '../core/policies/policy.ts';
-import { type ResourceVector, vector, vectorForGpus } from '../core/state/resources.ts';
-import { configFor } from '../sim/policy-file.ts';
+import { type ResourceVector, resourceVector, vectorForGpus } from '../core/state/resources.ts';
+import { buildRunConfig } from '../sim/policy-file.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
-import { NoteList } from '../traces/native/notes.ts';
+import { ImportNoteList } from '../traces/native/import-notes.ts';
 import { fitToHosts } from '../traces/native/oversize.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
@@ -33,7 +33,7 @@ export class Dice {
 
   /** An integer from `min` to `max`. */
   between(min: number, max: number): number {
-    return min + (hash4(this.seed, this.drawn++, 77, 0) % (max - min + 1));
+    return min + (hashFourIntegers(this.seed, this.drawn++, 77, 0) % (max - min + 1));
   }
 
   chance(percent: number): boolean {
@@ -54,7 +54,7 @@ export function randomRun(seed: number): RandomRun {
   // Reservation with the drawn options of reclamation covers culling-saved.
   const drawn = Object.values(POLICIES).filter(
     (each) =>
-      each !== fair &&
+      each !== fairPolicy &&
       each.name !== 'culling-saved' &&
       !each.backfills &&
       !each.defaults.gpuSharing,
@@ -63,7 +63,7 @@ export function randomRun(seed: number): RandomRun {
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;
   const hostTypes = randomHostTypes(dice, replicas);
   const faulty = dice.chance(60);
-  const config = configFor(policy, {
+  const config = buildRunConfig(policy, {
     ...randomCluster(dice, hostTypes, replicas),
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
@@ -72,7 +72,7 @@ export function randomRun(seed: number): RandomRun {
     seed,
   });
   const trace = randomTrace(dice, hostTypes, config);
-  return { trace: fitToHosts(trace, hostTypes, 'clip', new NoteList()), policy, config };
+  return { trace: fitToHosts(trace, hostTypes, 'clip', new ImportNoteList()), policy, config };
 }
 
 /**
@@ -83,7 +83,7 @@ export function randomGpuRun(seed: number): RandomRun {
   const policy = POLICIES['notebookos']!;
   const replicas = dice.of([1, 3]);
   const gpusPerHost = dice.of([2, 4, 8]);
-  const config = configFor(policy, {
+  const config = buildRunConfig(policy, {
     ...randomGpus(dice),
     gpuMemory: 'kept',
     // Where memory suffices for some only, scheduler and agent may end different processes.
@@ -111,12 +111,12 @@ export function randomGpuRun(seed: number): RandomRun {
 /** Users who crowd a few hosts and take turns, with short slices and all faults. */
 export function randomFairShareRun(seed: number): RandomRun {
   const dice = new Dice(seed);
-  const policy = dice.of([fair, fair, fair, RESTLESS]);
+  const policy = dice.of([fairPolicy, fairPolicy, fairPolicy, RESTLESS]);
   const replicas = dice.of([1, 3]);
   const gpusPerHost = dice.of([1, 2, 4, 8]);
   const users = ['ann', 'bob', 'cy'];
   const numbers = (values: number[]) => Object.fromEntries(users.map((u) => [u, dice.of(values)]));
-  const config = configFor(policy, {
+  const config = buildRunConfig(policy, {
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
     ...(dice.chance(50) ? randomFaults(dice) : {}),
@@ -176,12 +176,12 @@ export function randomSharingRun(seed: number): RandomRun {
 export function randomNewSiteRun(seed: number): RandomRun {
   const dice = new Dice(seed ^ 0x517e);
   const cluster = { hosts: dice.of([1, 1, 2, 3]), fixed: true, gpusPerHost: dice.of([1, 2, 4]) };
-  const policy = autoPolicy(cluster);
+  const policy = chooseAutoPolicy(cluster);
   const gpuSizesMb = Array.from({ length: cluster.gpusPerHost }, () =>
     dice.of([8_000, 24_000, 24_000]),
   );
-  const config = configFor(policy, cluster, dice.chance(30) ? randomFaults(dice) : {}, {
-    hostTypes: [{ ...hostTypesOf(configFor(policy, cluster))[0]!, gpuSizesMb }],
+  const config = buildRunConfig(policy, cluster, dice.chance(30) ? randomFaults(dice) : {}, {
+    hostTypes: [{ ...hostTypesOf(buildRunConfig(policy, cluster))[0]!, gpuSizesMb }],
     replicas: cluster.hosts === 3 ? 3 : 1,
     parking: dice.chance(80),
     parkedMb: dice.of([-1, -1, 8_000, 30_000]),
@@ -220,7 +220,7 @@ export function randomGangRun(seed: number): RandomRun {
     SUSPENDING,
   ]);
   const hostTypes = randomHostTypes(dice, 1);
-  const config = configFor(policy, {
+  const config = buildRunConfig(policy, {
     ...randomCluster(dice, hostTypes, 1),
     ...randomScheduling(dice, policy),
     ...randomLatencies(dice),
@@ -456,7 +456,7 @@ function randomTrace(dice: Dice, hostTypes: readonly HostType[], config: Config)
 
 function gpuMillis(dice: Dice, largest: number): ResourceVector {
   const needsNone = largest === 0 || dice.chance(8);
-  if (needsNone) return vector(dice.between(0, 4_000), dice.between(0, 16_000), 0, 0);
+  if (needsNone) return resourceVector(dice.between(0, 4_000), dice.between(0, 16_000), 0, 0);
   if (dice.chance(25)) return vectorForGpus(dice.of([100, 250, 500, 700]));
   return vectorForGpus(1000 * dice.between(1, largest));
 }

@@ -1,13 +1,13 @@
 import type { Config } from '../core/config/options.ts';
-import type { Effect, Execute, ResumeExecution } from '../core/effects.ts';
-import type { Event } from '../core/events.ts';
+import type { ExecuteCell, ResumeExecution, SchedulerEffect } from '../core/effects.ts';
+import type { SchedulerEvent } from '../core/events.ts';
 import { usedMbOf } from '../core/gpus/processes.ts';
 import { POLICIES } from '../core/policies/index.ts';
-import { Core } from '../core/scheduler.ts';
-import { type Execution, STEPS } from '../core/state/execution.ts';
+import { SchedulerCore } from '../core/scheduler.ts';
+import { CELL_STEPS, type Execution } from '../core/state/execution.ts';
 import type { TrackedProcess } from '../core/state/gpu.ts';
-import { vector, vectorForGpus } from '../core/state/resources.ts';
-import { configFor } from '../sim/policy-file.ts';
+import { resourceVector, vectorForGpus } from '../core/state/resources.ts';
+import { buildRunConfig } from '../sim/policy-file.ts';
 import { parseSettings } from './scenario-settings.ts';
 
 const EVICTIONS = ['trim', 'park', 'end'];
@@ -48,7 +48,7 @@ const EVICTIONS = ['trim', 'park', 'end'];
  * AT is in seconds. The invariants are checked after each command.
  */
 export function runScenario(text: string): string {
-  let core: Core | undefined;
+  let core: SchedulerCore | undefined;
   const blocks: string[] = [];
   for (const block of text.trim().split(/\n\n+/)) {
     const commands = block.split('\n----')[0]!;
@@ -66,14 +66,14 @@ export function runScenario(text: string): string {
   return `${blocks.join('\n\n')}\n`;
 }
 
-function newCore(command: string): Core {
+function newCore(command: string): SchedulerCore {
   const [, name, ...settings] = command.split(' ');
   const policy = POLICIES[name!]!;
-  const config: Config = configFor(policy, parseSettings(settings));
-  return Core.create(config, policy, { facts: true });
+  const config: Config = buildRunConfig(policy, parseSettings(settings));
+  return SchedulerCore.create(config, policy, { facts: true });
 }
 
-function step(core: Core, command: string): string[] {
+function step(core: SchedulerCore, command: string): string[] {
   const lines: string[] = [];
   try {
     for (const effect of core.step(eventOf(core, command), command.endsWith(' more')))
@@ -85,7 +85,7 @@ function step(core: Core, command: string): string[] {
   return lines;
 }
 
-function eventOf(core: Core, command: string): Event {
+function eventOf(core: SchedulerCore, command: string): SchedulerEvent {
   const [seconds, word, first, second, third, ...rest] = command.split(' ');
   const at = Math.round(Number(seconds) * 1000);
   const id = Number(first);
@@ -180,19 +180,19 @@ function eventOf(core: Core, command: string): Event {
 }
 
 /** The session's process that has had GPUs. */
-function processOf({ state }: Core, session: number): TrackedProcess {
+function processOf({ state }: SchedulerCore, session: number): TrackedProcess {
   return state.hosts
     .flatMap(({ processes }) => processes)
     .find((each) => each.session === session && each.devices !== 0)!;
 }
 
 function reportOf(
-  core: Core,
+  core: SchedulerCore,
   at: number,
   session: number,
   keptMb: number,
   words: unknown[],
-): Event {
+): SchedulerEvent {
   const { container, cards } = processOf(core, session);
   const canPark = !words.includes('unparkable');
   const canRestart = !words.includes('pinned');
@@ -201,7 +201,7 @@ function reportOf(
 }
 
 /** What only a live system sends. */
-function liveEventOf(core: Core, command: string): Event {
+function liveEventOf(core: SchedulerCore, command: string): SchedulerEvent {
   const [seconds, word, first, second, third] = command.split(' ');
   const at = Math.round(Number(seconds) * 1000);
   const id = Number(first);
@@ -243,7 +243,7 @@ function liveEventOf(core: Core, command: string): Event {
   }
 }
 
-function adoptionOf(command: string): Event {
+function adoptionOf(command: string): SchedulerEvent {
   const [seconds, word, first, second, third, fourth, ...rest] = command.split(' ');
   const at = Math.round(Number(seconds) * 1000);
   const session = Number(first);
@@ -275,7 +275,7 @@ function adoptionOf(command: string): Event {
 }
 
 /** All of the time since `execute` was the run. */
-function runParts(core: Core, session: number, at: number) {
+function runParts(core: SchedulerCore, session: number, at: number) {
   const execution = core.state.executions.slots[core.state.sessions[session]!.active]!;
   const runMs = at - execution.executedAt;
   const parts = { stateReadMs: 0, electionMs: 0, deviceLoadMs: 0, deviceUnloadMs: 0 };
@@ -283,10 +283,10 @@ function runParts(core: Core, session: number, at: number) {
 }
 
 function needOf(gpus: string) {
-  return gpus === '0' ? vector(1000, 1000, 0, 0) : vectorForGpus(1000 * Number(gpus));
+  return gpus === '0' ? resourceVector(1000, 1000, 0, 0) : vectorForGpus(1000 * Number(gpus));
 }
 
-function shown(effect: Effect): string[] {
+function shown(effect: SchedulerEffect): string[] {
   switch (effect.kind) {
     case 'provision-host':
       return [`provision host ${effect.host}`];
@@ -337,7 +337,7 @@ function shown(effect: Effect): string[] {
 }
 
 /** The cell's share of a GPU, and what its neighbours do for it. */
-function handover({ session, cards }: Execute | ResumeExecution): string[] {
+function handover({ session, cards }: ExecuteCell | ResumeExecution): string[] {
   const { claim, steps = [] } = cards ?? {};
   const evictions = steps.filter(({ kind, of }) => of !== session && EVICTIONS.includes(kind));
   return [
@@ -346,7 +346,7 @@ function handover({ session, cards }: Execute | ResumeExecution): string[] {
   ];
 }
 
-function gpuMemory({ state }: Core): string[] {
+function gpuMemory({ state }: SchedulerCore): string[] {
   return state.hosts.flatMap(({ id, processes }) =>
     processes.map(({ session, cards, keptMb, state: place }) => {
       const gpus = cards.join('+') || 'none';
@@ -356,12 +356,14 @@ function gpuMemory({ state }: Core): string[] {
 }
 
 function outcome({ reason, immediate, attempt, steps }: Readonly<Execution>): string {
-  const spent = STEPS.map((step, at) => (steps[at] === 0 ? '' : ` ${step} ${steps[at]! / 1000}`));
+  const spent = CELL_STEPS.map((step, at) =>
+    steps[at] === 0 ? '' : ` ${step} ${steps[at]! / 1000}`,
+  );
   const tries = attempt === 1 ? '' : ` attempt ${attempt}`;
   return `${reason}${immediate ? ' (immediate)' : ''}${tries}${spent.join('')}`;
 }
 
-function coreState({ state }: Core): string[] {
+function coreState({ state }: SchedulerCore): string[] {
   const hosts = state.hosts.map(({ id, state: place, idle, allocated, subscribed, ...host }) => {
     const gpus = [idle, allocated, subscribed].map((part) => part.gpuMillis / 1000).join('/');
     const reserved = host.reservedFor === -1 ? '' : `, reserved for ${host.reservedFor}`;

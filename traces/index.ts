@@ -12,11 +12,17 @@ export {
 } from './formats/import-options.ts';
 export { type LoadedTrace, type LoadOptions, loadTrace } from './formats/load.ts';
 export { readOpenbNodes } from './formats/openb.ts';
-export { type CheckResult, checkTrace, type Finding } from './inspect/check.ts';
+export { checkTrace, type TraceCheckResult, type TraceFinding } from './inspect/check.ts';
 export { type CellInput, type SessionInput, TraceBuilder, type TraceMeta } from './native/build.ts';
 export { fitToHosts, type OversizePolicy } from './native/oversize.ts';
 export { mean, quantileSorted, sortedCopy } from './native/quantiles.ts';
 export type { CellColumns, ImportNote, SessionColumns, Trace } from './native/trace.ts';
-export { type WriteOptions, writeNativeTrace } from './native/writer.ts';
-export { ReportTable, RunFolder, type RunRecord, readReport, readRun } from './runs/run-folder.ts';
-export { readTable, type Table, type TableRow } from './tables/table.ts';
+export { type NativeWriteOptions, writeNativeTrace } from './native/writer.ts';
+export {
+  ReportTable,
+  RunFolder,
+  type RunMetadata,
+  readReport,
+  readRun,
+} from './runs/run-folder.ts';
+export { readTable, type TableReadResult, type TableRow } from './tables/table.ts';

@@ -1,11 +1,11 @@
 import { signal } from '@preact/signals';
-import { isHeldUp } from '../core/status/notebook-state.ts';
+import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import type { MigrateAnswer } from '../live/api/admin-types.ts';
-import { ask } from './ask.ts';
 import { Dialog } from './dialog.tsx';
-import { status } from './follow.ts';
-import { view } from './model/model.ts';
+import { requestGateway } from './gateway-request.ts';
+import { shownView } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';
+import { systemStatus } from './status-polling.ts';
 
 /** Something that a user can do to a notebook. */
 interface Action {
@@ -24,7 +24,7 @@ interface Action {
 const kernel = (id: string): string => `api/kernels/${encodeURIComponent(id)}`;
 const own = (id: string): string => `nbos/kernels/${encodeURIComponent(id)}`;
 
-const isOthers = (row: NotebookRow): boolean => row.user !== status.value?.user?.id;
+const isOthers = (row: NotebookRow): boolean => row.user !== systemStatus.value?.user?.id;
 
 const ACTIONS = {
   interrupt: {
@@ -36,10 +36,10 @@ const ACTIONS = {
           'keep their current values.',
     losesHeld: false,
     whyNot: ({ state }) =>
-      state.is === 'running' || isHeldUp(state) ? '' : 'No cell is running or waiting.',
+      state.is === 'running' || isNotebookStalled(state) ? '' : 'No cell is running or waiting.',
     doing: 'Interrupting …',
     run: async (id) => {
-      await ask(`${kernel(id)}/interrupt`, 'POST');
+      await requestGateway(`${kernel(id)}/interrupt`, 'POST');
       return 'Kernel interrupted.';
     },
   },
@@ -53,7 +53,7 @@ const ACTIONS = {
     whyNot: (row) => (row.kernel?.job ? 'Start a job again with nbos run.' : ''),
     doing: 'Restarting …',
     run: async (id) => {
-      await ask(`${kernel(id)}/restart`, 'POST');
+      await requestGateway(`${kernel(id)}/restart`, 'POST');
       return 'Kernel restarted.';
     },
   },
@@ -70,7 +70,7 @@ const ACTIONS = {
     doing: 'Moving …',
     run: async (id, to) => {
       const wanted = to === '' ? {} : { to };
-      const moved = await ask<MigrateAnswer>(`${own(id)}/migrate`, 'POST', wanted);
+      const moved = await requestGateway<MigrateAnswer>(`${own(id)}/migrate`, 'POST', wanted);
       return `Moved a replica from ${moved.from} to ${moved.to}.`;
     },
   },
@@ -83,7 +83,7 @@ const ACTIONS = {
     whyNot: (row) => row.kernel?.noSleep ?? '',
     doing: 'Hibernating …',
     run: async (id) => {
-      await ask(`${own(id)}/sleep`, 'POST', { force: true });
+      await requestGateway(`${own(id)}/sleep`, 'POST', { force: true });
       return 'Kernel hibernated.';
     },
   },
@@ -99,7 +99,7 @@ const ACTIONS = {
     whyNot: () => '',
     doing: 'Shutting down …',
     run: async (id) => {
-      await ask(`${kernel(id)}?stop`, 'DELETE');
+      await requestGateway(`${kernel(id)}?stop`, 'DELETE');
       return 'Kernel shut down.';
     },
   },
@@ -107,7 +107,7 @@ const ACTIONS = {
 type Name = keyof typeof ACTIONS;
 
 /** An action that the user took on this page, shown in the notebook's row and under Activity. */
-export interface Deed {
+export interface UserAction {
   readonly number: number;
   readonly at: number;
   readonly id: string;
@@ -122,18 +122,18 @@ const MAX_DEEDS = 100;
 /** How long a notebook's row shows a success message. Failures do not expire. */
 const TOLD_MS = 60_000;
 /** The actions that the user has taken on this page, newest first. */
-export const deeds = signal<readonly Deed[]>([]);
+export const userActions = signal<readonly UserAction[]>([]);
 const asked = signal<{ name: Name; row: NotebookRow } | undefined>(undefined);
 
 async function act(name: Name, row: NotebookRow, target: string): Promise<void> {
   const { doing, run, title } = ACTIONS[name];
   const { id, name: notebook } = row;
-  const number = (deeds.value[0]?.number ?? 0) + 1;
-  const notify = (state: Deed['state'], text: string): void => {
-    const others = deeds.value.filter((deed) => deed.number !== number);
+  const number = (userActions.value[0]?.number ?? 0) + 1;
+  const notify = (state: UserAction['state'], text: string): void => {
+    const others = userActions.value.filter((deed) => deed.number !== number);
     const isRecorded = state !== 'failed' && name !== 'move' && isOthers(row);
     const deed = { number, at: Date.now(), id, name: notebook, text, state, isRecorded };
-    deeds.value = [deed, ...others].slice(0, MAX_DEEDS);
+    userActions.value = [deed, ...others].slice(0, MAX_DEEDS);
   };
   notify('doing', doing);
   try {
@@ -145,11 +145,11 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
 }
 
 /** The result of the user's last action on a notebook. */
-export function Outcome({ id }: { id: string }) {
-  const last = deeds.value.find((each) => each.id === id);
+export function LastActionResult({ id }: { id: string }) {
+  const last = userActions.value.find((each) => each.id === id);
   const isOld = last?.state === 'done' && Date.now() - last.at > TOLD_MS;
   // Hide the action's result while a past moment is shown: it would contradict the state shown.
-  const deed = isOld || view.value?.isPast ? undefined : last;
+  const deed = isOld || shownView.value?.isPast ? undefined : last;
   return (
     <small role="status" class={deed === undefined ? 'hidden' : `outcome ${deed.state}`}>
       {deed?.text}
@@ -158,7 +158,7 @@ export function Outcome({ id }: { id: string }) {
 }
 
 /** The buttons that interrupt, restart, move, hibernate or shut down a notebook's kernel. */
-export function Actions({ row }: { row: NotebookRow }) {
+export function KernelActionButtons({ row }: { row: NotebookRow }) {
   return (
     <div class="actions">
       {(Object.keys(ACTIONS) as Name[]).map((name) => {
@@ -186,7 +186,7 @@ function forget(): void {
 }
 
 /** Confirmation dialog for an action. `hosts` are the possible migration targets. */
-export function Question({ hosts }: { hosts: readonly string[] }) {
+export function ActionConfirmDialog({ hosts }: { hosts: readonly string[] }) {
   const question = asked.value;
   if (question === undefined) return null;
   const { name, row } = question;

@@ -1,24 +1,30 @@
 import { signal } from '@preact/signals';
-import { type Deed, deeds } from './actions.tsx';
-import { interventionLine, KINDS, type Kind, type Line, linesOf } from './happenings.ts';
+import { type UserAction, userActions } from './actions.tsx';
+import {
+  ACTIVITY_FILTERS,
+  type ActivityFilter,
+  type ActivityLine,
+  activityLinesOf,
+  interventionLine,
+} from './activity-log.ts';
 import { useInterventions } from './interventions.ts';
-import type { Happening } from './model/view.ts';
-import { clockText } from './moments.ts';
-import { choose } from './state.tsx';
+import type { ActivityEvent } from './model/view.ts';
+import { toggleNotebookSelection } from './state-badge.tsx';
+import { clockText } from './time-format.ts';
 
 const SHOWN_LINES = 100;
 const wanted = signal('');
-const kind = signal<Kind>('all');
+const kind = signal<ActivityFilter>('all');
 
 /** The activity log: events with their reasons, newest first. */
-export function Activity({
+export function ActivityLog({
   happenings,
   until,
   open,
   viewer,
 }: {
   /** undefined while the page is loading */
-  happenings: readonly Happening[] | undefined;
+  happenings: readonly ActivityEvent[] | undefined;
   /** the past moment that the page shows, if any */
   until: number | undefined;
   /** ids of the open notebooks, whose names are clickable in the log */
@@ -28,9 +34,9 @@ export function Activity({
 }) {
   const actions = [
     ...useInterventions().map(interventionLine),
-    ...deeds.value.filter(({ isRecorded }) => !isRecorded).map(ofDeed),
+    ...userActions.value.filter(({ isRecorded }) => !isRecorded).map(ofDeed),
   ].filter(({ at }) => until === undefined || at <= until);
-  const lines = [...linesOf(happenings ?? []), ...actions]
+  const lines = [...activityLinesOf(happenings ?? []), ...actions]
     .filter((line) => kind.value === 'all' || line.kind === kind.value)
     .filter(({ user = '', name, text }) =>
       `${user} ${name} ${text}`.toLowerCase().includes(wanted.value),
@@ -45,10 +51,10 @@ export function Activity({
           aria-label="Kind of activity"
           value={kind.value}
           onChange={({ currentTarget }) => {
-            kind.value = currentTarget.value as Kind;
+            kind.value = currentTarget.value as ActivityFilter;
           }}
         >
-          {Object.entries(KINDS).map(([value, title]) => (
+          {Object.entries(ACTIVITY_FILTERS).map(([value, title]) => (
             <option key={value} value={value}>
               {title}
             </option>
@@ -76,7 +82,11 @@ export function Activity({
               {!open.has(line.notebook) ? (
                 <b>{line.name}</b>
               ) : (
-                <button type="button" class="plain" onClick={() => choose(line.notebook)}>
+                <button
+                  type="button"
+                  class="plain"
+                  onClick={() => toggleNotebookSelection(line.notebook)}
+                >
                   {line.name}
                 </button>
               )}{' '}
@@ -89,7 +99,7 @@ export function Activity({
   );
 }
 
-function ofDeed({ number, at, id, name, text: told, state }: Deed): Line {
+function ofDeed({ number, at, id, name, text: told, state }: UserAction): ActivityLine {
   const isBad = state === 'failed';
   const text = `– ${told}`;
   return { key: `deed ${number}`, at, kind: 'deeds', notebook: id, name, text, isBad };

@@ -1,18 +1,25 @@
 import { batch, computed, effect, signal } from '@preact/signals';
 import type { PageParameter } from '../live/api/page-address.ts';
-import { chart, chosen, chosenCell, isOver, moment, span } from './model/model.ts';
+import {
+  chartData,
+  chartSpanMs,
+  isFinishedRun,
+  selectedCell,
+  selectedMoment,
+  selectedNotebookId,
+} from './model/model.ts';
 
 /** Keeps the browser's address equal to what the page shows, in both directions. */
 
 const PAGES = ['dashboard', 'people', 'hosts'] as const;
 export type PageName = (typeof PAGES)[number];
 /** The page that the user has chosen; undefined for the user's first page. */
-export const page = signal<PageName | undefined>(undefined);
+export const selectedPage = signal<PageName | undefined>(undefined);
 
 /** Whether the gateway serves JupyterLab. Ordinary users then start on their home page. */
-export const hasLab = document.getElementById('page')?.hasAttribute('data-lab') === true;
+export const hasJupyterLab = document.getElementById('page')?.hasAttribute('data-lab') === true;
 
-export const RANGES = [
+export const CHART_RANGES = [
   { key: '10min', ms: 600_000, title: '10 minutes' },
   { key: '1h', ms: 3_600_000, title: '1 hour' },
   { key: '1d', ms: 86_400_000, title: '1 day' },
@@ -29,20 +36,21 @@ const MAX_MOMENT_MS = 8.64e15;
 const seeksBusiest = signal(false);
 
 /** The address of what the page shows. It is absolute, because the page's base may hold a key. */
-export const address = computed(() => {
-  const end = isOver.value && !seeksBusiest.value ? 'end' : undefined;
+export const currentAddress = computed(() => {
+  const end = isFinishedRun.value && !seeksBusiest.value ? 'end' : undefined;
   // An administrator's link must not lead a student to the home page.
-  const namesDashboard = hasLab && (moment.value !== undefined || chosen.value !== '');
-  return addressOf({
-    page: page.value ?? (namesDashboard ? 'dashboard' : undefined),
-    at: moment.value === undefined ? end : Math.round(moment.value),
-    range: RANGES.find(({ ms }) => ms === span.value)?.key,
-    notebook: chosen.value || undefined,
-    cell: chosen.value === '' ? undefined : chosenCell.value,
+  const namesDashboard =
+    hasJupyterLab && (selectedMoment.value !== undefined || selectedNotebookId.value !== '');
+  return pageAddressOf({
+    page: selectedPage.value ?? (namesDashboard ? 'dashboard' : undefined),
+    at: selectedMoment.value === undefined ? end : Math.round(selectedMoment.value),
+    range: CHART_RANGES.find(({ ms }) => ms === chartSpanMs.value)?.key,
+    notebook: selectedNotebookId.value || undefined,
+    cell: selectedNotebookId.value === '' ? undefined : selectedCell.value,
   });
 });
 
-export function addressOf(
+export function pageAddressOf(
   shown: { [Name in PageParameter]?: string | number | undefined },
 ): string {
   const url = new URL(location.pathname, location.href);
@@ -52,44 +60,45 @@ export function addressOf(
 }
 
 /** Shows what `href` names, in place of all earlier choices. */
-export function show(href: string): void {
+export function navigateTo(href: string): void {
   const query = new URL(href).searchParams;
   const numberAt = (name: PageParameter): number | undefined => {
     const text = query.get(name) ?? '';
     return /^\d+$/.test(text) && Number(text) <= MAX_MOMENT_MS ? Number(text) : undefined;
   };
   batch(() => {
-    page.value = PAGES.find((each) => each === query.get('page'));
-    moment.value = numberAt('at');
-    span.value = RANGES.find(({ key }) => key === query.get('range'))?.ms;
-    chosen.value = query.get('notebook') ?? '';
-    chosenCell.value = numberAt('cell');
-    seeksBusiest.value = moment.value === undefined && query.get('at') !== 'end';
+    selectedPage.value = PAGES.find((each) => each === query.get('page'));
+    selectedMoment.value = numberAt('at');
+    chartSpanMs.value = CHART_RANGES.find(({ key }) => key === query.get('range'))?.ms;
+    selectedNotebookId.value = query.get('notebook') ?? '';
+    selectedCell.value = numberAt('cell');
+    seeksBusiest.value = selectedMoment.value === undefined && query.get('at') !== 'end';
   });
 }
 
 /** The properties of a link within the page, which needs no reload. */
-export function linkTo(href: string) {
+export function linkPropsFor(href: string) {
   const onClick = (event: MouseEvent): void => {
     if (event.ctrlKey || event.metaKey || event.shiftKey) return;
     event.preventDefault();
-    show(href);
+    navigateTo(href);
   };
   return { href, onClick };
 }
 
 /** Shows what the address names, and from then on writes each choice into the history. */
-export function followAddress(): void {
+export function syncWithBrowserHistory(): void {
   const read = (): void => {
-    show(location.href);
-    history.replaceState(null, '', address.value);
+    navigateTo(location.href);
+    history.replaceState(null, '', currentAddress.value);
   };
   read();
   addEventListener('popstate', read);
   effect(() => {
-    const href = address.value;
+    const href = currentAddress.value;
     const write = (): void => {
-      if (address.peek() !== location.href) history.pushState(null, '', address.peek());
+      if (currentAddress.peek() !== location.href)
+        history.pushState(null, '', currentAddress.peek());
     };
     const timer = setTimeout(
       write,
@@ -99,11 +108,11 @@ export function followAddress(): void {
   });
   // The cluster is empty at the end of a run.
   effect(() => {
-    const { value: lines } = chart;
-    if (!isOver.value || !seeksBusiest.value || lines?.isLoading !== false) return;
-    moment.value ??= lines.times[lines.bound.indexOf(Math.max(...lines.bound))]! * 1000;
+    const { value: lines } = chartData;
+    if (!isFinishedRun.value || !seeksBusiest.value || lines?.isLoading !== false) return;
+    selectedMoment.value ??= lines.times[lines.bound.indexOf(Math.max(...lines.bound))]! * 1000;
     seeksBusiest.value = false;
-    history.replaceState(null, '', address.peek());
+    history.replaceState(null, '', currentAddress.peek());
   });
 }
 

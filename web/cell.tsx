@@ -1,14 +1,19 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
-import { REFUSALS } from '../core/reasons.ts';
-import { isFailure } from '../core/status/outcome.ts';
-import { outcomeLabel, STATE_WORDS } from '../core/status/words.ts';
+import { HOST_REFUSALS } from '../core/reasons.ts';
+import { isFailureOutcome } from '../core/status/outcome.ts';
+import { outcomeLabel, STATE_LABELS } from '../core/status/state-labels.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
+import {
+  type CellPhase,
+  cellWaitAndOutcomeText,
+  STEP_LABELS,
+  waitTimeText,
+} from './display-text.ts';
 import type { CellView } from './model/view.ts';
-import { Output } from './output.tsx';
-import { type Part, STEP_WORDS, timeText, wayText } from './words.ts';
+import { CellOutputView } from './output.tsx';
 
-const PARTS: Readonly<Record<Part, string>> = {
+const PARTS: Readonly<Record<CellPhase, string>> = {
   wait: 'waiting',
   prepare: 'preparing',
   run: 'your code',
@@ -27,7 +32,7 @@ interface CellProps {
 }
 
 /** One cell: its steps from submission to reply, why it waited, and its output. */
-export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
+export function CellDetails({ cell, record, path, isFirst, isChosen }: CellProps) {
   const { state, outcome = { is: 'unknown' }, steps } = cell;
   const hasBegun = state?.is !== 'waiting' || steps.some(({ step }) => step === 'run');
   const code = (record?.code ?? '').trim();
@@ -49,12 +54,12 @@ export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
       }}
     >
       <summary>
-        <span class={`status ${state?.is ?? (isFailure(outcome) ? 'failed' : '')}`}>
-          {state ? STATE_WORDS[state.is] : outcomeLabel(outcome)}
+        <span class={`status ${state?.is ?? (isFailureOutcome(outcome) ? 'failed' : '')}`}>
+          {state ? STATE_LABELS[state.is] : outcomeLabel(outcome)}
         </span>
         <span class="number">cell {cell.cell}</span>
         <code>{line}</code>
-        <span class="time">{timeText(total)}</span>
+        <span class="time">{waitTimeText(total)}</span>
       </summary>
       {isShown.value && (
         <>
@@ -65,9 +70,9 @@ export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
             </pre>
           )}
           <Way cell={cell} total={total} />
-          <p>{wayText(cell)}</p>
+          <p>{cellWaitAndOutcomeText(cell)}</p>
           {cell.refusals.length > 0 && <Refusals cell={cell} />}
-          {path !== '' && hasBegun && <Output path={path} isOpen={state !== undefined} />}
+          {path !== '' && hasBegun && <CellOutputView path={path} isOpen={state !== undefined} />}
         </>
       )}
     </details>
@@ -76,8 +81,8 @@ export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
 
 /** A stacked bar of the cell's step durations, with a legend. */
 function Way({ cell, total }: { cell: CellView; total: number }) {
-  const parts = (Object.keys(PARTS) as Part[]).flatMap((part) => {
-    const steps = cell.steps.filter(({ step }) => STEP_WORDS[step][0] === part);
+  const parts = (Object.keys(PARTS) as CellPhase[]).flatMap((part) => {
+    const steps = cell.steps.filter(({ step }) => STEP_LABELS[step][0] === part);
     const ms = steps.reduce((sum, step) => sum + step.ms, 0);
     return ms === 0 ? [] : [{ part, ms }];
   });
@@ -85,15 +90,15 @@ function Way({ cell, total }: { cell: CellView; total: number }) {
     <>
       <div class="way" aria-hidden="true">
         {cell.steps.map(({ step, ms }) => {
-          const [part, words] = STEP_WORDS[step];
-          const title = `${words}: ${timeText(ms)}`;
+          const [part, words] = STEP_LABELS[step];
+          const title = `${words}: ${waitTimeText(ms)}`;
           return <i key={step} class={part} style={{ flexGrow: ms / total }} title={title} />;
         })}
       </div>
       <ul class="parts">
         {parts.map(({ part, ms }) => (
           <li key={part} class={part}>
-            {PARTS[part]} {timeText(ms)}
+            {PARTS[part]} {waitTimeText(ms)}
           </li>
         ))}
       </ul>
@@ -107,7 +112,7 @@ function Refusals({ cell }: { cell: CellView }) {
     <ul class="refusals">
       {cell.refusals.map(({ host, why, hasReplica }) => (
         <li key={host}>
-          <b>{host}</b> {REFUSALS[why]}
+          <b>{host}</b> {HOST_REFUSALS[why]}
           {hasReplica && ' (has a replica)'}
         </li>
       ))}

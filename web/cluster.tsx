@@ -1,9 +1,15 @@
-import type { NamedUsage } from '../live/api/gpu-usage.ts';
+import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
 import { GpuBars } from './gpu-bars.tsx';
 import type { HostRow } from './rows.ts';
 
 /** The dashboard's section on who is on the GPUs. */
-export function Cluster({ hosts, usage }: { hosts: readonly HostRow[]; usage: NamedUsage }) {
+export function ClusterSection({
+  hosts,
+  usage,
+}: {
+  hosts: readonly HostRow[];
+  usage: NamedGpuUsage;
+}) {
   const hasOutside = usage.gpus.some(({ holders }) => holders.at(-1)?.state === 'outside');
   return (
     <section aria-labelledby="cluster">

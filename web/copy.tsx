@@ -10,7 +10,7 @@ interface CopyProps {
 }
 
 /** A button that puts `text` on the clipboard. */
-export function Copy({ text, title = 'Copy', label }: CopyProps) {
+export function CopyButton({ text, title = 'Copy', label }: CopyProps) {
   const [isCopied, setCopied] = useState(false);
   const copy = async (): Promise<void> => {
     try {

@@ -67,12 +67,12 @@ interface Confirmation {
 const pending = signal<Confirmation | undefined>(undefined);
 
 /** Asks before something that cannot be taken back. */
-export function askFirst(confirmation: Confirmation): void {
+export function askForConfirmation(confirmation: Confirmation): void {
   pending.value = confirmation;
 }
 
-/** Shows the question of `askFirst`. */
-export function PendingQuestion() {
+/** Shows the question of `askForConfirmation`. */
+export function ConfirmationDialog() {
   if (pending.value === undefined) return null;
   const { title, warning, action, run } = pending.value;
   return (

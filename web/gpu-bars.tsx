@@ -1,18 +1,18 @@
 import { usedMb } from '../core/gpus/usage.ts';
-import { isHeldUp } from '../core/status/notebook-state.ts';
+import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import {
-  holderText,
+  holderActivityText,
+  holderNameText,
   type NamedGpu,
-  type NamedHolder,
-  type NamedUsage,
+  type NamedGpuHolder,
+  type NamedGpuUsage,
   parkedText,
-  queueText,
-  whatText,
+  queuePositionText,
 } from '../live/api/gpu-usage.ts';
 import { gbText } from '../live/wire/gpu-memory.ts';
-import { chosen, view } from './model/model.ts';
+import { selectedNotebookId, shownView } from './model/model.ts';
 import type { HostRow, HostRowState } from './rows.ts';
-import { choose } from './state.tsx';
+import { toggleNotebookSelection } from './state-badge.tsx';
 
 const HOST_WORDS: Readonly<Record<HostRowState, string>> = {
   up: '',
@@ -32,13 +32,13 @@ const MIN_LABELLED_SHARE = 0.2;
 const MAX_LISTED_HOLDERS = 12;
 
 /** A size in the GB of the run that is shown. */
-export function sizeText(mb: number): string {
-  return gbText(mb, view.value?.mbPerGb);
+export function gpuMemorySizeText(mb: number): string {
+  return gbText(mb, shownView.value?.mbPerGb);
 }
 
 interface BarsProps {
   hosts: readonly HostRow[];
-  usage: NamedUsage;
+  usage: NamedGpuUsage;
   /** a few words beside a host's name */
   summaryOf?: (host: HostRow) => string;
   /** whether a click on a segment opens its notebook's details */
@@ -83,7 +83,8 @@ interface HostProps {
 
 function Host({ host, summary, canChoose }: HostProps) {
   const { id, state, note, gpus, gpuModels, replicas } = host;
-  const hasReplica = canChoose && chosen.value !== '' && replicas.includes(chosen.value);
+  const hasReplica =
+    canChoose && selectedNotebookId.value !== '' && replicas.includes(selectedNotebookId.value);
   const words = [summary, HOST_WORDS[state], hasReplica && 'has a replica', gpuModels?.join('; ')];
   const hasSizes = gpus.some(({ totalMb }) => totalMb > 0);
   return (
@@ -106,7 +107,7 @@ function Host({ host, summary, canChoose }: HostProps) {
 function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose: boolean }) {
   const { totalMb, holders, isExcluded } = gpu;
   const place = `GPU ${gpu.gpu} of ${gpu.host}`;
-  const shareOf = ({ memoryMb, leasedShare = 0 }: NamedHolder): number =>
+  const shareOf = ({ memoryMb, leasedShare = 0 }: NamedGpuHolder): number =>
     Math.max(leasedShare, totalMb === 0 ? 0 : memoryMb / totalMb);
   const outOfUse = `${place}: out of use${note && `. ${note}`}`;
   return (
@@ -115,7 +116,7 @@ function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose:
         <b>GPU {gpu.gpu}</b> {isExcluded && 'out of use'}
         {!isExcluded &&
           totalMb > 0 &&
-          `${sizeText(usedMb(gpu)).replace(' GB', '')} of ${sizeText(totalMb)}`}
+          `${gpuMemorySizeText(usedMb(gpu)).replace(' GB', '')} of ${gpuMemorySizeText(totalMb)}`}
       </small>
       <div class="bar">
         {holders.map((holder, at) =>
@@ -124,10 +125,12 @@ function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose:
               key={holder.kernel ?? at}
               holder={holder}
               kind={
-                holder.notebookState && isHeldUp(holder.notebookState) ? 'waiting' : holder.state
+                holder.notebookState && isNotebookStalled(holder.notebookState)
+                  ? 'waiting'
+                  : holder.state
               }
               place={place}
-              state={holderText(holder)}
+              state={holderActivityText(holder)}
               share={shareOf(holder)}
               canChoose={canChoose}
             />
@@ -141,7 +144,7 @@ function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose:
 interface ListedProps {
   title: string;
   kind: 'outside' | 'parked' | 'queued';
-  holders: readonly NamedHolder[];
+  holders: readonly NamedGpuHolder[];
   /** how many of the first holders are in the queue for GPUs */
   queued?: number;
   canChoose: boolean;
@@ -162,7 +165,7 @@ function Listed({ title, kind, holders, queued = 0, canChoose }: ListedProps) {
             holder={holder}
             kind={kind}
             place={title}
-            state={at < queued ? queueText(holder, at) : parkedText(holder)}
+            state={at < queued ? queuePositionText(holder, at) : parkedText(holder)}
             canChoose={canChoose}
           />
         ))}
@@ -172,8 +175,8 @@ function Listed({ title, kind, holders, queued = 0, canChoose }: ListedProps) {
 }
 
 interface SegmentProps {
-  holder: NamedHolder;
-  kind: NamedHolder['state'] | ListedProps['kind'];
+  holder: NamedGpuHolder;
+  kind: NamedGpuHolder['state'] | ListedProps['kind'];
   place: string;
   state: string;
   /** its part of the bar's width */
@@ -184,9 +187,9 @@ interface SegmentProps {
 function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps) {
   const { kernel, user = '' } = holder;
   const memoryMb = holder.neededMb ?? holder.memoryMb;
-  const isNamedAfterUser = user !== '' && whatText(holder).startsWith(`${user}-`);
-  const what = isNamedAfterUser ? '' : whatText(holder);
-  const details = memoryMb === 0 ? state : `${sizeText(memoryMb)}, ${state}`;
+  const isNamedAfterUser = user !== '' && holderNameText(holder).startsWith(`${user}-`);
+  const what = isNamedAfterUser ? '' : holderNameText(holder);
+  const details = memoryMb === 0 ? state : `${gpuMemorySizeText(memoryMb)}, ${state}`;
   const title = `${place}: ${`${user} ${what}`.trim()}, ${details}`;
   const shared = {
     class: `holder ${kind}${kernel === undefined ? ' unnamed' : ''}`,
@@ -210,8 +213,8 @@ function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps)
   return (
     <button
       type="button"
-      aria-pressed={chosen.value === kernel}
-      onClick={() => choose(kernel)}
+      aria-pressed={selectedNotebookId.value === kernel}
+      onClick={() => toggleNotebookSelection(kernel)}
       {...shared}
     >
       {labels}

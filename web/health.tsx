@@ -1,12 +1,12 @@
-import type { SystemStatus } from '../live/api/admin-types.ts';
 import { memoryTotals } from '../core/gpus/usage.ts';
-import { countStates, isHeldUp } from '../core/status/notebook-state.ts';
-import { STATE_WORDS, totalsOf } from '../core/status/words.ts';
+import { countStates, isNotebookStalled } from '../core/status/notebook-state.ts';
+import { STATE_LABELS, stateTotalsOf } from '../core/status/state-labels.ts';
+import type { SystemStatus } from '../live/api/admin-types.ts';
 import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
-import type { NamedUsage } from '../live/api/gpu-usage.ts';
-import { sizeText } from './gpu-bars.tsx';
+import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
+import { gpuMemorySizeText } from './gpu-bars.tsx';
 import type { ViewTotals } from './model/view.ts';
-import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts';
+import { type HealthProblem, type HostRow, healthProblemsOf, type NotebookRow } from './rows.ts';
 
 const IN_SERVICE: readonly HostRow['state'][] = ['up', 'reserved', 'suspect'];
 
@@ -15,12 +15,12 @@ const ALWAYS_COUNTED = ['running', 'waiting', 'idle', 'hibernated'] as const;
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
-  usage: NamedUsage;
+  usage: NamedGpuUsage;
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   fullDisks: readonly FullDisk[];
   /** the doctor's current findings, for administrators */
-  problems: readonly Fault[];
+  problems: readonly HealthProblem[];
   /** the waiting jobs that have no row among `notebooks` */
   unlistedJobs: number;
   /** the present counts of all users' notebooks, if the table has only this user's */
@@ -34,7 +34,7 @@ interface HealthProps {
 }
 
 /** The health summary: faults with advice, and the cluster's load. */
-export function Health({
+export function HealthSummary({
   hosts,
   notebooks,
   usage,
@@ -49,7 +49,7 @@ export function Health({
 }: HealthProps) {
   const faults = isPast
     ? []
-    : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText), ...problems];
+    : [...healthProblemsOf(hosts, notebooks), ...fullDisks.map(fullDiskText), ...problems];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
   const counts = lacksRows
@@ -60,7 +60,7 @@ export function Health({
       <div role="status">
         <Verdict
           faults={faults}
-          heldUp={notebooks.filter(({ state }) => isHeldUp(state)).length}
+          heldUp={notebooks.filter(({ state }) => isNotebookStalled(state)).length}
           isBusy={waiting > 0 && boundGpus >= gpus}
           isPast={isPast}
           isStale={isStale}
@@ -71,7 +71,7 @@ export function Health({
       ) : (
         <ul class="totals">
           <InUse usage={usage} totals={totals} />
-          {totalsOf(counts, ALWAYS_COUNTED).map(({ count, word }) => (
+          {stateTotalsOf(counts, ALWAYS_COUNTED).map(({ count, word }) => (
             <Total key={word} value={count} what={word} />
           ))}
           {unlistedJobs > 0 && !isPast && (
@@ -89,7 +89,7 @@ export function Health({
       {ofAllUsers && !isPast && (
         <p class="help">
           The counts above are of your own notebooks and jobs. All users together:{' '}
-          {ofAllUsers.running} {STATE_WORDS.running}, {ofAllUsers.waiting} {STATE_WORDS.waiting}.
+          {ofAllUsers.running} {STATE_LABELS.running}, {ofAllUsers.waiting} {STATE_LABELS.waiting}.
         </p>
       )}
     </section>
@@ -97,7 +97,7 @@ export function Health({
 }
 
 /** How much of the GPUs' memory is in use, or how many GPUs if their sizes are unknown. */
-function InUse({ usage, totals }: { usage: NamedUsage; totals: ViewTotals }) {
+function InUse({ usage, totals }: { usage: NamedGpuUsage; totals: ViewTotals }) {
   const { total, running, idle, waiting, outside } = memoryTotals(usage);
   const hasSizes = total > 0;
   const used = hasSizes ? running + idle + waiting + outside : totals.boundGpus;
@@ -105,8 +105,8 @@ function InUse({ usage, totals }: { usage: NamedUsage; totals: ViewTotals }) {
   return (
     <li>
       <b>
-        {hasSizes ? sizeText(used).replace(' GB', '') : used}{' '}
-        <small>of {hasSizes ? sizeText(total) : totals.gpus}</small>
+        {hasSizes ? gpuMemorySizeText(used).replace(' GB', '') : used}{' '}
+        <small>of {hasSizes ? gpuMemorySizeText(total) : totals.gpus}</small>
       </b>{' '}
       {what}
       <meter min={0} max={total || totals.gpus || 1} value={used} aria-label={what} />
@@ -115,7 +115,7 @@ function InUse({ usage, totals }: { usage: NamedUsage; totals: ViewTotals }) {
 }
 
 interface VerdictProps {
-  faults: readonly Fault[];
+  faults: readonly HealthProblem[];
   /** how many of the table's rows wait or are suspended */
   heldUp: number;
   /** true if cells are waiting and all GPUs are in use */

@@ -1,18 +1,18 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { SystemStatus, UserUsage } from '../live/api/admin-types.ts';
-import type { NamedUsage } from '../live/api/gpu-usage.ts';
+import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
 import { interventionText } from '../live/api/interventions.ts';
-import { ClosedNotebooks } from './closed.tsx';
+import { ClosedNotebooks } from './closed-notebooks.tsx';
+import { notebookDisplayName } from './display-text.ts';
 import { GpuBars } from './gpu-bars.tsx';
 import { freeGpusText, usageRows } from './home-text.ts';
 import { useInterventions } from './interventions.ts';
-import { Jobs } from './jobs.tsx';
-import { momentText } from './moments.ts';
-import { usePolled } from './polled.ts';
+import { JobList } from './jobs.tsx';
 import type { HostRow, NotebookRow } from './rows.ts';
-import { State } from './state.tsx';
-import { nameOf } from './words.ts';
+import { NotebookStateBadge } from './state-badge.tsx';
+import { momentText } from './time-format.ts';
+import { usePolled } from './use-polled.ts';
 
 const SHOWN_MS = 7 * 86_400_000;
 const MAX_SHOWN = 5;
@@ -29,12 +29,12 @@ export function labUrl(path = ''): string {
 interface HomeProps {
   status: SystemStatus;
   hosts: readonly HostRow[];
-  usage: NamedUsage;
+  usage: NamedGpuUsage;
   notebooks: readonly NotebookRow[];
 }
 
 /** What an ordinary user sees first: their own work, and the GPUs. */
-export function Home({ status, hosts, usage, notebooks }: HomeProps) {
+export function HomePage({ status, hosts, usage, notebooks }: HomeProps) {
   const [ownUsage] = usePolled<UserUsage[]>('nbos/users')[0] ?? [];
   const own = notebooks.filter(({ kernel }) => kernel !== undefined && !kernel.job);
   return (
@@ -50,7 +50,7 @@ export function Home({ status, hosts, usage, notebooks }: HomeProps) {
               ) : (
                 name
               )}{' '}
-              <State state={state} />
+              <NotebookStateBadge state={state} />
               <small>{why}</small>
             </article>
           ))}
@@ -59,7 +59,7 @@ export function Home({ status, hosts, usage, notebooks }: HomeProps) {
           <GpuBars hosts={hosts} usage={usage} summaryOf={freeGpusText} />
         </Card>
         <Card title="My jobs">
-          <Jobs base="" user={status.user!.id} opened={opened} isShown={() => true} />
+          <JobList base="" user={status.user!.id} opened={opened} isShown={() => true} />
         </Card>
       </div>
       <div class="column">
@@ -88,7 +88,7 @@ function Interventions() {
         .reverse()
         .map((each) => (
           <article key={each.at}>
-            {interventionText(each, nameOf({ path: each.path, id: each.kernel }))}
+            {interventionText(each, notebookDisplayName({ path: each.path, id: each.kernel }))}
             <small>{momentText(each.at)}</small>
           </article>
         ))}

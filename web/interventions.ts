@@ -1,16 +1,16 @@
 import { useEffect, useState } from 'preact/hooks';
-import type { Intervention } from '../live/api/interventions.ts';
-import { ask } from './ask.ts';
-import { status } from './follow.ts';
+import type { AdminIntervention } from '../live/api/interventions.ts';
+import { requestGateway } from './gateway-request.ts';
+import { systemStatus } from './status-polling.ts';
 
 /** What administrators have done to the work that this user may see, oldest first. */
-export function useInterventions(): readonly Intervention[] {
-  const [all, setAll] = useState<readonly Intervention[]>([]);
-  const { intervenedAt, gateway } = status.value ?? {};
+export function useInterventions(): readonly AdminIntervention[] {
+  const [all, setAll] = useState<readonly AdminIntervention[]>([]);
+  const { intervenedAt, gateway } = systemStatus.value ?? {};
   useEffect(() => {
     // A request fails only with the gateway, whose next start asks again.
     if (intervenedAt !== undefined)
-      ask<Intervention[]>('nbos/interventions').then(setAll, () => undefined);
+      requestGateway<AdminIntervention[]>('nbos/interventions').then(setAll, () => undefined);
   }, [intervenedAt, gateway?.startedAt]);
   return all;
 }

@@ -1,11 +1,11 @@
 import { useSignal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import type { JobStatus } from '../live/api/job-types.ts';
-import { commandText, isListed, Job, jobStateText } from './jobs.tsx';
-import { chosen } from './model/model.ts';
-import { momentText } from './moments.ts';
-import { Panel } from './panel.tsx';
-import { choose } from './state.tsx';
+import { commandText, isJobListed, JobItem, jobStateText } from './jobs.tsx';
+import { selectedNotebookId } from './model/model.ts';
+import { DetailsPanel } from './panel.tsx';
+import { toggleNotebookSelection } from './state-badge.tsx';
+import { momentText } from './time-format.ts';
 
 /** Rows shown before "Show all". */
 const MANY = 10;
@@ -13,7 +13,7 @@ const MANY = 10;
 /** The jobs that this user may see, newest first. Unlike kernels, ended jobs stay listed. */
 export function JobTable({ jobs }: { jobs: readonly JobStatus[] }) {
   const [isWhole, setWhole] = useState(false);
-  const listed = jobs.filter(isListed).reverse();
+  const listed = jobs.filter(isJobListed).reverse();
   if (listed.length === 0) return null;
   const shown = isWhole ? listed : listed.slice(0, MANY);
   return (
@@ -44,11 +44,16 @@ export function JobTable({ jobs }: { jobs: readonly JobStatus[] }) {
 }
 
 function Row({ job }: { job: JobStatus }) {
-  const isChosen = chosen.value === job.id;
+  const isChosen = selectedNotebookId.value === job.id;
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td class="in-name">
-        <button type="button" class="plain" aria-pressed={isChosen} onClick={() => choose(job.id)}>
+        <button
+          type="button"
+          class="plain"
+          aria-pressed={isChosen}
+          onClick={() => toggleNotebookSelection(job.id)}
+        >
           <span class="clipped">{commandText(job)}</span>
         </button>
       </td>
@@ -63,8 +68,8 @@ function Row({ job }: { job: JobStatus }) {
 export function JobPanel({ job }: { job: JobStatus }) {
   const opened = useSignal(job.id);
   return (
-    <Panel title={`Job ${job.id} of ${job.user}`}>
-      <Job job={job} base="" opened={opened} isShown={() => true} />
-    </Panel>
+    <DetailsPanel title={`Job ${job.id} of ${job.user}`}>
+      <JobItem job={job} base="" opened={opened} isShown={() => true} />
+    </DetailsPanel>
   );
 }

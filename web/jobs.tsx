@@ -1,13 +1,13 @@
 import type { Signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
-import { outcomeOf } from '../core/status/outcome.ts';
-import { outcomeText } from '../core/status/words.ts';
+import { workOutcomeOf } from '../core/status/outcome.ts';
+import { outcomeText } from '../core/status/state-labels.ts';
 import { gpusText } from '../core/text.ts';
 import type { JobLogPage, JobStatus } from '../live/api/job-types.ts';
-import { ask } from './ask.ts';
-import { momentText } from './moments.ts';
-import { usePolled } from './polled.ts';
+import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
+import { momentText } from './time-format.ts';
+import { usePolled } from './use-polled.ts';
 
 /** How much of the end of a log is shown. */
 const LOG_BYTES = 100_000;
@@ -22,15 +22,15 @@ interface JobsProps {
 }
 
 /** Terminals and shells are listed only if their user may have to act, or has missed their end. */
-export function isListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
+export function isJobListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
   if (role === 'batch' || leftRunning.length > 0) return true;
   return gpus > 0 && (endedAt === null || closedFor !== null);
 }
 
 /** A user's jobs, newest first, on the home page and in JupyterLab. */
-export function Jobs(props: JobsProps) {
+export function JobList(props: JobsProps) {
   const [all, trouble] = usePolled<JobStatus[]>(`${props.base}nbos/jobs`, props.isShown);
-  const own = all?.filter((job) => job.user === props.user && isListed(job)).reverse();
+  const own = all?.filter((job) => job.user === props.user && isJobListed(job)).reverse();
   return (
     <div class="jobs">
       {trouble !== '' && <p class="trouble">{trouble}</p>}
@@ -41,7 +41,7 @@ export function Jobs(props: JobsProps) {
         </p>
       )}
       {own?.map((job) => (
-        <Job key={job.id} job={job} {...props} />
+        <JobItem key={job.id} job={job} {...props} />
       ))}
     </div>
   );
@@ -66,16 +66,23 @@ export function commandText({ name, kind, command, leftRunning, parameters }: Jo
 }
 
 export function jobStateText({ state, cause, exitCode, endedAt }: JobStatus): string {
-  return endedAt === null ? state : outcomeText(outcomeOf({ of: 'job', state, cause, exitCode }));
+  return endedAt === null
+    ? state
+    : outcomeText(workOutcomeOf({ of: 'job', state, cause, exitCode }));
 }
 
 /** One job, with its buttons and its log. */
-export function Job({ job, base, opened, isShown }: Omit<JobsProps, 'user'> & { job: JobStatus }) {
+export function JobItem({
+  job,
+  base,
+  opened,
+  isShown,
+}: Omit<JobsProps, 'user'> & { job: JobStatus }) {
   const { id, gpus, reason, submittedAt, endedAt } = job;
   const [outcome, setOutcome] = useState('');
   const [url, isOpen] = [`${base}nbos/jobs/${id}`, opened.value === id];
   const act = (what: string, told: string) =>
-    ask(`${url}/${what}`, 'POST').then(
+    requestGateway(`${url}/${what}`, 'POST').then(
       () => setOutcome(told),
       ({ message }: Error) => setOutcome(message),
     );

@@ -4,16 +4,16 @@ import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
 import { jobIdOf } from '../live/api/job-name.ts';
 import { SAVING_LABELS } from '../live/api/saving-status.ts';
-import { Actions, Outcome } from './actions.tsx';
-import { ask } from './ask.ts';
-import { Cell } from './cell.tsx';
-import { status } from './follow.ts';
-import { chosenCell, view } from './model/model.ts';
+import { KernelActionButtons, LastActionResult } from './actions.tsx';
+import { CellDetails } from './cell.tsx';
+import { savedSizeText, waitTimeText } from './display-text.ts';
+import { requestGateway } from './gateway-request.ts';
+import { selectedCell, shownView } from './model/model.ts';
 import type { CellView } from './model/view.ts';
-import { Panel } from './panel.tsx';
+import { DetailsPanel } from './panel.tsx';
 import type { NotebookRow } from './rows.ts';
-import { State } from './state.tsx';
-import { savedSizeText, timeText } from './words.ts';
+import { NotebookStateBadge } from './state-badge.tsx';
+import { systemStatus } from './status-polling.ts';
 
 /** Cells shown before "Show all". More would slow the page. */
 const MANY_CELLS = 200;
@@ -21,19 +21,19 @@ const MANY_CELLS = 200;
 const records = signal<{ id: string; cells: readonly CellRecord[] }>({ id: '', cells: [] });
 
 /** Details of the selected notebook: its state, actions and cells. */
-export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly CellView[] }) {
+export function NotebookDetails({ row, cells }: { row: NotebookRow; cells: readonly CellView[] }) {
   const { id, name, held, kernel } = row;
   const isLive = kernel !== undefined && row.state.is !== 'saving';
   // The gateway may still have the code of the cells that a past moment shows.
-  const isKnownNow = status.value?.kernels.some((each) => each.id === id) === true;
+  const isKnownNow = systemStatus.value?.kernels.some((each) => each.id === id) === true;
   const newest = cells[0];
   const [isWhole, setWhole] = useState(false);
-  const chosenAt = cells.findIndex(({ cell }) => cell === chosenCell.value);
+  const chosenAt = cells.findIndex(({ cell }) => cell === selectedCell.value);
   const shown = isWhole ? cells : cells.slice(0, Math.max(MANY_CELLS, chosenAt + 1));
   // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
   useEffect(() => {
     if (!isKnownNow) return;
-    void ask<CellRecord[]>(`nbos/kernels/${id}/cells`).then(
+    void requestGateway<CellRecord[]>(`nbos/kernels/${id}/cells`).then(
       (now) => {
         records.value = { id, cells: now };
       },
@@ -43,13 +43,13 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const told = records.value.id === id ? records.value.cells : [];
   const known = new Map(told.map((record) => [record.cell, record]));
   return (
-    <Panel title={name}>
+    <DetailsPanel title={name}>
       <p>
-        <State state={row.state} /> {doingText(row, newest)}
+        <NotebookStateBadge state={row.state} /> {doingText(row, newest)}
       </p>
       {row.why !== '' && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
-      {isLive && <Actions row={row} />}
-      <Outcome id={id} />
+      {isLive && <KernelActionButtons row={row} />}
+      <LastActionResult id={id} />
       {row.state.is !== 'closed' && <Facts row={row} />}
       {held.length > 0 && (
         <details class="held">
@@ -78,7 +78,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
         const isFirst = at === Math.max(0, chosenAt);
         const key = `${cell.submittedAt} ${cell.cell} ${isChosen}`;
         return (
-          <Cell
+          <CellDetails
             key={key}
             cell={cell}
             record={record}
@@ -93,7 +93,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
           Show all {cells.length} cells
         </button>
       )}
-    </Panel>
+    </DetailsPanel>
   );
 }
 
@@ -109,14 +109,14 @@ function doingText({ state, host, idleMs }: NotebookRow, cell: CellView | undefi
     return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
   if (state.is === 'hibernated') return 'until its next cell, which restores its variables';
   const isIdle = state.is === 'idle' || state.is === 'parked';
-  return isIdle && idleMs >= 60_000 ? `for ${timeText(idleMs - (idleMs % 60_000))}` : '';
+  return isIdle && idleMs >= 60_000 ? `for ${waitTimeText(idleMs - (idleMs % 60_000))}` : '';
 }
 
 function Facts({ row }: { row: NotebookRow }) {
   const { user, hosts, host, gpus, kernel, mark } = row;
   const saving = kernel?.job ? undefined : kernel?.saving;
   const size = savedSizeText(kernel);
-  const none = view.value?.note ? 'not recorded' : 'none';
+  const none = shownView.value?.note ? 'not recorded' : 'none';
   return (
     <dl>
       <dt>Owner</dt>

@@ -1,13 +1,19 @@
 import { signal } from '@preact/signals';
 import { jobIdOf } from '../live/api/job-name.ts';
-import { Outcome } from './actions.tsx';
-import { status } from './follow.ts';
-import { sizeText } from './gpu-bars.tsx';
-import { chosen } from './model/model.ts';
-import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
+import { LastActionResult } from './actions.tsx';
+import { savedSizeText, waitTimeText } from './display-text.ts';
+import { gpuMemorySizeText } from './gpu-bars.tsx';
+import { selectedNotebookId } from './model/model.ts';
+import {
+  filterAndSortRows,
+  NOTEBOOK_COLUMNS,
+  type NotebookColumn,
+  sortBy,
+  sortOrder,
+} from './notebook-sorting.ts';
 import type { NotebookRow } from './rows.ts';
-import { choose, State } from './state.tsx';
-import { savedSizeText, timeText } from './words.ts';
+import { NotebookStateBadge, toggleNotebookSelection } from './state-badge.tsx';
+import { systemStatus } from './status-polling.ts';
 
 /** Rows shown before "Show all". More would push other sections down and slow the page. */
 const MANY = 25;
@@ -15,8 +21,8 @@ const isWhole = signal(false);
 const wanted = signal('');
 
 /** All notebooks that this user may see. */
-export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPast: boolean }) {
-  const found = inOrder(rows, wanted.value.trim());
+export function NotebookTable({ rows, isPast }: { rows: readonly NotebookRow[]; isPast: boolean }) {
+  const found = filterAndSortRows(rows, wanted.value.trim());
   const hasJobs = rows.some(({ name }) => jobIdOf(name));
   const shown = isWhole.value ? found : found.slice(0, MANY);
   return (
@@ -37,7 +43,7 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
         <table>
           <thead>
             <tr>
-              {(Object.keys(COLUMNS) as Column[]).map((by) => (
+              {(Object.keys(NOTEBOOK_COLUMNS) as NotebookColumn[]).map((by) => (
                 <Heading key={by} by={by} rows={rows} />
               ))}
             </tr>
@@ -63,7 +69,7 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
       {rows.length === 0 && isPast && <p class="empty">No notebook was open.</p>}
       {rows.length === 0 && !isPast && (
         <p class="empty">
-          {status.value?.user?.admin ? 'Nobody has an' : 'You have no'} open notebook. In
+          {systemStatus.value?.user?.admin ? 'Nobody has an' : 'You have no'} open notebook. In
           JupyterLab, choose the “NotebookOS” kernel. <code>nbos connect</code> prints other ways to
           connect.
         </p>
@@ -73,13 +79,15 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
   );
 }
 
-function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
-  const { by: now, isDown } = sorted.value;
+function Heading({ by, rows }: { by: NotebookColumn; rows: readonly NotebookRow[] }) {
+  const { by: now, isDown } = sortOrder.value;
   const order = by !== now ? 'none' : isDown ? 'descending' : 'ascending';
   return (
     <th class={`in-${by}`} aria-sort={order}>
       <button type="button" class="plain" onClick={() => sortBy(by, rows)}>
-        {by === 'name' && rows.some(({ name }) => jobIdOf(name)) ? 'Name' : COLUMNS[by].title}
+        {by === 'name' && rows.some(({ name }) => jobIdOf(name))
+          ? 'Name'
+          : NOTEBOOK_COLUMNS[by].title}
         <span aria-hidden="true">{{ none: '', ascending: ' ↑', descending: ' ↓' }[order]}</span>
       </button>
     </th>
@@ -88,29 +96,34 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
 
 function Row(row: NotebookRow) {
   const { id, name, user, state, why, host, gpus, gpuMb, gpuNote, idleMs, kernel, mark } = row;
-  const isChosen = chosen.value === id;
+  const isChosen = selectedNotebookId.value === id;
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td class="in-name">
-        <button type="button" class="plain" aria-pressed={isChosen} onClick={() => choose(id)}>
+        <button
+          type="button"
+          class="plain"
+          aria-pressed={isChosen}
+          onClick={() => toggleNotebookSelection(id)}
+        >
           {name}
         </button>
         {mark !== '' && <small>{mark}</small>}
-        <Outcome id={id} />
+        <LastActionResult id={id} />
       </td>
       <td class="in-user">{user}</td>
       <td class="in-state">
-        <State state={state} />
+        <NotebookStateBadge state={state} />
         {why !== '' && <small>{why}</small>}
       </td>
       <td class="in-host">{host || (state.is === 'hibernated' && kernel && 'in the store')}</td>
       <td class="in-gpuMb">
-        {gpuMb > 0 && sizeText(gpuMb)}
+        {gpuMb > 0 && gpuMemorySizeText(gpuMb)}
         {gpuNote !== '' && <small>{gpuNote}</small>}
       </td>
       <td class="in-gpus">{gpus || ''}</td>
       <td class="in-bytes">{savedSizeText(kernel)}</td>
-      <td class="in-idleMs">{idleMs < 60_000 ? '' : timeText(idleMs - (idleMs % 60_000))}</td>
+      <td class="in-idleMs">{idleMs < 60_000 ? '' : waitTimeText(idleMs - (idleMs % 60_000))}</td>
     </tr>
   );
 }

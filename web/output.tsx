@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
-import { textOf } from '../live/gateway/api/output-text.ts';
-import { ask } from './ask.ts';
+import { outputsAsPlainText } from '../live/gateway/api/output-text.ts';
+import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
 
 const AGAIN_MS = 1_000;
@@ -17,7 +17,7 @@ const IMAGES = ['image/png', 'image/jpeg'] as const;
 const ESCAPES = /\u001b\[[0-9;]*[A-Za-z]/g;
 
 /** A cell's output so far, polled from the gateway while the cell runs. */
-export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
+export function CellOutputView({ path, isOpen }: { path: string; isOpen: boolean }) {
   const outputs = useMemo(() => signal<readonly unknown[] | undefined>(undefined), [path]);
   useEffect(() => {
     const end = new AbortController();
@@ -29,7 +29,7 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   const now = outputs.value;
   const box = useScrollToEnd<HTMLDivElement>(now);
   if (now === undefined) return null;
-  const text = textOf(now).replace(ESCAPES, '');
+  const text = outputsAsPlainText(now).replace(ESCAPES, '');
   const images = now.flatMap(imageOf);
   if (text === '' && images.length === 0)
     return <p class="help">{isOpen ? 'No output yet.' : 'No output.'}</p>;
@@ -53,7 +53,9 @@ async function watch(
 ): Promise<void> {
   while (!end.aborted) {
     const asked = performance.now();
-    const answer = await ask<{ outputs: readonly unknown[] }>(path).catch(() => undefined);
+    const answer = await requestGateway<{ outputs: readonly unknown[] }>(path).catch(
+      () => undefined,
+    );
     if (end.aborted) return;
     if (answer === undefined && !isOpen) return show(undefined);
     if (answer !== undefined) show(answer.outputs);

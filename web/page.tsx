@@ -1,55 +1,75 @@
 import { render } from 'preact';
 import type { JobStatus } from '../live/api/job-types.ts';
-import { Question } from './actions.tsx';
-import { Activity } from './activity.tsx';
-import { addressOf, followAddress, hasLab, linkTo, type PageName, page, show } from './address.ts';
-import { Hosts } from './admin/hosts.tsx';
-import { People } from './admin/people.tsx';
-import { Cluster } from './cluster.tsx';
-import { PendingQuestion } from './dialog.tsx';
-import { follow, status, trouble } from './follow.ts';
-import { Health } from './health.tsx';
-import { Home, labUrl } from './home.tsx';
+import { ActionConfirmDialog } from './actions.tsx';
+import { ActivityLog } from './activity.tsx';
+import {
+  hasJupyterLab,
+  linkPropsFor,
+  navigateTo,
+  type PageName,
+  pageAddressOf,
+  selectedPage,
+  syncWithBrowserHistory,
+} from './address.ts';
+import { HostsPage } from './admin/hosts.tsx';
+import { PeoplePage } from './admin/people.tsx';
+import { ClusterSection } from './cluster.tsx';
+import { ConfirmationDialog } from './dialog.tsx';
+import { HealthSummary } from './health.tsx';
+import { HomePage, labUrl } from './home.tsx';
 import { JobPanel, JobTable } from './job-table.tsx';
-import { chosen, isOver, journalTrouble, moment, run, startModel, view } from './model/model.ts';
-import { Notebook } from './notebook.tsx';
-import { Notebooks } from './notebooks.tsx';
-import { usePolled } from './polled.ts';
-import { closedRow, hostRows, notebookRows, usageOf } from './rows.ts';
-import { Time, TimeBar } from './time.tsx';
-import { Waits } from './waits.tsx';
-import { Workloads } from './workloads/workloads.tsx';
+import {
+  isFinishedRun,
+  journalError,
+  selectedMoment,
+  selectedNotebookId,
+  shownView,
+  startModelWorker,
+  viewedRun,
+} from './model/model.ts';
+import { NotebookDetails } from './notebook.tsx';
+import { NotebookTable } from './notebooks.tsx';
+import { closedRow, hostRows, notebookRows, shownGpuUsage } from './rows.ts';
+import { pollStatus, statusError, systemStatus } from './status-polling.ts';
+import { TimeSlider, UsageChart } from './usage-chart.tsx';
+import { usePolled } from './use-polled.ts';
+import { LongestWaits } from './waits.tsx';
+import { WorkloadsSection } from './workloads/workloads.tsx';
 
 const root = document.getElementById('page');
 
 /** The root component of the dashboard, for a live system or a finished run. */
-export function Page() {
-  const now = view.value;
-  const told = status.value;
-  const wrong = trouble.value || journalTrouble.value;
-  const isPast = isOver.value || now?.isPast === true;
+export function DashboardPage() {
+  const now = shownView.value;
+  const told = systemStatus.value;
+  const wrong = statusError.value || journalError.value;
+  const isPast = isFinishedRun.value || now?.isPast === true;
   const hosts = hostRows(now, told);
-  const usage = usageOf(now, told);
+  const usage = shownGpuUsage(now, told);
   const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
-  const hasHome = hasLab && told?.user?.admin === false;
-  const isHome = hasHome && page.value !== 'dashboard';
+  const hasHome = hasJupyterLab && told?.user?.admin === false;
+  const isHome = hasHome && selectedPage.value !== 'dashboard';
   const isAdmin = told?.user?.admin === true;
-  const shown = (isAdmin && page.value) || 'dashboard';
+  const shown = (isAdmin && selectedPage.value) || 'dashboard';
   const isDashboard = !isHome && shown === 'dashboard';
-  const switchPage = (): void => show(addressOf({ page: isHome ? 'dashboard' : undefined }));
-  const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => status.peek() !== undefined);
+  const switchPage = (): void =>
+    navigateTo(pageAddressOf({ page: isHome ? 'dashboard' : undefined }));
+  const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => systemStatus.peek() !== undefined);
   const job = jobs.find(
-    ({ id, kernel }) => id === chosen.value || (kernel && kernel === chosen.value),
+    ({ id, kernel }) =>
+      id === selectedNotebookId.value || (kernel && kernel === selectedNotebookId.value),
   );
-  const closed = job === undefined && now?.closed?.id === chosen.value ? now.closed : undefined;
-  const open = notebooks.find(({ id }) => id === chosen.value) ?? (closed && closedRow(closed));
+  const closed =
+    job === undefined && now?.closed?.id === selectedNotebookId.value ? now.closed : undefined;
+  const open =
+    notebooks.find(({ id }) => id === selectedNotebookId.value) ?? (closed && closedRow(closed));
   return (
     <>
       <header>
         <h1>NotebookOS</h1>
         {isAdmin && <Tabs shown={shown} />}
-        {hasLab && (
+        {hasJupyterLab && (
           <a class="open-lab" href={labUrl()}>
             Open JupyterLab
           </a>
@@ -61,7 +81,7 @@ export function Page() {
         )}
         {now !== undefined && isDashboard && (
           <span>
-            {run.value === undefined ? 'Policy ' : `${run.value.name} under `}
+            {viewedRun.value === undefined ? 'Policy ' : `${viewedRun.value.name} under `}
             <b>{now.policy}</b>
           </span>
         )}
@@ -84,7 +104,7 @@ export function Page() {
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}
       </p>
-      {isDashboard && <TimeBar />}
+      {isDashboard && <TimeSlider />}
       {simulated.length > 0 && shown !== 'people' && (
         <p class="recorded">
           The GPUs of {simulated.map(({ id }) => id).join(', ')} are simulated: cells take turns on
@@ -99,20 +119,20 @@ export function Page() {
       {now === undefined && told === undefined ? (
         <p class="help">Loading …</p>
       ) : told !== undefined && shown === 'people' ? (
-        <People status={told} />
+        <PeoplePage status={told} />
       ) : told !== undefined && shown === 'hosts' ? (
-        <Hosts status={told} />
+        <HostsPage status={told} />
       ) : isHome ? (
-        <Home status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
+        <HomePage status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
       ) : (
-        <main aria-busy={moment.value !== undefined && now?.isPast !== true}>
-          <Health
+        <main aria-busy={selectedMoment.value !== undefined && now?.isPast !== true}>
+          <HealthSummary
             hosts={hosts}
             notebooks={notebooks}
             usage={usage}
             totals={now?.totals}
-            fullDisks={status.value?.fullDisks ?? []}
-            problems={status.value?.problems ?? []}
+            fullDisks={systemStatus.value?.fullDisks ?? []}
+            problems={systemStatus.value?.problems ?? []}
             unlistedJobs={told?.unlistedJobs ?? 0}
             ofAllUsers={isAdmin ? undefined : told?.totals}
             lacksRows={now?.unrecorded.includes('notebooks') === true}
@@ -120,20 +140,22 @@ export function Page() {
             isStale={wrong !== ''}
           />
           <div class="column">
-            {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} usage={usage} />}
-            <Time hasWhatIf={told?.user?.admin !== false} />
-            <Waits seesAll={told?.user?.admin !== false} />
+            {!now?.unrecorded.includes('hosts') && <ClusterSection hosts={hosts} usage={usage} />}
+            <UsageChart hasWhatIf={told?.user?.admin !== false} />
+            <LongestWaits seesAll={told?.user?.admin !== false} />
             {!now?.unrecorded.includes('notebooks') && (
-              <Notebooks rows={notebooks} isPast={isPast} />
+              <NotebookTable rows={notebooks} isPast={isPast} />
             )}
             {!isPast && <JobTable jobs={jobs} />}
-            <Workloads />
+            <WorkloadsSection />
           </div>
           <div class="side">
             <div class="column">
-              {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}
+              {open !== undefined && (
+                <NotebookDetails key={open.id} row={open} cells={now?.cells ?? []} />
+              )}
               {open === undefined && job !== undefined && <JobPanel key={job.id} job={job} />}
-              <Activity
+              <ActivityLog
                 viewer={told?.user?.id}
                 happenings={now?.happenings}
                 until={now?.isPast ? now.at : undefined}
@@ -151,8 +173,10 @@ export function Page() {
           </div>
         </main>
       )}
-      <PendingQuestion />
-      <Question hosts={hosts.filter(({ state }) => state === 'up').map(({ id }) => id)} />
+      <ConfirmationDialog />
+      <ActionConfirmDialog
+        hosts={hosts.filter(({ state }) => state === 'up').map(({ id }) => id)}
+      />
     </>
   );
 }
@@ -170,7 +194,7 @@ function Tabs({ shown }: { shown: PageName }) {
         <a
           key={name}
           aria-current={name === shown ? 'page' : undefined}
-          {...linkTo(addressOf({ page: name === 'dashboard' ? undefined : name }))}
+          {...linkPropsFor(pageAddressOf({ page: name === 'dashboard' ? undefined : name }))}
         >
           {title}
         </a>
@@ -180,8 +204,8 @@ function Tabs({ shown }: { shown: PageName }) {
 }
 
 if (root !== null) {
-  followAddress();
-  render(<Page />, root);
-  startModel();
-  void follow();
+  syncWithBrowserHistory();
+  render(<DashboardPage />, root);
+  startModelWorker();
+  void pollStatus();
 }

@@ -1,12 +1,12 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
-import { chosen } from './model/model.ts';
-import { choose } from './state.tsx';
+import { selectedNotebookId } from './model/model.ts';
+import { toggleNotebookSelection } from './state-badge.tsx';
 
 /** The frame of the selected notebook's or job's details. Escape closes it. */
-export function Panel({ title, children }: { title: string; children: ComponentChildren }) {
+export function DetailsPanel({ title, children }: { title: string; children: ComponentChildren }) {
   const section = useFocus();
-  const close = (): void => choose(chosen.value);
+  const close = (): void => toggleNotebookSelection(selectedNotebookId.value);
   return (
     <section
       ref={section}

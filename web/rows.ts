@@ -1,11 +1,11 @@
 import { sumMb } from '../core/gpus/usage.ts';
-import { isHeldUp, type NotebookState } from '../core/status/notebook-state.ts';
+import { isNotebookStalled, type NotebookState } from '../core/status/notebook-state.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
-import { type NamedGpu, type NamedUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
-import { SAVING_LABELS, savingMark } from '../live/api/saving-status.ts';
-import { caveatsOf, knownLosses } from '../live/log/pins.ts';
-import type { HostView, NotebookView, View } from './model/view.ts';
-import { nameOf } from './words.ts';
+import { type NamedGpu, type NamedGpuUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
+import { SAVING_LABELS, savingBadge } from '../live/api/saving-status.ts';
+import { caveatsOf, knownLosses } from '../live/log/process-pins.ts';
+import { notebookDisplayName } from './display-text.ts';
+import type { DashboardHost, DashboardNotebook, DashboardView } from './model/view.ts';
 
 /** A host as the page shows it, merged from the scheduler's state and the gateway's status. */
 export interface HostRow {
@@ -64,14 +64,20 @@ export interface NotebookRow {
 const NATURAL = new Intl.Collator('en', { numeric: true });
 
 /** Who is on the GPUs. For the present the gateway answers, because it also knows outside programs. */
-export function usageOf(view: View | undefined, status: SystemStatus | undefined): NamedUsage {
+export function shownGpuUsage(
+  view: DashboardView | undefined,
+  status: SystemStatus | undefined,
+): NamedGpuUsage {
   return (view?.isPast ? undefined : status?.gpuUsage) ?? view?.gpuUsage ?? NO_USAGE;
 }
 
 /**
  * Builds the page's host list from the scheduler's view and, for the present, the gateway's status.
  */
-export function hostRows(view: View | undefined, status: SystemStatus | undefined): HostRow[] {
+export function hostRows(
+  view: DashboardView | undefined,
+  status: SystemStatus | undefined,
+): HostRow[] {
   const allocated = new Map(view?.hosts.map((host) => [host.id, host]));
   const told = view?.isPast ? [] : (status?.hosts ?? []);
   const rows = told.map((host) => {
@@ -84,7 +90,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
   const others = [...allocated.values()]
     .map(scheduledHost)
     .filter(({ state }) => state !== 'coming' || missing-- <= 0);
-  const { gpus } = usageOf(view, status);
+  const { gpus } = shownGpuUsage(view, status);
   return [...rows, ...others]
     .map((row) => {
       const own = gpus.filter(({ host }) => host === row.id);
@@ -94,7 +100,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
     .sort((a, b) => NATURAL.compare(a.id, b.id));
 }
 
-function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRow {
+function liveHost(host: HostStatus, seen: DashboardHost | undefined, isLoading: boolean): HostRow {
   const { id, note, gpuModels, gpuMemory } = host;
   // A host that the scheduler does not use has GPUs, but nobody is on them.
   const gpus = Array.from({ length: host.gpus }, (_, gpu): NamedGpu => {
@@ -112,7 +118,11 @@ function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boole
   };
 }
 
-function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRowState {
+function stateOf(
+  host: HostStatus,
+  seen: DashboardHost | undefined,
+  isLoading: boolean,
+): HostRowState {
   if (host.isRetired) return 'unused';
   if (host.rental?.state === 'starting' && !host.up) return 'coming';
   if (host.state === 'down') return 'lost';
@@ -126,13 +136,13 @@ function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolea
   return seen === undefined ? 'coming' : scheduledState(seen);
 }
 
-function scheduledState({ state, isSuspect }: HostView): HostRowState {
+function scheduledState({ state, isSuspect }: DashboardHost): HostRowState {
   if (state === 'coming') return 'coming';
   if (state !== 'up') return 'draining';
   return isSuspect ? 'suspect' : 'up';
 }
 
-function scheduledHost(host: HostView): HostRow {
+function scheduledHost(host: DashboardHost): HostRow {
   const { id, replicas } = host;
   return { id, note: '', gpus: [], replicas, state: scheduledState(host) };
 }
@@ -142,7 +152,7 @@ function scheduledHost(host: HostView): HostRow {
  * present, the gateway's status.
  */
 export function notebookRows(
-  view: View | undefined,
+  view: DashboardView | undefined,
   status: SystemStatus | undefined,
 ): NotebookRow[] {
   const known = new Map(
@@ -154,20 +164,20 @@ export function notebookRows(
       : [...status.kernels, ...(status.closing ?? [])].map((kernel) =>
           liveRow(kernel, known.get(kernel.id)),
         );
-  return withMemory(rows, usageOf(view, status));
+  return withMemory(rows, shownGpuUsage(view, status));
 }
 
 type BareRow = Omit<NotebookRow, 'gpuMb' | 'gpuNote'>;
 
 function withMemory(
   rows: readonly BareRow[],
-  { gpus, parked, waiting }: NamedUsage,
+  { gpus, parked, waiting }: NamedGpuUsage,
 ): NotebookRow[] {
   const resident = new Map<string | undefined, number>();
   for (const { kernel, memoryMb } of gpus.flatMap(({ holders }) => holders))
     resident.set(kernel, (resident.get(kernel) ?? 0) + memoryMb);
   return rows.map((row) => {
-    const ownMb = (all: NamedUsage['waiting']) =>
+    const ownMb = (all: NamedGpuUsage['waiting']) =>
       sumMb(all.filter(({ kernel }) => kernel === row.id));
     const residentMb = resident.get(row.id) ?? 0;
     if (residentMb === 0 && ownMb(parked) > 0)
@@ -185,7 +195,7 @@ function inOrder(replicas: readonly { host: string }[]): string[] {
 }
 
 /** The row of a kernel as it is now. The scheduler's view adds only what the gateway does not say. */
-function liveRow(kernel: KernelStatus, scheduled: NotebookView | undefined): BareRow {
+function liveRow(kernel: KernelStatus, scheduled: DashboardNotebook | undefined): BareRow {
   const { id, user, replicas, executor, stateBytes, idleMs = 0, why = '' } = kernel;
   const { notebookState: state = { is: 'unknown' } } = kernel;
   const hosts = inOrder(replicas);
@@ -201,7 +211,7 @@ function liveRow(kernel: KernelStatus, scheduled: NotebookView | undefined): Bar
     why,
     hosts,
     idleMs,
-    name: nameOf(kernel),
+    name: notebookDisplayName(kernel),
     host: scheduled?.cell?.host || lastHost || (scheduled?.host ?? ''),
     // Between cells, the scheduler does not know the `%gpus` setting.
     gpus: scheduled?.cell?.gpus ?? kernel.gpus ?? 0,
@@ -215,23 +225,23 @@ function liveRow(kernel: KernelStatus, scheduled: NotebookView | undefined): Bar
 function markOf(kernel: KernelStatus): string {
   const { saving } = kernel;
   if (saving?.state === 'unsupported') return `Tied to its process: ${saving.reason}`;
-  const mark = saving && savingMark(saving, caveatsOf(kernel));
+  const mark = saving && savingBadge(saving, caveatsOf(kernel));
   if (mark === undefined) return '';
   const tie = mark.state === 'pinned' ? ' to its process' : '';
   return `${SAVING_LABELS[mark.state]}${tie}: ${mark.reason}`;
 }
 
-function hasEarlierCells({ isAdopted = false, executed }: NotebookView): boolean {
+function hasEarlierCells({ isAdopted = false, executed }: DashboardNotebook): boolean {
   return isAdopted || executed > 0;
 }
 
 /** The row of a notebook at a past moment, or in a finished run. */
 /** The row for the panel of a selected notebook that has been closed. No table lists it. */
-export function closedRow(notebook: NonNullable<View['closed']>): NotebookRow {
+export function closedRow(notebook: NonNullable<DashboardView['closed']>): NotebookRow {
   return {
     id: notebook.id,
     user: notebook.user,
-    name: nameOf(notebook),
+    name: notebookDisplayName(notebook),
     state: { is: 'closed' },
     kernel: undefined,
     gpus: 0,
@@ -248,7 +258,7 @@ export function closedRow(notebook: NonNullable<View['closed']>): NotebookRow {
   };
 }
 
-function pastRow(notebook: NotebookView, view: View): BareRow {
+function pastRow(notebook: DashboardNotebook, view: DashboardView): BareRow {
   const { id, user, state, gpus, replicas } = notebook;
   const hosts = inOrder(replicas);
   return {
@@ -258,7 +268,7 @@ function pastRow(notebook: NotebookView, view: View): BareRow {
     gpus,
     hosts,
     kernel: undefined,
-    name: nameOf(notebook),
+    name: notebookDisplayName(notebook),
     host: notebook.host || (hosts[0] ?? ''),
     why: whyInRecord(notebook, view),
     bytes: 0,
@@ -269,14 +279,16 @@ function pastRow(notebook: NotebookView, view: View): BareRow {
   };
 }
 
-function whyInRecord({ id, state }: NotebookView, { waiting }: View): string {
+function whyInRecord({ id, state }: DashboardNotebook, { waiting }: DashboardView): string {
   if (state.is === 'unknown') return 'the record does not say if it was hibernated or shut down';
-  const place = isHeldUp(state) ? waiting.findIndex(({ notebook }) => notebook === id) : -1;
+  const place = isNotebookStalled(state)
+    ? waiting.findIndex(({ notebook }) => notebook === id)
+    : -1;
   return place === -1 ? '' : `number ${place + 1} in line`;
 }
 
 /** A problem to show in the dashboard's health summary, with advice on how to fix it. */
-export interface Fault {
+export interface HealthProblem {
   readonly what: string;
   readonly advice: string;
 }
@@ -292,8 +304,11 @@ function startAdvice(hosts: readonly HostRow[]): string {
 /**
  * Lists problems for the health summary: missing hosts, kernels without quorum, unsaved variables.
  */
-export function faultsOf(hosts: readonly HostRow[], notebooks: readonly NotebookRow[]): Fault[] {
-  const faults: Fault[] = [];
+export function healthProblemsOf(
+  hosts: readonly HostRow[],
+  notebooks: readonly NotebookRow[],
+): HealthProblem[] {
+  const faults: HealthProblem[] = [];
   const lost = hosts.filter(({ state }) => state === 'lost').map(({ id }) => id);
   if (lost.length > 0)
     faults.push({

@@ -1,20 +1,27 @@
 import { useState } from 'preact/hooks';
 import { reasonText } from '../core/reasons.ts';
-import { isHeldUp } from '../core/status/notebook-state.ts';
-import { stateText } from '../core/status/words.ts';
-import { addressOf, hasLab, linkTo, RANGES } from './address.ts';
-import type { Wait } from './model/chart.ts';
-import { chart, chosen, chosenCell, span } from './model/model.ts';
+import { isNotebookStalled } from '../core/status/notebook-state.ts';
+import { notebookStateText } from '../core/status/state-labels.ts';
+import { CHART_RANGES, hasJupyterLab, linkPropsFor, pageAddressOf } from './address.ts';
+import {
+  cellViewDelayMs,
+  delayReason,
+  hasEndedEarly,
+  notebookDisplayName,
+  STEP_LABELS,
+  waitTimeText,
+} from './display-text.ts';
+import type { LongWait } from './model/chart.ts';
+import { chartData, chartSpanMs, selectedCell, selectedNotebookId } from './model/model.ts';
 import type { CellView } from './model/view.ts';
-import { momentText } from './moments.ts';
-import { delayOf, delayReason, hasEndedEarly, nameOf, STEP_WORDS, timeText } from './words.ts';
+import { momentText } from './time-format.ts';
 
 /** Rows shown at first. More would push the notebooks down. */
 const FEW = 5;
 
 /** The longest waits in the chart's time range. Each leads to its moment, notebook and cell. */
-export function Waits({ seesAll }: { seesAll: boolean }) {
-  const { waits, isLoading } = chart.value ?? { waits: [], isLoading: true };
+export function LongestWaits({ seesAll }: { seesAll: boolean }) {
+  const { waits, isLoading } = chartData.value ?? { waits: [], isLoading: true };
   const [isWhole, setWhole] = useState(false);
   const shown = isWhole ? waits : waits.slice(0, FEW);
   return (
@@ -44,26 +51,26 @@ export function Waits({ seesAll }: { seesAll: boolean }) {
   );
 }
 
-function Row(wait: Wait) {
+function Row(wait: LongWait) {
   const { id, user, cell, waitedMs, at } = wait;
-  const name = nameOf(wait);
-  const range = RANGES.find(({ ms }) => ms === span.value)?.key;
-  const href = addressOf({
-    page: hasLab ? 'dashboard' : undefined,
+  const name = notebookDisplayName(wait);
+  const range = CHART_RANGES.find(({ ms }) => ms === chartSpanMs.value)?.key;
+  const href = pageAddressOf({
+    page: hasJupyterLab ? 'dashboard' : undefined,
     at,
     range,
     notebook: id,
     cell: cell.cell,
   });
-  const isChosen = chosen.value === id && chosenCell.value === cell.cell;
+  const isChosen = selectedNotebookId.value === id && selectedCell.value === cell.cell;
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td>
-        <b>{timeText(waitedMs)}</b>
+        <b>{waitTimeText(waitedMs)}</b>
         {cell.status === 'waiting' && <small>so far</small>}
       </td>
       <td>
-        <a {...linkTo(href)}>
+        <a {...linkPropsFor(href)}>
           {user === '' || name.startsWith(user) ? name : `${user}: ${name}`}, cell {cell.cell}
         </a>
         <small>{whyText(cell)}</small>
@@ -75,8 +82,8 @@ function Row(wait: Wait) {
 
 /** What a cell waits for now, or else the reason for the longer of its delay and its pauses. */
 function whyText(cell: CellView): string {
-  if (cell.state && isHeldUp(cell.state)) return stateText(cell.state);
+  if (cell.state && isNotebookStalled(cell.state)) return notebookStateText(cell.state);
   const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
-  if (pausedMs <= delayOf(cell)) return delayReason(cell);
-  return hasEndedEarly(cell) ? STEP_WORDS.suspended[1] : reasonText(cell.reason);
+  if (pausedMs <= cellViewDelayMs(cell)) return delayReason(cell);
+  return hasEndedEarly(cell) ? STEP_LABELS.suspended[1] : reasonText(cell.reason);
 }

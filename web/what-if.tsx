@@ -1,11 +1,11 @@
 import { signal } from '@preact/signals';
 import { OPTIONS } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
-import { counted } from '../core/text.ts';
-import type { Summary } from '../sim/record/summary.ts';
-import { workRemarks } from '../sim/record/work.ts';
+import { pluralize } from '../core/text.ts';
+import { workRemarks } from '../sim/record/completed-work.ts';
+import type { RunSummary } from '../sim/record/summary.ts';
 import type { WhatIfAnswer } from './model/chart.ts';
-import { answer, isOver, view, wanted } from './model/model.ts';
+import { isFinishedRun, requestedWhatIf, shownView, whatIfAnswer } from './model/model.ts';
 
 /**
  * The options that the what-if form offers. Each has a label, and the factor that converts the
@@ -30,8 +30,8 @@ const value = signal('');
 
 function start(event: Event): void {
   event.preventDefault();
-  const now = view.value;
-  wanted.value = {
+  const now = shownView.value;
+  requestedWhatIf.value = {
     policy: policy.value || (now?.policy ?? 'notebookos'),
     hosts: Number(hosts.value),
     options:
@@ -43,7 +43,7 @@ function start(event: Event): void {
 
 /** Form that simulates the chart's work on a changed cluster. Results appear as dashed lines. */
 export function WhatIfForm() {
-  const isTrying = wanted.value !== undefined && answer.value === undefined;
+  const isTrying = requestedWhatIf.value !== undefined && whatIfAnswer.value === undefined;
   return (
     <form class="what-if" onSubmit={start}>
       <b>What if</b>
@@ -74,12 +74,12 @@ export function WhatIfForm() {
       <button type="submit" disabled={isTrying}>
         {isTrying ? 'Simulating …' : 'Simulate'}
       </button>
-      {wanted.value !== undefined && (
-        <button type="button" onClick={() => (wanted.value = undefined)}>
+      {requestedWhatIf.value !== undefined && (
+        <button type="button" onClick={() => (requestedWhatIf.value = undefined)}>
           Clear
         </button>
       )}
-      {answer.value !== undefined && <Answer {...answer.value} />}
+      {whatIfAnswer.value !== undefined && <Answer {...whatIfAnswer.value} />}
     </form>
   );
 }
@@ -134,17 +134,17 @@ const FIGURES = [
 function Answer(found: WhatIfAnswer) {
   if (found.kind === 'refused') return <p class="trouble">{found.trouble}</p>;
   const { changed, unchanged, recorded } = found;
-  const columns: [string, Summary][] = [['what if', changed.summary]];
+  const columns: [string, RunSummary][] = [['what if', changed.summary]];
   if (typeof unchanged !== 'string') columns.push(['simulated without changes', unchanged.summary]);
   if (recorded !== undefined) columns.push(['recorded', recorded]);
-  const work = isOver.value ? 'the whole run' : 'the cells that have ended in this period';
+  const work = isFinishedRun.value ? 'the whole run' : 'the cells that have ended in this period';
   const remarks = [
     ...changed.warnings,
     ...workRemarks(changed.summary).map(({ text }) => `${changed.policy} ${text}`),
   ];
   if (typeof unchanged === 'string')
     remarks.push(`The unchanged cluster cannot be simulated for comparison. ${unchanged}`);
-  const cluster = `${changed.policy} on at most ${counted(changed.hosts, 'host')}`;
+  const cluster = `${changed.policy} on at most ${pluralize(changed.hosts, 'host')}`;
   return (
     <div role="status" class="answer">
       <p>
@@ -182,7 +182,7 @@ function Answer(found: WhatIfAnswer) {
   );
 }
 
-function short(value: Summary[string] | undefined, factor: number): string {
+function short(value: RunSummary[string] | undefined, factor: number): string {
   if (typeof value !== 'number') return '–';
   const shown = value * factor;
   return shown.toLocaleString([], { maximumFractionDigits: shown < 100 ? 1 : 0 });

@@ -1,15 +1,15 @@
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { AUTO, autoPolicy, autoText } from '../../core/auto-policy.ts';
+import { AUTO_POLICY, autoPolicyChoiceText, chooseAutoPolicy } from '../../core/auto-policy.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
-import { pointsOf, writePdfs } from '../../experiments/figures/drawing/pdf.ts';
-import type { Names } from '../../experiments/figures/index.ts';
+import { parseWidthInPoints, writePdfs } from '../../experiments/figures/drawing/pdf.ts';
+import type { PolicyDisplayNames } from '../../experiments/figures/index.ts';
 import { pointCount } from '../../experiments/matrix/matrix.ts';
-import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
-import { loadFile } from '../../experiments/matrix/trace-source.ts';
-import { withoutSales } from '../../experiments/report/overview.ts';
+import { distinctRunsOf, planMatrices } from '../../experiments/matrix/plan.ts';
+import { loadTraceFile } from '../../experiments/matrix/trace-source.ts';
+import { withoutRevenueMeasures } from '../../experiments/report/overview.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import type { Study } from '../../experiments/report/study.ts';
 import {
@@ -21,36 +21,36 @@ import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
 import {
-  type Arguments,
-  commaList,
-  commandLine,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  getStrings,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
+  parseCommaList,
   printNote,
   printResult,
-  textOf,
-  wordsOf,
+  requireString,
+  typedCommandLine,
 } from '../arguments.ts';
-import { configLayers, reportsAsked } from '../run-flags.ts';
-import { briefText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
-import { startProgress } from '../text/progress.ts';
-import { printImportNotes, withReadingBar } from '../trace/actions.ts';
-import { noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
+import { configLayers, requestedReports } from '../run-flags.ts';
+import { briefComparisonText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
+import { startProgressBar } from '../text/progress.ts';
+import { printImportNotes, withReadProgressBar } from '../trace/actions.ts';
+import { printModelSizeNote, warnOfModelSize } from '../trace/model-size.ts';
 import { clusterOptions, siteNote } from '../trace/site.ts';
-import { loadSource, sourceOf } from '../trace/source.ts';
+import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
 
 /** `nbos compare`: runs one trace under several policies, and prints them side by side. */
-export async function comparePolicies(given: Arguments): Promise<void> {
-  const policies = commaList('policies', demandedText(given, 'policies'));
+export async function runCompareCommand(given: ParsedArguments): Promise<void> {
+  const policies = parseCommaList('policies', requireString(given, 'policies'));
   const layers = await configLayers(given);
-  const source = sourceOf(given, demandedText(given, 'trace'));
-  const loaded = await loadSource(given, source);
+  const source = traceSpecFromFlags(given, requireString(given, 'trace'));
+  const loaded = await loadTraceSpec(given, source);
   const { notes, site, trace } = loaded;
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
   // trace's work that they affect) are printed later, above the result table.
@@ -60,29 +60,33 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   );
   const config = clusterOptions(loaded, layers);
   if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
-  noteModelSizes(given, layers, { trace, site });
+  printModelSizeNote(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
-  if (policies.includes(AUTO.name)) printNote(given, `note: ${autoText(autoPolicy(config).name)}`);
-  const out = textOf(given, 'out');
-  const seeds = numberOf(given, 'seeds')!;
+  if (policies.includes(AUTO_POLICY.name))
+    printNote(given, `note: ${autoPolicyChoiceText(chooseAutoPolicy(config).name)}`);
+  const out = getString(given, 'out');
+  const seeds = getNumber(given, 'seeds')!;
   const compared = await withBar(given, {
     trace: source,
     policies,
     config,
     seeds,
-    resample: isSet(given, 'resample'),
+    resample: isFlagSet(given, 'resample'),
     out,
-    reports: reportsAsked(given),
-    replace: isSet(given, 'replace'),
+    reports: requestedReports(given),
+    replace: isFlagSet(given, 'replace'),
     names: namesOf(given),
-    jobs: numberOf(given, 'jobs') ?? comparisonJobs(source.path, policies.length * seeds),
-    command: commandLine(),
+    jobs: getNumber(given, 'jobs') ?? comparisonJobs(source.path, policies.length * seeds),
+    command: typedCommandLine(),
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const isOwned = config.fixed === true || site !== undefined;
-  const text = isSet(given, 'brief')
-    ? briefText(compared)
-    : comparisonText(isOwned ? withoutSales(compared) : compared, compared.differingOptions);
+  const text = isFlagSet(given, 'brief')
+    ? briefComparisonText(compared)
+    : comparisonText(
+        isOwned ? withoutRevenueMeasures(compared) : compared,
+        compared.differingOptions,
+      );
   printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
 }
 
@@ -94,8 +98,8 @@ function comparisonJobs(tracePath: string, runs: number): number {
   return jobs > 1 && isShared ? jobs : 0;
 }
 
-function namesOf(given: Arguments): Names {
-  const pairs = wordsOf(given, 'name').map((text) => {
+function namesOf(given: ParsedArguments): PolicyDisplayNames {
+  const pairs = getStrings(given, 'name').map((text) => {
     // Split POLICY=NAME at the last "=", because POLICY may include options written as key=value.
     const [, policy, name] = /^(.+)=(.+)$/.exec(text) ?? [];
     if (name !== undefined) return [policy, name];
@@ -105,12 +109,12 @@ function namesOf(given: Arguments): Names {
 }
 
 /** Runs the comparison with a progress bar, and prints warnings above the bar. */
-async function withBar(given: Arguments, options: CompareOptions): Promise<ComparedPolicies> {
-  const bar = startProgress('comparing', { unit: 'runs', quiet: isSet(given, 'quiet') });
+async function withBar(given: ParsedArguments, options: CompareOptions): Promise<ComparedPolicies> {
+  const bar = startProgressBar('comparing', { unit: 'runs', quiet: isFlagSet(given, 'quiet') });
   try {
     return await compare({
       ...options,
-      signal: interruption.signal,
+      signal: interruptController.signal,
       onProgress: bar.update,
       onWarning: (warning) => {
         bar.end();
@@ -142,30 +146,30 @@ function plainComparison({ policies, runs, ...compared }: ComparedPolicies): unk
   };
 }
 
-function studyFor(given: Arguments): Study {
-  return findStudy(demandedText(given, 'file'), {
-    trace: textOf(given, 'trace'),
-    scenario: textOf(given, 'scenario') as ScenarioName | undefined,
-    seeds: numberOf(given, 'seeds'),
+function studyFor(given: ParsedArguments): Study {
+  return findStudy(requireString(given, 'file'), {
+    trace: getString(given, 'trace'),
+    scenario: getString(given, 'scenario') as ScenarioName | undefined,
+    seeds: getNumber(given, 'seeds'),
   });
 }
 
 /** Loads an experiment's trace files, and prints the importer's notes once for each file. */
-async function noteTraces(given: Arguments, { matrices }: Study): Promise<void> {
+async function noteTraces(given: ParsedArguments, { matrices }: Study): Promise<void> {
   const said = new Set<LoadedTrace>();
   for (const { spec } of matrices.flatMap(({ traces }) => traces)) {
     if (!('path' in spec)) continue;
-    const loaded = await withReadingBar(given, (bar) => loadFile(spec, bar));
+    const loaded = await withReadProgressBar(given, (bar) => loadTraceFile(spec, bar));
     if (!said.has(loaded)) printImportNotes(given, loaded.notes);
     said.add(loaded);
   }
 }
 
 /** `nbos experiment validate`: checks an experiment and counts its runs, without running them. */
-export async function validateExperiment(given: Arguments): Promise<void> {
+export async function validateExperiment(given: ParsedArguments): Promise<void> {
   const study = studyFor(given);
   await noteTraces(given, study);
-  const runs = runsOf(await planMatrices(study.matrices)).length;
+  const runs = distinctRunsOf(await planMatrices(study.matrices)).length;
   const points = pointCount(study.matrices);
   printResult(given, `${study.name}: valid, ${points} points, ${runs} distinct runs`, {
     name: study.name,
@@ -175,10 +179,10 @@ export async function validateExperiment(given: Arguments): Promise<void> {
 }
 
 /** `nbos experiment show`: lists an experiment's runs, and whether each already has a result. */
-export async function showExperiment(given: Arguments): Promise<void> {
+export async function showExperiment(given: ParsedArguments): Promise<void> {
   const study = studyFor(given);
-  const out = textOf(given, 'out') ?? join('results', study.name);
-  const runs = runsOf(await planMatrices(study.matrices));
+  const out = getString(given, 'out') ?? join('results', study.name);
+  const runs = distinctRunsOf(await planMatrices(study.matrices));
   const rows = runs.map(({ key, title }) => {
     const isDone = existsSync(join(out, 'runs', key, 'result.json'));
     return { key, title, isDone };
@@ -196,23 +200,23 @@ export async function showExperiment(given: Arguments): Promise<void> {
 }
 
 /** `nbos experiment run`: simulates the runs that have no result yet, then writes the reports. */
-export async function runOneExperiment(given: Arguments): Promise<void> {
+export async function runExperimentCommand(given: ParsedArguments): Promise<void> {
   const study = studyFor(given);
-  const out = textOf(given, 'out') ?? join('results', study.name);
-  const shard = shardOf(textOf(given, 'shard'), process.env);
+  const out = getString(given, 'out') ?? join('results', study.name);
+  const shard = shardOf(getString(given, 'shard'), process.env);
   await noteTraces(given, study);
-  const bar = startProgress(study.name, { unit: 'runs', quiet: isSet(given, 'quiet') });
+  const bar = startProgressBar(study.name, { unit: 'runs', quiet: isFlagSet(given, 'quiet') });
   let outcome: ExperimentOutcome;
   try {
     outcome = await runExperiment(study, {
       out,
-      jobs: numberOf(given, 'jobs') ?? defaultJobs(),
-      resume: isSet(given, 'resume'),
+      jobs: getNumber(given, 'jobs') ?? defaultJobs(),
+      resume: isFlagSet(given, 'resume'),
       shard,
       names: namesOf(given),
-      only: textOf(given, 'only'),
-      timeoutMs: numberOf(given, 'timeout'),
-      signal: interruption.signal,
+      only: getString(given, 'only'),
+      timeoutMs: getNumber(given, 'timeout'),
+      signal: interruptController.signal,
       onProgress: bar.update,
     });
   } finally {
@@ -237,31 +241,34 @@ export async function runOneExperiment(given: Arguments): Promise<void> {
 }
 
 /** `nbos report`: writes figures and report.html for a folder of results. */
-export async function reportOn(given: Arguments): Promise<void> {
-  const folder = demandedText(given, 'folder');
-  const pdf = { widthPt: pointsOf(demandedText(given, 'width')), font: textOf(given, 'font') };
+export async function runReportCommand(given: ParsedArguments): Promise<void> {
+  const folder = requireString(given, 'folder');
+  const pdf = {
+    widthPt: parseWidthInPoints(requireString(given, 'width')),
+    font: getString(given, 'font'),
+  };
   const files = await writeReport(folder);
-  if (isSet(given, 'pdf')) files.push(...(await writePdfs(folder, pdf)));
+  if (isFlagSet(given, 'pdf')) files.push(...(await writePdfs(folder, pdf)));
   printResult(given, files.join('\n'), { files });
 }
 
 /** `nbos demo`: compares six policies on a synthetic workload, and prints the results. */
-export async function demonstrate(given: Arguments): Promise<void> {
+export async function runDemoCommand(given: ParsedArguments): Promise<void> {
   const started = performance.now();
-  const out = given['out'] === undefined ? join('results', 'demo') : demandedText(given, 'out');
+  const out = given['out'] === undefined ? join('results', 'demo') : requireString(given, 'out');
   const { trace, compared, report, hosts } = await runDemo({
-    seed: numberOf(given, 'seed')!,
+    seed: getNumber(given, 'seed')!,
     out,
     compare: (options) => withBar(given, options),
   });
   const { sessions, cells, endMs } = trace;
   const seconds = ((performance.now() - started) / 1000).toFixed(1);
-  const text = (isSet(given, 'all') ? comparisonText : demoText)(compared);
-  const names = [AUTO.name, ...Object.keys(POLICIES)].join(', ');
+  const text = (isFlagSet(given, 'all') ? comparisonText : demoText)(compared);
+  const names = [AUTO_POLICY.name, ...Object.keys(POLICIES)].join(', ');
   printResult(
     given,
-    `${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells in ` +
-      `${shortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs (scenario paper)\n\n` +
+    `${formatShortNumber(sessions.count)} sessions, ${formatShortNumber(cells.count)} cells in ` +
+      `${formatShortNumber(endMs / 3_600_000)} h, on at most ${hosts} hosts of 8 GPUs (scenario paper)\n\n` +
       `${text}\n${seconds} s; all measures, CSV files and figures: ${report}\n` +
       `built-in policies: ${names}; your own trace: npx nbos simulate --trace PATH`,
     { out, ...(plainComparison(compared) as object) },

@@ -1,34 +1,34 @@
 import { MAX_JOBS, MAX_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
-  type Arguments,
   addCommand,
-  addGroup,
-  amount,
-  count,
-  duration,
-  flag,
-  type OptionTable,
-  type Program,
-  wholeNumber,
-  word,
+  addCommandGroup,
+  booleanOption,
+  boundedIntegerOption,
+  type CommandParser,
+  durationOption,
+  type FlagTable,
+  integerOption,
+  numberOption,
+  type ParsedArguments,
+  stringOption,
 } from '../arguments.ts';
 import { RUN_FLAGS } from '../run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
 type Action =
-  | 'comparePolicies'
+  | 'runCompareCommand'
   | 'validateExperiment'
   | 'showExperiment'
-  | 'runOneExperiment'
-  | 'reportOn'
-  | 'demonstrate';
+  | 'runExperimentCommand'
+  | 'runReportCommand'
+  | 'runDemoCommand';
 
 /** Imports the actions lazily, because they load the simulator and the figure code. */
-function run(action: Action): (given: Arguments) => Promise<void> {
+function run(action: Action): (given: ParsedArguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
-const EXPERIMENT: OptionTable = {
+const EXPERIMENT: FlagTable = {
   file: {
     type: 'string',
     describe:
@@ -38,38 +38,38 @@ const EXPERIMENT: OptionTable = {
 };
 
 /** Flags of the built-in experiments. */
-const STUDY: OptionTable = {
-  trace: word('workload of a built-in experiment, except scale (default: a synthetic one)'),
-  seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'seeds of a built-in experiment'),
-  scenario: word('scenario of the experiment frontier (default paper)', {
+const STUDY: FlagTable = {
+  trace: stringOption('workload of a built-in experiment, except scale (default: a synthetic one)'),
+  seeds: boundedIntegerOption('seeds', [1, MAX_SEEDS], 'seeds of a built-in experiment'),
+  scenario: stringOption('scenario of the experiment frontier (default paper)', {
     choices: ['paper', 'cloud'],
   }),
 };
 
 /** Flags of `nbos demo --server`. Each of them implies --server. */
-const SERVER: OptionTable = {
-  server: flag('simulate people on one server, against plain sharing and culling'),
-  profile: word(
+const SERVER: FlagTable = {
+  server: booleanOption('simulate people on one server, against plain sharing and culling'),
+  profile: stringOption(
     'how they work: class-lesson (default); or lab or class, each also with -run-all or -mixed',
   ),
-  users: wholeNumber(
+  users: boundedIntegerOption(
     'users',
     [1, 200],
     'people who use the server; half and three quarters as many are tried too (default 24)',
   ),
-  gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
-  'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
-  'model-gb': amount('model-gb', 0, 'size of each model, in GB (default 5)'),
-  'ram-gb': amount('ram-gb', 1, "the server's own memory, in GB (default 61 for each GPU)"),
-  'gpu-load': wholeNumber(
+  gpus: boundedIntegerOption('gpus', [1, 16], 'GPUs of the server (default 4)'),
+  'gpu-gb': numberOption('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
+  'model-gb': numberOption('model-gb', 0, 'size of each model, in GB (default 5)'),
+  'ram-gb': numberOption('ram-gb', 1, "the server's own memory, in GB (default 61 for each GPU)"),
+  'gpu-load': boundedIntegerOption(
     'gpu-load',
     [1, 100],
     'percent of a GPU that a cell keeps busy (default: drawn from measured trainings)',
   ),
-  days: wholeNumber('days', [1, 1000], 'days to simulate (default 15)'),
+  days: boundedIntegerOption('days', [1, 1000], 'days to simulate (default 15)'),
 };
 
-const NAMES: OptionTable = {
+const NAMES: FlagTable = {
   name: {
     type: 'string',
     requiresArg: true,
@@ -78,35 +78,40 @@ const NAMES: OptionTable = {
 };
 
 /** Adds the commands `nbos compare`, `experiment`, `report`, `fidelity` and `demo`. */
-export function addExperimentCommands(program: Program): void {
+export function addExperimentCommands(program: CommandParser): void {
   addCommand(
     program,
     'compare',
     'compare policies on the same trace and random numbers',
     {
-      trace: word('file or folder of the trace', { demandOption: true }),
-      policies: word('comma-separated names or paths; the first is the baseline', {
+      trace: stringOption('file or folder of the trace', { demandOption: true }),
+      policies: stringOption('comma-separated names or paths; the first is the baseline', {
         default: 'reservation,notebookos,batch-fcfs,lcp',
       }),
-      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'number of seeds, counted up from --seed', {
-        default: '1',
-      }),
-      resample: flag('resample the sessions for each seed, for intervals over workloads'),
+      seeds: boundedIntegerOption(
+        'seeds',
+        [1, MAX_SEEDS],
+        'number of seeds, counted up from --seed',
+        {
+          default: '1',
+        },
+      ),
+      resample: booleanOption('resample the sessions for each seed, for intervals over workloads'),
       ...RUN_FLAGS,
-      jobs: wholeNumber(
+      jobs: boundedIntegerOption(
         'jobs',
         [0, MAX_JOBS],
         'worker processes at once; 0: all runs in this one (default: one for each core, as memory allows)',
       ),
-      out: word('folder of results: CSV files, report.html and a folder for each run'),
-      replace: flag('overwrite earlier results in that folder'),
-      events: flag('write events.csv too'),
-      brief: flag('print only the main measures and one finding'),
+      out: stringOption('folder of results: CSV files, report.html and a folder for each run'),
+      replace: booleanOption('overwrite earlier results in that folder'),
+      events: booleanOption('write events.csv too'),
+      brief: booleanOption('print only the main measures and one finding'),
       ...NAMES,
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
     },
-    run('comparePolicies'),
+    run('runCompareCommand'),
   );
   addExperimentGroup(program);
   addCommand(
@@ -114,11 +119,11 @@ export function addExperimentCommands(program: Program): void {
     'report <folder>',
     'draw figures and report.html from a run, a comparison or an experiment',
     {
-      pdf: flag('write each figure as PDF too'),
-      width: word('width of the PDF figures, in pt, in, cm or mm', { default: '3.33in' }),
-      font: word('TrueType or OpenType file to embed in the PDF figures (default: Arimo)'),
+      pdf: booleanOption('write each figure as PDF too'),
+      width: stringOption('width of the PDF figures, in pt, in, cm or mm', { default: '3.33in' }),
+      font: stringOption('TrueType or OpenType file to embed in the PDF figures (default: Arimo)'),
     },
-    run('reportOn'),
+    run('runReportCommand'),
     { folder: { type: 'string', describe: 'folder of results', demandOption: true } },
   );
   addCommand(
@@ -126,9 +131,14 @@ export function addExperimentCommands(program: Program): void {
     'fidelity <folder>',
     'repeat a recorded live run in the simulator and show how far its measures are off',
     {
-      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'number of simulations, each with its own seed', {
-        default: '15',
-      }),
+      seeds: boundedIntegerOption(
+        'seeds',
+        [1, MAX_SEEDS],
+        'number of simulations, each with its own seed',
+        {
+          default: '15',
+        },
+      ),
     },
     async (given) => (await import('./fidelity.ts')).compareWithLive(given),
     { folder: { type: 'string', describe: 'run folder of nbos replay', demandOption: true } },
@@ -138,20 +148,22 @@ export function addExperimentCommands(program: Program): void {
     'demo',
     "compare six policies on a day of the paper's cluster, or with --server on one server (npm start)",
     {
-      seed: count('seed', 0, 'random seed of the workload and the simulation', { default: '1' }),
-      out: word('folder of results, replaced (default results/demo, or results/server)'),
-      all: flag('print every measure, as `compare` does'),
+      seed: integerOption('seed', 0, 'random seed of the workload and the simulation', {
+        default: '1',
+      }),
+      out: stringOption('folder of results, replaced (default results/demo, or results/server)'),
+      all: booleanOption('print every measure, as `compare` does'),
       ...SERVER,
     },
     async (given) =>
       Object.keys(SERVER).some((name) => given[name] !== undefined && given[name] !== false)
-        ? (await import('./server-demo.ts')).demonstrateServer(given)
-        : run('demonstrate')(given),
+        ? (await import('./server-demo.ts')).runServerDemo(given)
+        : run('runDemoCommand')(given),
   );
 }
 
-function addExperimentGroup(program: Program): void {
-  addGroup(program, 'experiment', 'validate, show or run a matrix of runs', (group) => {
+function addExperimentGroup(program: CommandParser): void {
+  addCommandGroup(program, 'experiment', 'validate, show or run a matrix of runs', (group) => {
     addCommand(
       group,
       'validate <file>',
@@ -164,7 +176,7 @@ function addExperimentGroup(program: Program): void {
       group,
       'show <file>',
       "list an experiment's runs, their keys and existing results",
-      { ...STUDY, out: word('folder of results to look into') },
+      { ...STUDY, out: stringOption('folder of results to look into') },
       run('showExperiment'),
       EXPERIMENT,
     );
@@ -174,21 +186,21 @@ function addExperimentGroup(program: Program): void {
       'perform the missing runs, then write CSV, figures and report.html',
       {
         ...STUDY,
-        out: word('folder of results (default results/NAME), shared by shards'),
-        jobs: wholeNumber(
+        out: stringOption('folder of results (default results/NAME), shared by shards'),
+        jobs: boundedIntegerOption(
           'jobs',
           [1, MAX_JOBS],
           'worker processes at once; by default one per core, as memory allows',
         ),
-        resume: flag(
+        resume: booleanOption(
           'fail unless --out holds this experiment, unchanged; finished runs are reused even without this flag',
         ),
-        shard: word('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
-        only: word('the one run with this key'),
-        timeout: duration('timeout', 'longest time of one run, such as 1h'),
+        shard: stringOption('i/n: do the i-th of n parts; auto: as Slurm or Kubernetes says'),
+        only: stringOption('the one run with this key'),
+        timeout: durationOption('timeout', 'longest time of one run, such as 1h'),
         ...NAMES,
       },
-      run('runOneExperiment'),
+      run('runExperimentCommand'),
       EXPERIMENT,
     );
   });

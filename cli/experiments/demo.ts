@@ -14,7 +14,7 @@ export interface DemoOptions {
 }
 
 /** The result of `nbos demo`: the synthetic trace, and the comparison of the policies on it. */
-export interface Demo {
+export interface DemoResult {
   readonly trace: Trace;
   readonly compared: ComparedPolicies;
   /** path of report.html */
@@ -27,7 +27,7 @@ const GPUS_PER_HOST = 8;
 const POLICY_NAMES = ['reservation', 'notebookos', 'batch-fcfs', 'lcp', 'culling', 'culling-saved'];
 
 /** Synthesises the workload of a working day, compares six policies on it and draws the report. */
-export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo> {
+export async function runDemo({ seed, out, compare }: DemoOptions): Promise<DemoResult> {
   const trace = synthesizeDemo({ seed, capacityGpus: HOSTS * GPUS_PER_HOST });
   makeFolder(out);
   const traceFolder = join(out, 'working-day');

@@ -1,10 +1,16 @@
-import { fidelityOf, fidelityText } from '../../experiments/fidelity/fidelity.ts';
-import { type Arguments, demandedText, interruption, numberOf, printResult } from '../arguments.ts';
+import { fidelityText, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
+import {
+  getNumber,
+  interruptController,
+  type ParsedArguments,
+  printResult,
+  requireString,
+} from '../arguments.ts';
 
 /** `nbos fidelity`: simulates a recorded live run, and prints how far the two results differ. */
-export async function compareWithLive(given: Arguments): Promise<void> {
-  const folder = demandedText(given, 'folder');
-  const seeds = numberOf(given, 'seeds')!;
-  const fidelity = await fidelityOf(folder, { seeds, signal: interruption.signal });
+export async function compareWithLive(given: ParsedArguments): Promise<void> {
+  const folder = requireString(given, 'folder');
+  const seeds = getNumber(given, 'seeds')!;
+  const fidelity = await measureFidelity(folder, { seeds, signal: interruptController.signal });
   printResult(given, fidelityText(fidelity), fidelity);
 }

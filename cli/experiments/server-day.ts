@@ -1,17 +1,17 @@
 // A worker of `nbos demo --server`, which simulates one day for each order.
 import { serverConfig } from '../../experiments/builtin/one-server.ts';
-import type { Variant } from '../../experiments/builtin/server-variants.ts';
+import type { ServerVariant } from '../../experiments/builtin/server-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { serveOrders } from '../../experiments/run/worker-loop.ts';
+import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
-export interface DayOrder {
-  readonly variant: Variant;
+export interface ServerDayRequest {
+  readonly variant: ServerVariant;
   readonly seed: number;
 }
 
-serveOrders(async ({ variant, seed }: DayOrder) => {
+serveWorkerRequests(async ({ variant, seed }: ServerDayRequest) => {
   const { server, policies } = variant;
   const trace = synthesize({ profile: server.profile, sessions: server.users, hours: 24, seed });
   const config = { ...serverConfig(server), ...variant.config, seed };

@@ -2,46 +2,46 @@ import { join } from 'node:path';
 import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import {
+  CLASS_PROFILE_NAME,
+  CLASS_USER_COUNT,
+  DEFAULT_DAY_COUNT,
+  DEFAULT_SERVER,
   heldOutSeeds,
-  LESSON,
-  LESSON_USERS,
-  USUAL_DAYS,
-  USUAL_SERVER,
 } from '../../experiments/builtin/one-server.ts';
 import {
   type DemoServer,
-  type Outcome,
+  type VariantResult,
   variantsOf,
 } from '../../experiments/builtin/server-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { runPool } from '../../experiments/run/pool.ts';
-import type { PlainError } from '../../experiments/run/worker-loop.ts';
+import type { SerializedError } from '../../experiments/run/worker-loop.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { isPeopleName, PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
+import { isPeopleProfileName, PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
 import {
-  type Arguments,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
 } from '../arguments.ts';
-import { startProgress } from '../text/progress.ts';
-import type { DayOrder } from './server-day.ts';
+import { startProgressBar } from '../text/progress.ts';
+import type { ServerDayRequest } from './server-day.ts';
 
 const MAX_DAY_MS = 6 * 3_600_000;
 /** The most that --days allows. Each --seed has a block of this many days to itself. */
 const DAYS_PER_SEED = 1_000;
 
 /** `nbos demo --server`: simulates people on one server under NotebookOS and its two rivals. */
-export async function demonstrateServer(given: Arguments): Promise<void> {
+export async function runServerDemo(given: ParsedArguments): Promise<void> {
   const server = serverOf(given);
-  const out = textOf(given, 'out') ?? join('results', 'server');
-  const bar = startProgress('simulating', { unit: 'days', quiet: isSet(given, 'quiet') });
-  const seeds = heldOutSeeds(numberOf(given, 'days') ?? USUAL_DAYS).map(
-    (seed) => (seed + DAYS_PER_SEED * (numberOf(given, 'seed')! - 1)) % (OPTIONS.seed.max + 1),
+  const out = getString(given, 'out') ?? join('results', 'server');
+  const bar = startProgressBar('simulating', { unit: 'days', quiet: isFlagSet(given, 'quiet') });
+  const seeds = heldOutSeeds(getNumber(given, 'days') ?? DEFAULT_DAY_COUNT).map(
+    (seed) => (seed + DAYS_PER_SEED * (getNumber(given, 'seed')! - 1)) % (OPTIONS.seed.max + 1),
   );
   // The libraries that draw the report load while the workers simulate.
   const [outcomes, { writeServerReport }] = await Promise.all([
@@ -71,17 +71,19 @@ async function simulateVariants(
   server: DemoServer,
   seeds: readonly number[],
   onProgress: (done: number, total: number) => void,
-): Promise<Outcome[]> {
+): Promise<VariantResult[]> {
   const variants = variantsOf(server);
-  const orders = variants.flatMap((variant) => seeds.map((seed): DayOrder => ({ variant, seed })));
-  const results = new Map<DayOrder, ComparedRun[]>();
+  const orders = variants.flatMap((variant) =>
+    seeds.map((seed): ServerDayRequest => ({ variant, seed })),
+  );
+  const results = new Map<ServerDayRequest, ComparedRun[]>();
   const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
-  let failure: PlainError | undefined;
-  await runPool<DayOrder, ComparedRun[]>(orders, {
+  let failure: SerializedError | undefined;
+  await runPool<ServerDayRequest, ComparedRun[]>(orders, {
     jobs: defaultJobs(),
     timeoutMs: MAX_DAY_MS,
     worker: new URL(`./server-day.${ending}`, import.meta.url),
-    signal: interruption.signal,
+    signal: interruptController.signal,
     orderOf: (order) => order,
     onDone: (order, runs) => void results.set(order, runs),
     onFailure: (_, error) => {
@@ -100,21 +102,21 @@ async function simulateVariants(
   });
 }
 
-function serverOf(given: Arguments): DemoServer {
-  const profile = textOf(given, 'profile') ?? LESSON;
-  if (!isPeopleName(profile))
+function serverOf(given: ParsedArguments): DemoServer {
+  const profile = getString(given, 'profile') ?? CLASS_PROFILE_NAME;
+  if (!isPeopleProfileName(profile))
     throw new NbosError(
       'usage',
-      `--profile: expected one of ${PEOPLE_NAMES.join(', ')}, found "${profile}"`,
+      `--profile: expected one of ${PEOPLE_PROFILE_NAMES.join(', ')}, found "${profile}"`,
     );
   const server = {
     profile,
-    users: numberOf(given, 'users') ?? LESSON_USERS,
-    gpus: numberOf(given, 'gpus') ?? USUAL_SERVER.gpus,
-    gpuGb: numberOf(given, 'gpu-gb') ?? USUAL_SERVER.gpuGb,
-    modelGb: numberOf(given, 'model-gb') ?? USUAL_SERVER.modelGb,
-    ramGb: numberOf(given, 'ram-gb'),
-    gpuLoadPercent: numberOf(given, 'gpu-load'),
+    users: getNumber(given, 'users') ?? CLASS_USER_COUNT,
+    gpus: getNumber(given, 'gpus') ?? DEFAULT_SERVER.gpus,
+    gpuGb: getNumber(given, 'gpu-gb') ?? DEFAULT_SERVER.gpuGb,
+    modelGb: getNumber(given, 'model-gb') ?? DEFAULT_SERVER.modelGb,
+    ramGb: getNumber(given, 'ram-gb'),
+    gpuLoadPercent: getNumber(given, 'gpu-load'),
   };
   if (server.modelGb <= server.gpuGb) return server;
   throw new NbosError(

@@ -2,47 +2,47 @@ import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { SECRET_NAMES, usersIn } from '../../live/gateway/index.ts';
+import { SECRET_NAMES_SCHEMA, userNamesInTokenFile } from '../../live/gateway/index.ts';
 import {
   type Backup,
-  backupOf,
-  heldJobsIn,
+  countHeldJobs,
+  createBackup,
   readBackup,
-  readOutside,
+  readExternalFiles,
   restoreBackup,
-  restoreOutside,
+  restoreExternalFiles,
   SECRETS_FILE,
   writeBackup,
 } from '../../live/maintenance/backup.ts';
 import {
-  type Arguments,
-  demandedText,
-  isSet,
+  getString,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../arguments.ts';
-import { CHECKSUMS, SITE_FILE } from './install/layout.ts';
-import { dataFolder, knownCluster, servedFolder } from './options/cluster-file.ts';
-import { assumedStores, usedStores } from './options/used-stores.ts';
-import { lockData } from './serve/data-lock.ts';
-import { gatewayData } from './settings/site-file.ts';
-import { outsideFiles } from './site/remembered.ts';
+import { CHECKSUMS_FILE, SITE_FILE } from './install/layout.ts';
+import { dataFolder, gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
+import { assumedStoresNote, storeUrlsInUse } from './options/used-stores.ts';
+import { lockDataFolder } from './serve/data-lock.ts';
+import { configuredDataFolder } from './settings/site-file.ts';
+import { requiredExternalFiles } from './site/start-settings.ts';
 
 /** `nbos backup FILE`: saves the state that would be lost with the gateway's machine. */
-export async function backUp(given: Arguments): Promise<void> {
-  const data = servedFolder(gatewayData(given));
-  const cluster = knownCluster(data);
-  const stores = usedStores(data, cluster);
-  if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
-  const path = resolve(demandedText(given, 'file'));
+export async function runBackupCommand(given: ParsedArguments): Promise<void> {
+  const data = gatewayDataFolder(configuredDataFolder(given));
+  const cluster = requireClusterFile(data);
+  const stores = storeUrlsInUse(data, cluster);
+  if (assumedStoresNote(cluster) !== '') printNote(given, assumedStoresNote(cluster));
+  const path = resolve(requireString(given, 'file'));
   const state = { hosts: cluster.hosts.map(({ id }) => id), store: stores[0] ?? 'none', stores };
-  const isInstalled = cluster.site?.path === SITE_FILE && existsSync(CHECKSUMS);
-  const files = [...outsideFiles(cluster), ...(isInstalled ? [CHECKSUMS] : [])];
-  const outside = await readOutside(files, (file, { message }) =>
+  const isInstalled = cluster.site?.path === SITE_FILE && existsSync(CHECKSUMS_FILE);
+  const files = [...requiredExternalFiles(cluster), ...(isInstalled ? [CHECKSUMS_FILE] : [])];
+  const outside = await readExternalFiles(files, (file, { message }) =>
     printNote(given, `${file} is not in the backup, and a restored gateway needs it: ${message}`),
   );
-  await writeBackup(path, { ...(await backupOf(data, state)), outside });
+  await writeBackup(path, { ...(await createBackup(data, state)), outside });
   const more = Object.keys(outside).map((file) => `, ${file}`);
   if (existsSync(join(data, SECRETS_FILE)))
     printNote(given, 'secrets of users are left out: after a restore, users set them again');
@@ -56,35 +56,35 @@ export async function backUp(given: Arguments): Promise<void> {
  * `nbos restore FILE`: creates a data directory from a backup, for a replacement gateway.
  * @throws NbosError file-corrupt, format-version, file-exists, data-locked: nothing is changed
  */
-export async function restore(given: Arguments): Promise<void> {
-  const data = dataFolder(textOf(given, 'data'));
-  const path = resolve(demandedText(given, 'file'));
+export async function runRestoreCommand(given: ParsedArguments): Promise<void> {
+  const data = dataFolder(getString(given, 'data'));
+  const path = resolve(requireString(given, 'file'));
   const backup = await readBackup(path);
   const { users, missingSecrets } = peopleIn(path, backup);
   const there = await readdir(data).catch(() => []);
-  if (there.length > 0 && !isSet(given, 'replace'))
+  if (there.length > 0 && !isFlagSet(given, 'replace'))
     throw new NbosError(
       'file-exists',
       `${data} is not empty`,
       'Name another folder with --data, or give --replace: what is there is moved aside.',
     );
-  const unlock = await lockData(data);
+  const unlock = await lockDataFolder(data);
   const before = await restoreBackup(data, backup).finally(unlock);
   const lines = [`${data} is as it was on ${backup.createdAt}.`];
   if (before !== undefined) lines.push(`What was there is in ${before}.`);
-  const held = heldJobsIn(backup);
+  const held = countHeldJobs(backup);
   if (held > 0)
     lines.push(
       `Unfinished jobs (${held}) are held, as they may have run since. Their owners decide: nbos release, or nbos cancel.`,
     );
   lines.push(
-    ...(await restoreOutside(data, backup)),
+    ...(await restoreExternalFiles(data, backup)),
     `These users can get in again: ${users.join(', ') || 'none'}.`,
     'Remove those who have left since the backup: nbos token remove NAME.',
     'Secrets are not in a backup, so users must set theirs again.',
     ...missingSecrets.map(({ user, names }) => `  ${user} lacks ${names.join(', ')}`),
     `Variables are not in a backup. Notebooks get them back only if they are still ${placesOf(backup.state)}.`,
-    backup.outside?.[CHECKSUMS] === undefined
+    backup.outside?.[CHECKSUMS_FILE] === undefined
       ? `Start the gateway: nbos gateway --data ${data}`
       : `Start the server, once "data" in ${SITE_FILE} names ${data}: sudo nbos install`,
   );
@@ -94,8 +94,9 @@ export async function restore(given: Arguments): Promise<void> {
 /** The users in a backup, and the names of their secrets. Backups from 0.2.0 lack the names. */
 function peopleIn(path: string, { files }: Backup) {
   const [tokens, secrets] = [files['keys/tokens.json'], files['gateway/secret-names.json']];
-  const users = tokens === undefined ? [] : usersIn(`${path}: keys/tokens.json`, tokens);
-  const all = secrets === undefined ? [] : SECRET_NAMES.parse(JSON.parse(secrets)).names;
+  const users =
+    tokens === undefined ? [] : userNamesInTokenFile(`${path}: keys/tokens.json`, tokens);
+  const all = secrets === undefined ? [] : SECRET_NAMES_SCHEMA.parse(JSON.parse(secrets)).names;
   const set = all.filter(({ goneAt }) => goneAt === undefined);
   const missingSecrets = [...new Set(set.map(({ user }) => user))].sort().map((user) => ({
     user,

@@ -1,63 +1,63 @@
-import type { WriteRun } from '../../live/client/replay/conclude.ts';
+import type { LiveRunWriter } from '../../live/client/replay/live-run.ts';
 import {
-  type Arguments,
   addCommand,
-  addGroup,
-  count,
-  duration,
-  flag,
-  type OptionTable,
-  type Program,
-  word,
+  addCommandGroup,
+  booleanOption,
+  type CommandParser,
+  durationOption,
+  type FlagTable,
+  integerOption,
+  type ParsedArguments,
+  stringOption,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
 import { addExecCommands, OUTPUT_FLAGS } from './exec/commands.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import { addLaptopCommands } from './laptop/commands.ts';
-import type { LoadPolicy } from './options/system-options.ts';
-import { addReplay } from './replay-commands.ts';
+import { addMaintenanceCommands } from './maintenance-commands.ts';
+import type { PolicyLoader } from './options/system-options.ts';
+import { addReplayCommand } from './replay-commands.ts';
 import {
   AGENT_FLAGS,
   CLUSTER_FLAGS,
   DOCKER_FLAGS,
   GATEWAY_FLAGS,
   SHARED_FLAGS,
-  SITE_FLAG,
+  SITE_FILE_FLAG,
 } from './settings/flags.ts';
 import { UP_FLAGS } from './up-flags.ts';
-import { addUpkeepCommands } from './upkeep-commands.ts';
 
 /** Simulator and experiment functions that are injected into the live commands. */
-export interface LiveParts {
+export interface LiveCommandDependencies {
   /**
    * Writes a folder of reports for `nbos replay` from the gateway's journal of scheduler events.
    */
-  writeRun: WriteRun;
-  loadPolicy: LoadPolicy;
+  writeRun: LiveRunWriter;
+  loadPolicy: PolicyLoader;
 }
 
 type Inspecting = 'showStatus' | 'showKernels' | 'saveOutput';
 type Changing =
   | 'migrateReplica'
-  | 'putToSleep'
+  | 'hibernateKernel'
   | 'recoverKernel'
-  | 'causeFault'
+  | 'injectFault'
   | 'addToken'
   | 'listTokens'
   | 'removeToken'
-  | 'releaseName';
+  | 'runTokenReleaseCommand';
 
 /** Returns a command handler that imports its code only when run, to keep the CLI's start fast. */
-function inspect(action: Inspecting): (given: Arguments) => Promise<void> {
+function inspect(action: Inspecting): (given: ParsedArguments) => Promise<void> {
   return async (given) => (await import('./inspect/inspect-actions.ts'))[action](given);
 }
 
-function change(action: Changing): (given: Arguments) => Promise<void> {
-  return async (given) => (await import('./inspect/change-actions.ts'))[action](given);
+function change(action: Changing): (given: ParsedArguments) => Promise<void> {
+  return async (given) => (await import('./inspect/admin-actions.ts'))[action](given);
 }
 
-const KERNEL: OptionTable = {
+const KERNEL: FlagTable = {
   kernel: {
     type: 'string',
     describe: 'kernel id or a prefix of it, or notebook path or a suffix of it',
@@ -68,7 +68,10 @@ const KERNEL: OptionTable = {
 const DATA = GATEWAY_FLAGS['data']!;
 
 /** Adds the commands that start, inspect and administer a live system. */
-export function addLiveCommands(program: Program, { writeRun, loadPolicy }: LiveParts): void {
+export function addLiveCommands(
+  program: CommandParser,
+  { writeRun, loadPolicy }: LiveCommandDependencies,
+): void {
   addServing(program, loadPolicy);
   addInstallCommands(program);
   addInspecting(program);
@@ -83,20 +86,20 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
     'doctor',
     'check whether this machine can be a host, or diagnose why a kernel died',
     { data: DATA, ...DOCTOR_FLAGS, ...DOCKER_FLAGS },
-    async (given) => (await import('./doctor-actions.ts')).examineHost(given),
+    async (given) => (await import('./doctor-actions.ts')).runDoctorCommand(given),
   );
   addLaptopCommands(program);
-  addUpkeepCommands(program);
-  addReplay(program, writeRun);
+  addMaintenanceCommands(program);
+  addReplayCommand(program, writeRun);
 }
 
-function addServing(program: Program, load: LoadPolicy): void {
+function addServing(program: CommandParser, load: PolicyLoader): void {
   addCommand(
     program,
     'up',
     "serve notebooks with this machine's GPUs, or with simulated ones if it has none or plays several hosts",
     UP_FLAGS,
-    async (given) => (await import('./serve/up-actions.ts')).serveAll(given, load),
+    async (given) => (await import('./serve/up-actions.ts')).serveGatewayAndHosts(given, load),
   );
   addCommand(
     program,
@@ -107,7 +110,9 @@ function addServing(program: Program, load: LoadPolicy): void {
       ...CLUSTER_FLAGS,
       ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
-      'one-time-link': flag('for logs: print a link that signs in one browser, and not the token'),
+      'one-time-link': booleanOption(
+        'for logs: print a link that signs in one browser, and not the token',
+      ),
     },
     async (given) => (await import('./serve/serve-actions.ts')).serveGateway(given, load),
   );
@@ -124,44 +129,48 @@ function addServing(program: Program, load: LoadPolicy): void {
     "create keys for hosts on other machines; run it on the gateway's machine",
     {
       data: DATA,
-      config: SITE_FLAG,
-      hosts: word('ids of hosts, separated by commas (without: the shared keys agents.keys only)'),
-      out: word('folder for the files ID.keys (default DATA/keys/hosts)'),
-      renew: flag('new keys for these hosts; their old ones are revoked'),
-      secret: word('in a pod: the Kubernetes secret to make of shared keys and a first token'),
+      config: SITE_FILE_FLAG,
+      hosts: stringOption(
+        'ids of hosts, separated by commas (without: the shared keys agents.keys only)',
+      ),
+      out: stringOption('folder for the files ID.keys (default DATA/keys/hosts)'),
+      renew: booleanOption('new keys for these hosts; their old ones are revoked'),
+      secret: stringOption(
+        'in a pod: the Kubernetes secret to make of shared keys and a first token',
+      ),
     },
-    async (given) => (await import('./keys-actions.ts')).makeKeys(given),
+    async (given) => (await import('./keys-actions.ts')).writeHostKeyFiles(given),
   );
   addCommand(
     program,
     'invite',
     "print the command with which new hosts join; run it on the gateway's machine",
     {
-      data: word('data directory of the gateway (default: that of the running one)'),
-      config: SITE_FLAG,
-      for: duration('for', 'how long hosts may join with it', { default: '1h' }),
-      list: flag('list the invitations that are still valid'),
-      withdraw: word('withdraw the invitation with this id'),
+      data: stringOption('data directory of the gateway (default: that of the running one)'),
+      config: SITE_FILE_FLAG,
+      for: durationOption('for', 'how long hosts may join with it', { default: '1h' }),
+      list: booleanOption('list the invitations that are still valid'),
+      withdraw: stringOption('withdraw the invitation with this id'),
     },
-    async (given) => (await import('./invite-actions.ts')).invite(given),
+    async (given) => (await import('./invite-actions.ts')).runInviteCommand(given),
   );
 }
 
-function addInspecting(program: Program): void {
+function addInspecting(program: CommandParser): void {
   addCommand(
     program,
     'connect',
     'print the link or command for each Jupyter client, with your token',
     {},
-    async (given) => (await import('./inspect/connect-text.ts')).showClients(given),
+    async (given) => (await import('./inspect/connect-text.ts')).showConnectInstructions(given),
   );
   addCommand(
     program,
     'status',
     'show who is on the GPUs, and the hosts and kernels',
     {
-      watch: flag('refresh every second, until Ctrl-C'),
-      raft: flag('also list each replica, with its process and its role in Raft'),
+      watch: booleanOption('refresh every second, until Ctrl-C'),
+      raft: booleanOption('also list each replica, with its process and its role in Raft'),
     },
     inspect('showStatus'),
   );
@@ -170,7 +179,7 @@ function addInspecting(program: Program): void {
     'hosts [change] [host]',
     'list hosts and their GPUs, or drain, enable, remove or revoke one',
     {
-      wait: duration(
+      wait: durationOption(
         'wait',
         "with drain or remove: wait at most so long until the host's agent can stop without losing work (remove: 1h)",
       ),
@@ -198,31 +207,38 @@ function addInspecting(program: Program): void {
     'logs <kernel>',
     "print the output of a kernel's running or latest cell, or of the job with this id or name",
     {
-      cells: count('cells', 1, 'number of cells to show', { default: '1' }),
-      follow: flag('keep printing until the cell or job ends'),
-      tail: count('tail', 0, "begin with this many last lines of a job's log"),
-      id: word('the cell to which nbos exec gave this id, printed as nbos exec prints it'),
+      cells: integerOption('cells', 1, 'number of cells to show', { default: '1' }),
+      follow: booleanOption('keep printing until the cell or job ends'),
+      tail: integerOption('tail', 0, "begin with this many last lines of a job's log"),
+      id: stringOption('the cell to which nbos exec gave this id, printed as nbos exec prints it'),
       ...OUTPUT_FLAGS,
     },
-    async (given) => (await import('./jobs/actions.ts')).showLogs(given),
+    async (given) => (await import('./jobs/actions.ts')).showJobOrKernelLogs(given),
     KERNEL,
   );
   addCommand(
     program,
     'output <kernel>',
     'write the retained outputs of a kernel into a notebook file',
-    { into: word('the .ipynb file; cells are found by id or source', { demandOption: true }) },
+    {
+      into: stringOption('the .ipynb file; cells are found by id or source', {
+        demandOption: true,
+      }),
+    },
     inspect('saveOutput'),
     KERNEL,
   );
 }
 
-function addChanging(program: Program): void {
+function addChanging(program: CommandParser): void {
   addCommand(
     program,
     'migrate <kernel>',
     'move a replica to another host',
-    { replica: word('which one (default: as the policy chooses)'), to: word('id of the host') },
+    {
+      replica: stringOption('which one (default: as the policy chooses)'),
+      to: stringOption('id of the host'),
+    },
     change('migrateReplica'),
     KERNEL,
   );
@@ -230,8 +246,8 @@ function addChanging(program: Program): void {
     program,
     'sleep <kernel>',
     'hibernate a kernel: end its processes until its next cell, and keep its variables',
-    { force: flag('also if it holds values that cannot move, which are then lost') },
-    change('putToSleep'),
+    { force: booleanOption('also if it holds values that cannot move, which are then lost') },
+    change('hibernateKernel'),
     KERNEL,
   );
   addCommand(
@@ -239,9 +255,11 @@ function addChanging(program: Program): void {
     'fork <kernel>',
     'copy a notebook, and give the copy a kernel with the same variables',
     {
-      to: word('name of the new notebook, in the same directory', { demandOption: true }),
-      at: word("an earlier state: a cell's number, or a name from %keep"),
-      force: flag('also if values would be missing, or both kernels would write to one file'),
+      to: stringOption('name of the new notebook, in the same directory', { demandOption: true }),
+      at: stringOption("an earlier state: a cell's number, or a name from %keep"),
+      force: booleanOption(
+        'also if values would be missing, or both kernels would write to one file',
+      ),
     },
     async (given) => (await import('./exec/fork-actions.ts')).forkNotebook(given),
     KERNEL,
@@ -252,14 +270,14 @@ function addChanging(program: Program): void {
     "serve a port of your kernel, such as TensorBoard's, on this machine",
     {},
     async (given) => (await import('./inspect/forward-actions.ts')).forwardPort(given),
-    { ...KERNEL, port: word("the kernel's port, or LOCAL:PORT", { demandOption: true }) },
+    { ...KERNEL, port: stringOption("the kernel's port, or LOCAL:PORT", { demandOption: true }) },
   );
   addCommand(
     program,
     'recover <kernel>',
     'recover a kernel that lost most of its replicas, from a survivor or the store',
     {
-      from: word('id of a surviving replica, or `store` for the last copy in the store', {
+      from: stringOption('id of a surviving replica, or `store` for the last copy in the store', {
         demandOption: true,
       }),
     },
@@ -267,15 +285,15 @@ function addChanging(program: Program): void {
     KERNEL,
   );
   addFaultGroup(program);
-  addGroup(program, 'token', 'manage the access tokens of users', (group) => {
-    const name: OptionTable = {
+  addCommandGroup(program, 'token', 'manage the access tokens of users', (group) => {
+    const name: FlagTable = {
       name: { type: 'string', describe: 'name of the user', demandOption: true },
     };
-    const label = word('name of this token, where a user has several');
+    const label = stringOption('name of this token, where a user has several');
     const options = {
       label,
-      admin: flag('may see and change what belongs to others'),
-      days: count('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
+      admin: booleanOption('may see and change what belongs to others'),
+      days: integerOption('days', 1, 'how long it is valid (default: option tokenDays, 90)'),
     };
     addCommand(group, 'add <name>', 'make a token and print it', options, change('addToken'), name);
     addCommand(group, 'list', 'list tokens', {}, change('listTokens'));
@@ -283,15 +301,22 @@ function addChanging(program: Program): void {
       group,
       'release <name>',
       "free a user's name for somebody else, and delete the user's retained variables and quota",
-      { 'keep-files': flag("whoever gets the name also gets the user's files and variables") },
-      change('releaseName'),
+      {
+        'keep-files': booleanOption(
+          "whoever gets the name also gets the user's files and variables",
+        ),
+      },
+      change('runTokenReleaseCommand'),
       name,
     );
     return addCommand(
       group,
       'remove <name>',
       'remove a user: end tokens, logins, secrets and kernels; with --label, revoke one token',
-      { label, 'keep-kernels': flag('leave the kernels running, as when a token is replaced') },
+      {
+        label,
+        'keep-kernels': booleanOption('leave the kernels running, as when a token is replaced'),
+      },
       change('removeToken'),
       name,
     );
@@ -301,41 +326,42 @@ function addChanging(program: Program): void {
     'shell [kernel]',
     "open a shell that holds GPUs, or one in a kernel's directory and environment",
     JOB_FLAGS,
-    async (given) => (await import('./jobs/actions.ts')).openShell(given),
+    async (given) => (await import('./jobs/actions.ts')).runShellCommand(given),
     { kernel: { ...KERNEL['kernel'], demandOption: false } },
   );
 }
 
-function addFaultGroup(program: Program): void {
-  const lasting = duration('for', 'how long, such as 5s', { default: '10s' });
-  const host: OptionTable = {
+function addFaultGroup(program: CommandParser): void {
+  const lasting = durationOption('for', 'how long, such as 5s', { default: '10s' });
+  const host: FlagTable = {
     host: { type: 'string', describe: 'id of the host', demandOption: true },
   };
-  addGroup(program, 'fault', 'inject a fault (needs --enable-faults)', (group) => {
+  addCommandGroup(program, 'fault', 'inject a fault (needs --enable-faults)', (group) => {
     const fault = (
       name: string,
       summary: string,
-      options: OptionTable,
-      positionals: OptionTable,
-    ): Program => addCommand(group, name, summary, options, change('causeFault'), positionals);
+      options: FlagTable,
+      positionals: FlagTable,
+    ): CommandParser =>
+      addCommand(group, name, summary, options, change('injectFault'), positionals);
     fault('fail-next <kernel>', "kill a kernel's process when its next cell begins", {}, KERNEL);
     fault(
       'yield-next <kernel>',
       "make a kernel's replicas refuse its next cell",
-      { times: count('times', 1, 'how many times', { default: '1' }) },
+      { times: integerOption('times', 1, 'how many times', { default: '1' }) },
       KERNEL,
     );
     fault(
       'kill-replica <kernel>',
       "kill a replica's process",
-      { replica: word('which one (default: the executor)') },
+      { replica: stringOption('which one (default: the executor)') },
       KERNEL,
     );
     fault('disconnect-host <host>', 'cut a host off', { for: lasting }, host);
     fault(
       'slow-host <host>',
       "delay a host's messages",
-      { delay: duration('delay', 'by how much', { default: '200ms' }), for: lasting },
+      { delay: durationOption('delay', 'by how much', { default: '200ms' }), for: lasting },
       host,
     );
     fault('disk-full <host>', 'simulate a full disk on a host', { for: lasting }, host);
@@ -348,13 +374,13 @@ function addFaultGroup(program: Program): void {
   });
 }
 
-function addKernelspecGroup(program: Program): void {
+function addKernelspecGroup(program: CommandParser): void {
   const run =
     (action: 'installKernelspec' | 'uninstallKernelspec') =>
-    async (given: Arguments): Promise<void> =>
+    async (given: ParsedArguments): Promise<void> =>
       (await import('./kernelspec/actions.ts'))[action](given);
-  const name = word('name of the kernelspec', { default: 'nbos' });
-  addGroup(
+  const name = stringOption('name of the kernelspec', { default: 'nbos' });
+  addCommandGroup(
     program,
     'kernelspec',
     'add NotebookOS to the kernels of Jupyter on this machine',
@@ -365,8 +391,10 @@ function addKernelspecGroup(program: Program): void {
         'add the kernelspec (nbclient, papermill, jupyter console)',
         {
           name,
-          spec: word("kernelspec of the gateway that it starts (default: the gateway's own)"),
-          prefix: word('install below PREFIX/share/jupyter (default: of this user)'),
+          spec: stringOption(
+            "kernelspec of the gateway that it starts (default: the gateway's own)",
+          ),
+          prefix: stringOption('install below PREFIX/share/jupyter (default: of this user)'),
         },
         run('installKernelspec'),
       );
@@ -374,16 +402,16 @@ function addKernelspecGroup(program: Program): void {
         group,
         'uninstall',
         'remove the kernelspec',
-        { name, prefix: word('where it was installed') },
+        { name, prefix: stringOption('where it was installed') },
         run('uninstallKernelspec'),
       );
       return addCommand(
         group,
-        // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as nbclient's
-        // --HistoryManager options. Our kernelspec puts `--` before those arguments.
+        // `ignored` takes the arguments that Jupyter clients append for ipykernel, such as
+        // nbclient's --HistoryManager options. Our kernelspec puts `--` before those arguments.
         'run <file> [ignored..]',
         'the program that the kernelspec starts',
-        { spec: word('kernelspec of the gateway') },
+        { spec: stringOption('kernelspec of the gateway') },
         async (given) => (await import('./kernelspec/actions.ts')).runRelay(given),
         { file: { type: 'string', describe: 'connection file', demandOption: true } },
       );
@@ -391,39 +419,43 @@ function addKernelspecGroup(program: Program): void {
   );
 }
 
-function addExtensionGroup(program: Program): void {
+function addExtensionGroup(program: CommandParser): void {
   const actions = () => import('./kernelspec/extension-actions.ts');
-  addGroup(program, 'extension', 'the toolbar for JupyterLab 4 and Notebook 7', (group) => {
+  addCommandGroup(program, 'extension', 'the toolbar for JupyterLab 4 and Notebook 7', (group) => {
     addCommand(
       group,
       'install',
       'add the extension, on the machine where Jupyter runs',
-      { prefix: word('install below PREFIX/share/jupyter (default: of this user)') },
+      { prefix: stringOption('install below PREFIX/share/jupyter (default: of this user)') },
       async (given) => (await actions()).installExtension(given),
     );
     return addCommand(
       group,
       'uninstall',
       'remove the extension',
-      { prefix: word('where it was installed') },
+      { prefix: stringOption('where it was installed') },
       async (given) => (await actions()).uninstallExtension(given),
     );
   });
 }
 
-function addImageGroup(program: Program): void {
-  addGroup(program, 'image', 'the image that kernels in containers run in', (group) =>
+function addImageGroup(program: CommandParser): void {
+  addCommandGroup(program, 'image', 'the image that kernels in containers run in', (group) =>
     addCommand(
       group,
       'build',
       'build the kernel image, unless the engine has it already',
       {
-        engine: word('unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)'),
-        tag: word('name of the image (default notebookos/kernel:1)'),
-        base: word('Debian base image (default debian:bookworm-slim)'),
-        bootstrap: flag('make the base by debootstrap, where no registry can be reached (root)'),
-        torch: flag('add PyTorch with CUDA, and name the image notebookos/torch:1'),
-        slim: flag('leave out the C++ compiler, which torch.compile needs'),
+        engine: stringOption(
+          'unix:///PATH or tcp://HOST:PORT (default: $DOCKER_HOST, else the usual one)',
+        ),
+        tag: stringOption('name of the image (default notebookos/kernel:1)'),
+        base: stringOption('Debian base image (default debian:bookworm-slim)'),
+        bootstrap: booleanOption(
+          'make the base by debootstrap, where no registry can be reached (root)',
+        ),
+        torch: booleanOption('add PyTorch with CUDA, and name the image notebookos/torch:1'),
+        slim: booleanOption('leave out the C++ compiler, which torch.compile needs'),
       },
       async (given) => (await import('./image-actions.ts')).buildKernelImage(given),
     ),

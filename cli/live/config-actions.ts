@@ -1,10 +1,10 @@
 import { textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, printResult } from '../arguments.ts';
-import { connect } from './inspect/inspect-actions.ts';
+import { type ParsedArguments, printResult } from '../arguments.ts';
+import { connectAdminClient } from './inspect/inspect-actions.ts';
 
 /** `nbos config --effective`: what the running gateway uses, and where each value came from. */
-export async function showEffective(given: Arguments): Promise<void> {
-  const report = await connect().settings();
+export async function showEffectiveConfig(given: ParsedArguments): Promise<void> {
+  const report = await connectAdminClient().settings();
   const rows = report.settings.map(({ name, siteName, flag, from, value }) => [
     siteName ?? (flag === undefined ? name : ''),
     flag ?? '',

@@ -2,64 +2,77 @@ import { existsSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { engineAt, STANDARD_DOCKER } from '../../live/agent/index.ts';
-import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
-import { findSystem, plainUrl, runningSystems, systemOn } from '../../live/client/running.ts';
-import { containerDeath, deathsOf } from '../../live/doctor/dead-kernels.ts';
-import { examine, QUICK_CHECKS } from '../../live/doctor/doctor.ts';
-import type { Finding } from '../../live/doctor/finding.ts';
-import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
+import { createEngineClient, DEFAULT_DOCKER_SETTINGS } from '../../live/agent/index.ts';
+import { AdminClient, findKernelByName } from '../../live/client/admin-client.ts';
+import {
+  findSystem,
+  findSystemByDataFolder,
+  normalizeGatewayUrl,
+  runningSystems,
+} from '../../live/client/running-systems.ts';
+import { diagnoseContainerExit, findKernelDeaths } from '../../live/doctor/dead-kernels.ts';
+import { QUICK_CHECKS, runDoctorChecks } from '../../live/doctor/doctor.ts';
+import type { DoctorFinding } from '../../live/doctor/finding.ts';
+import { findingsSummaryText, findingText } from '../../live/doctor/findings-text.ts';
 import { reportText } from '../../live/doctor/gpu/report.ts';
-import type { Subject } from '../../live/doctor/subject.ts';
-import { unwritable } from '../../traces/files/output.ts';
+import type { HostUnderCheck } from '../../live/doctor/host-under-check.ts';
+import { unwritableError } from '../../traces/files/output.ts';
 import { removedOptionsWarnings } from '../../traces/files/removed-options.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
-import { trialRequest } from './doctor-system.ts';
-import { missingAdjustments } from './install/adjustments.ts';
+import {
+  getNumber,
+  getString,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../arguments.ts';
+import { buildGpuTrialRequest } from './doctor-gpu-system.ts';
 import { installedHostData, SITE_FILE, UNIT_FILE } from './install/layout.ts';
-import { dataFolder, readCluster, servedFolder } from './options/cluster-file.ts';
-import { describedDocker } from './options/docker-options.ts';
-import { describedGrants } from './options/grant-options.ts';
+import { missingSystemSettings } from './install/system-settings.ts';
+import { dataFolder, gatewayDataFolder, readClusterFile } from './options/cluster-file.ts';
+import { resolveDockerSettings } from './options/docker-options.ts';
+import { resolveGrantSettings } from './options/grant-options.ts';
 import type { Settings } from './settings/settings.ts';
-import { hostSettings, isOwnHost, readSite } from './settings/site-file.ts';
-import { warnIfNeverUsed } from './site/effective.ts';
-import { storedArguments } from './site/joined.ts';
+import { gatewayRunsKernels, hostSettings, readSiteFile } from './settings/site-file.ts';
+import { warnIfSimulatorOption } from './site/effective-settings.ts';
+import { storedAgentArguments } from './site/joined-host.ts';
 
 /** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
-export async function examineHost(given: Arguments): Promise<void> {
-  const notify = (finding: Finding): void => {
-    if (!isSet(given, 'json')) printResult(given, findingText(finding), undefined);
+export async function runDoctorCommand(given: ParsedArguments): Promise<void> {
+  const notify = (finding: DoctorFinding): void => {
+    if (!isFlagSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
   const findings = await runChecks(given, notify);
-  printResult(given, verdictText(findings), findings);
+  printResult(given, findingsSummaryText(findings), findings);
   if (findings.some(({ level }) => level === 'problem')) process.exitCode = 1;
 }
 
 /** Runs the checks that the flags of `nbos doctor` ask for, and tells each finding at once. */
 export async function runChecks(
-  given: Arguments,
-  notify: (finding: Finding) => void,
-): Promise<Finding[]> {
+  given: ParsedArguments,
+  notify: (finding: DoctorFinding) => void,
+): Promise<DoctorFinding[]> {
   const host = hostSettings(
-    storedArguments(given) ?? withRememberedSite(given) ?? withInstalledSite(given),
+    storedAgentArguments(given) ?? withRememberedSite(given) ?? withInstalledSite(given),
   );
-  const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
+  const [kernel, container] = [getString(given, 'kernel'), getString(given, 'container')];
   const isOfHost = kernel === undefined && container === undefined;
-  if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, notify);
-  if (textOf(given, 'report') !== undefined)
+  if (isOfHost && isFlagSet(given, 'gpu')) return examineGpus(given, host, notify);
+  if (getString(given, 'report') !== undefined)
     throw new NbosError('usage', '--report needs --gpu, without --kernel or --container');
   if (isOfHost)
-    return examine(
+    return runDoctorChecks(
       described(given, host),
       notify,
-      isSet(given, 'quick') ? { checks: QUICK_CHECKS } : {},
+      isFlagSet(given, 'quick') ? { checks: QUICK_CHECKS } : {},
     );
-  const findings: Finding[] = [];
-  if (kernel !== undefined) findings.push(...(await kernelDeaths(servedFolder(host.data), kernel)));
+  const findings: DoctorFinding[] = [];
+  if (kernel !== undefined)
+    findings.push(...(await kernelDeaths(gatewayDataFolder(host.data), kernel)));
   if (container !== undefined)
     findings.push(
-      ...(await containerDeath(
-        engineAt(host.docker ?? STANDARD_DOCKER.engine, process.env),
+      ...(await diagnoseContainerExit(
+        createEngineClient(host.docker ?? DEFAULT_DOCKER_SETTINGS.engine, process.env),
         container,
       )),
     );
@@ -71,13 +84,13 @@ export async function runChecks(
  * With --data alone, adds the site file with which that directory's gateway last started.
  * @throws NbosError file-not-found
  */
-function withRememberedSite(given: Arguments): Arguments | undefined {
-  const data = textOf(given, 'data');
+function withRememberedSite(given: ParsedArguments): ParsedArguments | undefined {
+  const data = getString(given, 'data');
   // Diagnosing a dead kernel reads only logs, so it needs no site file.
   if (data === undefined || (given['config'] ?? given['kernel']) !== undefined) return undefined;
   let config: string | undefined;
   try {
-    config = readCluster(dataFolder(data))?.site?.path;
+    config = readClusterFile(dataFolder(data))?.site?.path;
   } catch (error) {
     printNote(given, `warning: no site file is used: ${(error as Error).message}`);
   }
@@ -93,10 +106,10 @@ function withRememberedSite(given: Arguments): Arguments | undefined {
 }
 
 /** On a server of `nbos install`, root examines that site unless the flags name another. */
-function withInstalledSite(given: Arguments): Arguments {
+function withInstalledSite(given: ParsedArguments): ParsedArguments {
   const data = process.getuid?.() === 0 ? installedHostData() : undefined;
   if (data !== undefined && (given['config'] ?? given['data']) === undefined)
-    return storedArguments({ ...given, data }) ?? given;
+    return storedAgentArguments({ ...given, data }) ?? given;
   const isInstalled = process.getuid?.() === 0 && [UNIT_FILE, SITE_FILE].every(existsSync);
   if (!isInstalled || (given['config'] ?? given['data']) !== undefined) return given;
   printNote(given, `using ${SITE_FILE}`);
@@ -108,20 +121,20 @@ function withInstalledSite(given: Arguments): Arguments {
  * @throws NbosError file-unwritable
  */
 async function examineGpus(
-  given: Arguments,
+  given: ParsedArguments,
   host: Settings,
-  notify: (finding: Finding) => void,
-): Promise<Finding[]> {
-  const [subject, path] = [described(given, host), textOf(given, 'report')];
-  const gpuTrial = trialRequest(subject, host);
-  if (path === undefined) return examine({ ...subject, gpuTrial }, notify);
+  notify: (finding: DoctorFinding) => void,
+): Promise<DoctorFinding[]> {
+  const [subject, path] = [described(given, host), getString(given, 'report')];
+  const gpuTrial = buildGpuTrialRequest(subject, host);
+  if (path === undefined) return runDoctorChecks({ ...subject, gpuTrial }, notify);
   const refuse = (error: unknown): never => {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   };
   // Opened first, so that a wrong path does not cost a whole trial.
   const file = await open(path, 'w').catch(refuse);
   try {
-    const findings = await examine({ ...subject, gpuTrial }, notify);
+    const findings = await runDoctorChecks({ ...subject, gpuTrial }, notify);
     await file.writeFile(await reportText(gpuTrial.evidence, findings)).catch(refuse);
     printNote(given, `wrote ${path}`);
     return findings;
@@ -135,14 +148,14 @@ async function examineGpus(
  * needs the gateway. An id also works without a gateway, and after the kernel was shut down.
  * @throws NbosError kernel-unknown, or why the gateway could not be asked
  */
-async function kernelDeaths(data: string, name: string): Promise<Finding[]> {
+async function kernelDeaths(data: string, name: string): Promise<DoctorFinding[]> {
   let id: string;
   try {
-    const { kernels } = await new AdminClient(systemOn(data)).status();
-    id = kernelNamed(kernels, name).id;
+    const { kernels } = await new AdminClient(findSystemByDataFolder(data)).status();
+    id = findKernelByName(kernels, name).id;
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
-    const findings = await deathsOf(data, name);
+    const findings = await findKernelDeaths(data, name);
     if (/^[0-9a-f-]+$/.test(name) || findings.some(({ level }) => level === 'problem'))
       return findings;
     throw new NbosError(
@@ -151,7 +164,7 @@ async function kernelDeaths(data: string, name: string): Promise<Finding[]> {
       `${error.hint} A kernel that no longer runs can be named only by its id.`,
     );
   }
-  return deathsOf(data, id, true);
+  return findKernelDeaths(data, id, true);
 }
 
 /**
@@ -160,26 +173,27 @@ async function kernelDeaths(data: string, name: string): Promise<Finding[]> {
  */
 function ofGateway({
   config,
-}: Settings): Pick<Subject, 'certificate'> & Pick<Settings, 'url' | 'data'> {
-  const gateway = config === undefined ? {} : readSite(config).gateway;
+}: Settings): Pick<HostUnderCheck, 'certificate'> & Pick<Settings, 'url' | 'data'> {
+  const gateway = config === undefined ? {} : readSiteFile(config).gateway;
   const { url, 'tls-cert': tlsCert, 'tls-key': tlsKey, 'behind-proxy': behindProxy } = gateway;
-  const isHere = url !== undefined && runningSystems().some((each) => each.url === plainUrl(url));
+  const isHere =
+    url !== undefined && runningSystems().some((each) => each.url === normalizeGatewayUrl(url));
   const name = url === undefined || behindProxy ? '' : new URL(url).hostname;
   const hasFiles = tlsCert !== undefined && tlsKey !== undefined && existsSync(tlsCert);
   return {
     url: isHere || process.env['NBOS_TOKEN'] ? url : undefined,
     // Unless hosts join from elsewhere, they use the gateway's data directory.
-    data: isOwnHost(gateway) ? gateway.data : undefined,
+    data: gatewayRunsKernels(gateway) ? gateway.data : undefined,
     certificate: hasFiles ? { cert: tlsCert, key: tlsKey, name } : undefined,
   };
 }
 
 function unusedOptionsOf({ config }: Settings): string[] {
   if (config === undefined) return [];
-  const { options, removed } = readSite(config);
+  const { options, removed } = readSiteFile(config);
   const found = removedOptionsWarnings(config, removed);
   for (const [name, value] of Object.entries(options))
-    warnIfNeverUsed(name, value, (_, why) => found.push(`${name} ${why}`));
+    warnIfSimulatorOption(name, value, (_, why) => found.push(`${name} ${why}`));
   return found;
 }
 
@@ -187,16 +201,16 @@ function unusedOptionsOf({ config }: Settings): string[] {
  * Builds the configuration that `nbos doctor` examines from the flags and the host's settings.
  * @throws NbosError usage, config-bad-value
  */
-function described(given: Arguments, host: Settings): Subject {
-  const docker = describedDocker(host, undefined);
+function described(given: ParsedArguments, host: Settings): HostUnderCheck {
+  const docker = resolveDockerSettings(host, undefined);
   const { certificate, url, data } = ofGateway(host);
-  const gateway = textOf(given, 'gateway') ?? url;
-  const port = numberOf(given, 'port');
+  const gateway = getString(given, 'gateway') ?? url;
+  const port = getNumber(given, 'port');
   const store = host.store ?? '';
   if (docker !== undefined && host.python !== undefined)
     throw new NbosError('usage', '--python has no effect with --docker: the image has its own');
   return {
-    engine: docker && engineAt(docker.engine, process.env),
+    engine: docker && createEngineClient(docker.engine, process.env),
     docker,
     workspace: resolve(host.workspace ?? process.cwd()),
     data: dataFolder(host.data ?? data),
@@ -210,14 +224,14 @@ function described(given: Arguments, host: Settings): Subject {
     gateway:
       gateway === undefined
         ? undefined
-        : findSystem({ ...process.env, NBOS_URL: plainUrl(gateway, '--gateway') }),
+        : findSystem({ ...process.env, NBOS_URL: normalizeGatewayUrl(gateway, '--gateway') }),
     ports: port === undefined ? [] : [port],
     python: host.python ?? '',
     env: process.env,
     certificate,
-    grants: describedGrants(host),
+    grants: resolveGrantSettings(host),
     installationLacks:
-      host.config === SITE_FILE && existsSync(UNIT_FILE) ? missingAdjustments() : undefined,
+      host.config === SITE_FILE && existsSync(UNIT_FILE) ? missingSystemSettings() : undefined,
     unusedOptions: unusedOptionsOf(host),
   };
 }

@@ -1,24 +1,34 @@
 import { AdminClient } from '../../live/client/admin-client.ts';
-import { systemOn } from '../../live/client/running.ts';
-import { type Garbage, oldFiles, strayKernels } from '../../live/maintenance/garbage.ts';
+import { findSystemByDataFolder } from '../../live/client/running-systems.ts';
+import {
+  findExpiredFiles,
+  findOrphanedKernels,
+  type GarbageItem,
+} from '../../live/maintenance/garbage.ts';
 import type { KernelStore } from '../../live/stores/kernel-store.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult } from '../arguments.ts';
-import { knownCluster, servedFolder } from './options/cluster-file.ts';
-import { kernelStoreOf } from './options/system-options.ts';
-import { assumedStores, usedStores } from './options/used-stores.ts';
-import { gatewayData } from './settings/site-file.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
+import {
+  getNumber,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../arguments.ts';
+import { gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
+import { openSystemKernelStore } from './options/system-options.ts';
+import { assumedStoresNote, storeUrlsInUse } from './options/used-stores.ts';
+import { configuredDataFolder } from './settings/site-file.ts';
 
 const DAY_MS = 86_400_000;
 const BYTES_PER_MB = 1e6;
 
 /** `nbos gc`: removes data that is no longer needed; --dry-run only lists it. */
-export async function collectGarbage(given: Arguments): Promise<void> {
-  const data = servedFolder(gatewayData(given));
-  const keepMs = numberOf(given, 'keep-days')! * DAY_MS;
-  const isDry = isSet(given, 'dry-run');
+export async function collectGarbage(given: ParsedArguments): Promise<void> {
+  const data = gatewayDataFolder(configuredDataFolder(given));
+  const keepMs = getNumber(given, 'keep-days')! * DAY_MS;
+  const isDry = isFlagSet(given, 'dry-run');
   const stores = await storesOf(given, data);
-  const found = await oldFiles(data, keepMs);
+  const found = await findExpiredFiles(data, keepMs);
   try {
     found.push(...(await strayKernelsOf(given, data, stores, keepMs)));
     if (!isDry) for (const garbage of found) await garbage.remove();
@@ -26,18 +36,20 @@ export async function collectGarbage(given: Arguments): Promise<void> {
     for (const store of stores) await store.close();
   }
   const mb = found.reduce((sum, { bytes }) => sum + bytes, 0) / BYTES_PER_MB;
-  const total = `${shortNumber(mb)} MB ${isDry ? 'would be' : 'were'} freed`;
+  const total = `${formatShortNumber(mb)} MB ${isDry ? 'would be' : 'were'} freed`;
   const text = found.length === 0 ? 'nothing to remove' : `${tableOf(found)}${total}`;
   const items = found.map(({ what, why, bytes }) => ({ what, why, bytes }));
   printResult(given, text, { removed: !isDry, items });
 }
 
 /** Opens the system's kernel state stores, with credentials from this process's environment. */
-async function storesOf(given: Arguments, data: string): Promise<KernelStore[]> {
-  const cluster = knownCluster(data);
-  if (assumedStores(cluster) !== '') printNote(given, assumedStores(cluster));
-  const urls = usedStores(data, cluster);
-  const stores = await Promise.all(urls.map((store) => kernelStoreOf(data, { ...cluster, store })));
+async function storesOf(given: ParsedArguments, data: string): Promise<KernelStore[]> {
+  const cluster = requireClusterFile(data);
+  if (assumedStoresNote(cluster) !== '') printNote(given, assumedStoresNote(cluster));
+  const urls = storeUrlsInUse(data, cluster);
+  const stores = await Promise.all(
+    urls.map((store) => openSystemKernelStore(data, { ...cluster, store })),
+  );
   return stores.filter((store) => store !== undefined);
 }
 
@@ -46,13 +58,13 @@ async function storesOf(given: Arguments, data: string): Promise<KernelStore[]> 
  * is down, because that host may come back with such kernels.
  */
 async function strayKernelsOf(
-  given: Arguments,
+  given: ParsedArguments,
   data: string,
   stores: readonly KernelStore[],
   keepMs: number,
-): Promise<readonly Garbage[]> {
+): Promise<readonly GarbageItem[]> {
   if (stores.length === 0) return [];
-  const client = new AdminClient(systemOn(data));
+  const client = new AdminClient(findSystemByDataFolder(data));
   const { hosts } = await client.status();
   const away = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
   if (away.length > 0) {
@@ -60,9 +72,9 @@ async function strayKernelsOf(
     return [];
   }
   const known = new Set(await client.knownKernels());
-  const found: Garbage[] = [];
+  const found: GarbageItem[] = [];
   for (const store of stores) {
-    const { strays, foreign } = await strayKernels(store, known, keepMs);
+    const { strays, foreign } = await findOrphanedKernels(store, known, keepMs);
     found.push(...strays);
     if (foreign.length > 0)
       printNote(
@@ -73,7 +85,7 @@ async function strayKernelsOf(
   return found;
 }
 
-function tableOf(found: readonly Garbage[]): string {
+function tableOf(found: readonly GarbageItem[]): string {
   const rows = found.map(({ what, why, bytes }) => [what, why, bytes / BYTES_PER_MB]);
   return textTable(['what', 'why', 'MB'], rows);
 }

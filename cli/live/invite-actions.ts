@@ -2,38 +2,49 @@ import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { plainUrl } from '../../live/client/running.ts';
+import { normalizeGatewayUrl } from '../../live/client/running-systems.ts';
 import { HTTP_LIMITS, isLoopback, SHARED_FOLDER } from '../../live/gateway/index.ts';
-import { invitationSecret, invitationText, pinOf } from '../../live/keys/invitation.ts';
+import {
+  certificatePinOf,
+  encodeInvitation,
+  invitationSecret,
+} from '../../live/keys/invitation.ts';
 import { InvitationList } from '../../live/keys/invitation-list.ts';
-import { keyPair } from '../../live/keys/keys.ts';
-import { PARTS } from '../../live/stores/file-store.ts';
+import { loadOrCreateKeyPair } from '../../live/keys/keys.ts';
+import { TEMPORARY_FOLDER } from '../../live/stores/file-store.ts';
 import { parseAddress } from '../../live/wire/addresses.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
+import {
+  getNumber,
+  getString,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../arguments.ts';
 import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
-import { type ClusterFile, knownCluster, servedFolder } from './options/cluster-file.ts';
-import { peerPort } from './serve/own-hosts.ts';
-import { gatewayData, readSite } from './settings/site-file.ts';
+import { type ClusterFile, gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
+import { peerPort } from './serve/local-hosts.ts';
+import { configuredDataFolder, readSiteFile } from './settings/site-file.ts';
 
 /**
  * `nbos invite`: prints the command with which a new machine joins as a host. Also lists and
  * withdraws invitations.
  * @throws NbosError usage
  */
-export async function invite(given: Arguments): Promise<void> {
-  const data = servedFolder(gatewayData(given));
-  const cluster = knownCluster(data);
+export async function runInviteCommand(given: ParsedArguments): Promise<void> {
+  const data = gatewayDataFolder(configuredDataFolder(given));
+  const cluster = requireClusterFile(data);
   const { site, joins, access = {}, limits } = cluster;
   const list = new InvitationList(join(data, 'keys'));
-  const withdrawn = textOf(given, 'withdraw');
+  const withdrawn = getString(given, 'withdraw');
   if (withdrawn !== undefined) {
     await list.withdraw(withdrawn);
     return printResult(given, `${withdrawn}: withdrawn; hosts that have joined stay`, {
       id: withdrawn,
     });
   }
-  if (isSet(given, 'list')) {
+  if (isFlagSet(given, 'list')) {
     const valid = await list.valid();
     const rows = valid.map(({ id, createdAt, endsAt }) => [id, createdAt, endsAt]);
     return printResult(given, textTable(['id', 'since', 'until'], rows), valid);
@@ -45,21 +56,21 @@ export async function invite(given: Arguments): Promise<void> {
       'this server takes no other hosts, since it was started without gateway.listenAfterInvite',
       'Run sudo nbos install --hosts 16, and restart the service once, as that command says.',
     );
-  const link = site && readSite(site.path).hosts.join;
+  const link = site && readSiteFile(site.path).hosts.join;
   if (link === undefined || joins === undefined || access.url === undefined)
     throw new NbosError(
       'usage',
       `the gateway in ${data} was not started with a site file that has gateway.url and gateway.listen`,
       'Start it so with --config FILE, or make key files: nbos keys.',
     );
-  const url = plainUrl(access.url);
+  const url = normalizeGatewayUrl(access.url);
   if (!url.startsWith('https:') && !isLoopback(new URL(url).hostname))
     throw new NbosError(
       'bind-insecure',
       `hosts would get their keys from ${url} in the clear`,
       'Serve it with TLS, or make key files: nbos keys.',
     );
-  const forMs = Math.round(numberOf(given, 'for')!);
+  const forMs = Math.round(getNumber(given, 'for')!);
   const { mostInvitationMs } = { ...HTTP_LIMITS, ...limits };
   if (forMs > mostInvitationMs)
     throw new NbosError(
@@ -68,12 +79,12 @@ export async function invite(given: Arguments): Promise<void> {
       "Invite again later, or raise the gateway's option mostInvitationMs.",
     );
   const endsAt = Date.now() + forMs;
-  const secret = invitationSecret(await keyPair(join(data, 'keys'), 'gateway'), endsAt);
+  const secret = invitationSecret(await loadOrCreateKeyPair(join(data, 'keys'), 'gateway'), endsAt);
   const certificate = access['tls-cert'];
-  const pin = certificate && pinOf(new X509Certificate(readFileSync(certificate)));
+  const pin = certificate && certificatePinOf(new X509Certificate(readFileSync(certificate)));
   const shared = isInstalled ? sharedFolders(data, cluster) : undefined;
   const sharedPaths = shared?.map(({ folder, sample }) => join(folder, sample)).filter(existsSync);
-  const invitation = invitationText({ url, secret, pin, sharedPaths });
+  const invitation = encodeInvitation({ url, secret, pin, sharedPaths });
   const until = new Date(endsAt).toISOString();
   const id = await list.add(secret, endsAt);
   if (shared)
@@ -91,7 +102,7 @@ export async function invite(given: Arguments): Promise<void> {
 }
 
 function peerPortText({ site, invitePort }: ClusterFile): string {
-  const named = parseAddress(readSite(site!.path).hosts.listen ?? '')?.port;
+  const named = parseAddress(readSiteFile(site!.path).hosts.listen ?? '')?.port;
   const port = named || (invitePort && peerPort(invitePort));
   return port ? ` on TCP port ${port}` : ', on any TCP port unless agents.listen names one';
 }
@@ -104,6 +115,6 @@ function sharedFolders(
   const folder = store === '' ? join(data, 'store') : /^file:(.*)/.exec(store)?.[1];
   return [
     { folder: workspace, sample: SHARED_FOLDER },
-    ...(folder ? [{ folder, sample: PARTS }] : []),
+    ...(folder ? [{ folder, sample: TEMPORARY_FOLDER }] : []),
   ];
 }

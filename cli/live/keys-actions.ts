@@ -2,22 +2,34 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWhole } from '../../live/files/write-whole.ts';
-import { type GatewayKeys, gatewayKeysOf } from '../../live/keys/gateway-keys.ts';
+import { writeFileAtomically } from '../../live/files/atomic-write.ts';
+import { type GatewayKeys, loadGatewayKeys } from '../../live/keys/gateway-keys.ts';
 import {
   HOST_KEYS_FORMAT,
   type HostKeys,
   readHostKeys,
-  SHARED_KEYS,
+  SHARED_KEY_PAIR_NAME,
 } from '../../live/keys/host-keys.ts';
-import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../live/keys/keys.ts';
-import { sealKeyOf } from '../../live/stores/seal.ts';
-import { unwritable } from '../../traces/files/output.ts';
-import { type Arguments, commaList, isSet, printResult, textOf } from '../arguments.ts';
-import { clusterOf } from './cluster-api.ts';
-import { makeSecret } from './keys-secret.ts';
+import {
+  AllowList,
+  allowKey,
+  type KeyPair,
+  loadOrCreateKeyPair,
+  newKeyPair,
+} from '../../live/keys/keys.ts';
+import { loadEncryptionKey } from '../../live/stores/encryption.ts';
+import { unwritableError } from '../../traces/files/output.ts';
+import {
+  getString,
+  isFlagSet,
+  type ParsedArguments,
+  parseCommaList,
+  printResult,
+} from '../arguments.ts';
+import { kubernetesApiFromEnv } from './kubernetes-api.ts';
+import { createKubernetesSecret } from './kubernetes-secret.ts';
 import { dataFolder } from './options/cluster-file.ts';
-import { gatewayData } from './settings/site-file.ts';
+import { configuredDataFolder } from './settings/site-file.ts';
 
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 const GATEWAY = 'gateway';
@@ -29,26 +41,32 @@ const GATEWAY = 'gateway';
  * without this data directory.
  * @throws NbosError usage, file-exists, file-unwritable, key-invalid
  */
-export async function makeKeys(given: Arguments): Promise<void> {
-  const data = dataFolder(gatewayData(given));
+export async function writeHostKeyFiles(given: ParsedArguments): Promise<void> {
+  const data = dataFolder(configuredDataFolder(given));
   const folder = join(data, 'keys');
-  const named = namedHosts(textOf(given, 'hosts'));
-  const out = resolve(textOf(given, 'out') ?? join(folder, 'hosts'));
+  const named = namedHosts(getString(given, 'hosts'));
+  const out = resolve(getString(given, 'out') ?? join(folder, 'hosts'));
   await mkdir(out, { recursive: true, mode: 0o700 }).catch((error) => {
-    throw unwritable(out, error);
+    throw unwritableError(out, error);
   });
-  const gateway = (await keyPair(folder, GATEWAY)).publicKey;
-  const seal = await sealKeyOf(folder);
+  const gateway = (await loadOrCreateKeyPair(folder, GATEWAY)).publicKey;
+  const seal = await loadEncryptionKey(folder);
   const list = new AllowList(folder);
   const pairs = new Map<string, KeyPair>();
-  const renew = isSet(given, 'renew');
+  const renew = isFlagSet(given, 'renew');
   for (const id of named) pairs.set(id, await pairFor(id, out, list.keyOf(id), renew));
   const isElsewhere =
-    list.keyOf(SHARED_KEYS) !== undefined && !existsSync(fileOf(out, SHARED_KEYS));
+    list.keyOf(SHARED_KEY_PAIR_NAME) !== undefined &&
+    !existsSync(fileOf(out, SHARED_KEY_PAIR_NAME));
   if (named.length === 0 || !isElsewhere)
     pairs.set(
-      SHARED_KEYS,
-      await pairFor(SHARED_KEYS, out, list.keyOf(SHARED_KEYS), renew && named.length === 0),
+      SHARED_KEY_PAIR_NAME,
+      await pairFor(
+        SHARED_KEY_PAIR_NAME,
+        out,
+        list.keyOf(SHARED_KEY_PAIR_NAME),
+        renew && named.length === 0,
+      ),
     );
   const known = list.names();
   for (const [id, pair] of pairs) known.set(id, pair.publicKey);
@@ -56,15 +74,19 @@ export async function makeKeys(given: Arguments): Promise<void> {
     // Write the host's key file before adding its key to the allow list. In the other order, a
     // crash could leave an allowed key without a file, which only --renew repairs.
     const hosts = Object.fromEntries([...known].filter(([name]) => name !== id));
-    const host = id === SHARED_KEYS ? '' : id;
+    const host = id === SHARED_KEY_PAIR_NAME ? '' : id;
     const keys: HostKeys = { v: HOST_KEYS_FORMAT, host, pair, gateway, hosts, seal };
     await write(out, id, keys);
-    await allow(folder, id, pair.publicKey);
+    await allowKey(folder, id, pair.publicKey);
   }
-  await write(out, GATEWAY, await gatewayKeysOf(folder));
-  const secret = textOf(given, 'secret');
+  await write(out, GATEWAY, await loadGatewayKeys(folder));
+  const secret = getString(given, 'secret');
   if (secret !== undefined) {
-    const isNew = await makeSecret(secret, out, clusterOf(process.env, '--secret'));
+    const isNew = await createKubernetesSecret(
+      secret,
+      out,
+      kubernetesApiFromEnv(process.env, '--secret'),
+    );
     const text = isNew ? `made the secret ${secret}` : `the secret ${secret} is there already`;
     printResult(given, text, { secret, isNew });
     return;
@@ -77,13 +99,13 @@ export async function makeKeys(given: Arguments): Promise<void> {
 
 function namedHosts(text: string | undefined): string[] {
   if (text === undefined) return [];
-  const ids = [...new Set(commaList('hosts', text))];
+  const ids = [...new Set(parseCommaList('hosts', text))];
   for (const id of ids) {
-    if (HOST.test(id) && id !== GATEWAY && id !== SHARED_KEYS) continue;
+    if (HOST.test(id) && id !== GATEWAY && id !== SHARED_KEY_PAIR_NAME) continue;
     throw new NbosError(
       'usage',
       `--hosts: "${id}" cannot be the id of a host`,
-      `Use 1 to 32 letters, digits, _ and -, but not ${GATEWAY} or ${SHARED_KEYS}.`,
+      `Use 1 to 32 letters, digits, _ and -, but not ${GATEWAY} or ${SHARED_KEY_PAIR_NAME}.`,
     );
   }
   return ids;
@@ -115,7 +137,7 @@ function fileOf(out: string, id: string): string {
 
 async function write(out: string, id: string, keys: HostKeys | GatewayKeys): Promise<void> {
   const path = fileOf(out, id);
-  await writeWhole(path, `${JSON.stringify(keys, null, 2)}\n`).catch((error) => {
-    throw unwritable(path, error);
+  await writeFileAtomically(path, `${JSON.stringify(keys, null, 2)}\n`).catch((error) => {
+    throw unwritableError(path, error);
   });
 }

@@ -4,33 +4,37 @@ import { basename, join, resolve } from 'node:path';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { CellCounts, Comparison, PlayerReport } from '../../live/api/workload-types.ts';
+import type {
+  CellCounts,
+  PlayerReport,
+  WorkloadComparison,
+} from '../../live/api/workload-types.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { type KernelListener, RemoteKernel } from '../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../live/client/replay/clock.ts';
-import type { WriteRun } from '../../live/client/replay/conclude.ts';
+import type { LiveRunWriter } from '../../live/client/replay/live-run.ts';
 import { checkFits, planTensors, playedSessions } from '../../live/client/replay/plan.ts';
-import { Progress } from '../../live/client/replay/progress.ts';
-import { Reporter } from '../../live/client/replay/reporter.ts';
+import { ReplayProgress } from '../../live/client/replay/progress.ts';
+import { ProgressReporter } from '../../live/client/replay/reporter.ts';
 import { type PlayedSession, playSession } from '../../live/client/replay/session-player.ts';
-import { findSystem, plainUrl } from '../../live/client/running.ts';
+import { findSystem, normalizeGatewayUrl } from '../../live/client/running-systems.ts';
 import { sample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { RUN_FILE } from '../../traces/runs/run-folder.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../arguments.ts';
-import { startProgress } from '../text/progress.ts';
+import { startProgressBar } from '../text/progress.ts';
 import { loadWithProgress, printImportNotes } from '../trace/actions.ts';
-import { importRequest, windowRequest } from '../trace/flags.ts';
-import { comparison, simulatedUsage } from './replay-simulated.ts';
+import { importOptionsFromFlags, windowOptionsFromFlags } from '../trace/flags.ts';
+import { compareWithSimulation, simulateGpuUsage } from './replay-simulated.ts';
 
 /**
  * Timeout for a replayed cell's reply, on top of the cell's run time in the trace. The timeout is
@@ -44,8 +48,8 @@ interface Played {
   readonly sessions: readonly PlayedSession[];
   readonly client: AdminClient;
   readonly clock: WorkloadClock;
-  readonly progress: Progress;
-  readonly reporter: Reporter;
+  readonly progress: ReplayProgress;
+  readonly reporter: ProgressReporter;
   /** aborted, with an NbosError as the reason, when the workload is stopped early */
   readonly stop: AbortController;
   /** Prints a warning once, and adds it to `warnings`. */
@@ -57,21 +61,21 @@ interface Played {
  * `nbos replay`: plays a trace against a running system, then writes reports. The gateway lists the
  * replay as a workload, which can be paused, resumed, stopped and sped up.
  */
-export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise<void> {
-  const out = demandedText(given, 'out');
-  refuseFinished(out, isSet(given, 'replace'));
-  const client = clientOf(given);
+export async function replayTrace(given: ParsedArguments, writeRun: LiveRunWriter): Promise<void> {
+  const out = requireString(given, 'out');
+  refuseFinished(out, isFlagSet(given, 'replace'));
+  const client = adminClientFromFlags(given);
   const status = await client.status();
   const gpusPerHost = Math.max(0, ...status.hosts.map(({ gpus }) => gpus));
   const trace = await loadedTrace(given, gpusPerHost);
-  const max = numberOf(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
+  const max = getNumber(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
   const sizesMb = status.hosts.flatMap(({ gpuMemory = [] }) => gpuMemory.map((gpu) => gpu.totalMb));
-  const modelGb = numberOf(given, 'model-gb');
+  const modelGb = getNumber(given, 'model-gb');
   const memory = planTensors(trace, max, Math.max(0, ...sizesMb), modelGb && 1000 * modelGb);
   const sessions = playedSessions(trace, max, memory.tensorsMb);
   checkFits(sessions, gpusPerHost);
   const clock = new WorkloadClock(speedOf(given));
-  const progress = new Progress(sessions, trace.endMs, clock);
+  const progress = new ReplayProgress(sessions, trace.endMs, clock);
   const warnings = new Set<string>();
   const warn = (text: string): void => {
     if (!warnings.has(text)) printNote(given, `warning: ${text}`);
@@ -81,9 +85,9 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   memory.warnings.forEach(warn);
   const stop = new AbortController();
   const onStop = (error: NbosError): void => stop.abort(error);
-  const name = textOf(given, 'as') ?? nameFrom(out);
+  const name = getString(given, 'as') ?? nameFrom(out);
   const about = { client, name, trace: trace.name, clock, progress, onStop };
-  const reporter = new Reporter(about);
+  const reporter = new ProgressReporter(about);
   const played: Played = {
     trace,
     sessions,
@@ -99,7 +103,7 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   let outcome: PlayerReport['outcome'];
   try {
     if (sessions.length === trace.sessions.count && orders.system !== undefined)
-      progress.simulated = await simulatedUsage(
+      progress.simulated = await simulateGpuUsage(
         trace,
         memory.tensorsMb,
         { ...orders.system, hosts: status.hosts },
@@ -121,29 +125,32 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
 }
 
 async function playAndWrite(
-  given: Arguments,
+  given: ParsedArguments,
   played: Played,
-  writeRun: WriteRun,
-): Promise<Comparison | undefined> {
+  writeRun: LiveRunWriter,
+): Promise<WorkloadComparison | undefined> {
   const { trace, sessions, client, clock, stop } = played;
-  const out = demandedText(given, 'out');
+  const out = requireString(given, 'out');
   const began = Date.now();
   const started = performance.now();
   const counts = await play(given, played);
   const seconds = (performance.now() - started) / 1000;
-  const source = { path: resolve(demandedText(given, 'trace')), import: importRequest(given) };
+  const source = {
+    path: resolve(requireString(given, 'trace')),
+    import: importOptionsFromFlags(given),
+  };
   const speeds = { speed: speedOf(given), rates: clock.changes };
-  const write = async (folder: string): ReturnType<WriteRun> =>
+  const write = async (folder: string): ReturnType<LiveRunWriter> =>
     writeRun({
       folder,
-      replace: isSet(given, 'replace'),
-      journal: partsSince(await client.journal(), began),
+      replace: isFlagSet(given, 'replace'),
+      journal: journalPartsSince(await client.journal(), began),
       name: trace.name,
       warnings: [...played.warnings],
       notebooks: sessions.length,
       provenance: {
         source: { ...source, ...speeds, sessions: sessions.length, traceHash: trace.hash },
-        replay: { ...counts, seconds, modelGb: numberOf(given, 'model-gb') },
+        replay: { ...counts, seconds, modelGb: getNumber(given, 'model-gb') },
       },
     });
   if (stop.signal.aborted) {
@@ -158,7 +165,9 @@ async function playAndWrite(
   }
   const { summary, warnings } = await write(out);
   warnings.forEach(played.warn);
-  const compared = isSet(given, 'compare') ? await comparison(out, warnings) : undefined;
+  const compared = isFlagSet(given, 'compare')
+    ? await compareWithSimulation(out, warnings)
+    : undefined;
   printResult(
     given,
     `${sessions.length} sessions in ${formatDuration(seconds * 1000)}: ${counts.ok} cells ok, ` +
@@ -173,8 +182,8 @@ async function playAndWrite(
  * The replay speed, by default 60 times real time. The default is not declared in yargs, because
  * `nbos replay speed NAME` must be able to tell that --speed is missing.
  */
-function speedOf(given: Arguments): number {
-  return numberOf(given, 'speed') ?? 60;
+function speedOf(given: ParsedArguments): number {
+  return getNumber(given, 'speed') ?? 60;
 }
 
 /** Derives a replay's default name from the last part of its output folder's path. */
@@ -189,7 +198,7 @@ function nameFrom(out: string): string {
  * Drops the parts of the gateway's journal that ended before the replay `began` (ms since the
  * epoch). Activity under earlier gateway processes does not belong to the replay.
  */
-export function partsSince(journal: string, began: number): string {
+export function journalPartsSince(journal: string, began: number): string {
   const lines = journal.split('\n');
   const first = lines.findLastIndex((line) => {
     if (!line.startsWith('{"t":"start"')) return false;
@@ -208,24 +217,26 @@ function refuseFinished(out: string, replace: boolean): void {
   );
 }
 
-export function clientOf(given: Arguments): AdminClient {
-  const url = textOf(given, 'gateway');
+export function adminClientFromFlags(given: ParsedArguments): AdminClient {
+  const url = getString(given, 'gateway');
   const env =
-    url === undefined ? process.env : { ...process.env, NBOS_URL: plainUrl(url, '--gateway') };
+    url === undefined
+      ? process.env
+      : { ...process.env, NBOS_URL: normalizeGatewayUrl(url, '--gateway') };
   return new AdminClient(findSystem(env));
 }
 
-async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
-  const path = demandedText(given, 'trace');
+async function loadedTrace(given: ParsedArguments, gpus: number): Promise<Trace> {
+  const path = requireString(given, 'trace');
   // Pass the host size to the trace importer only if --oversize says how to handle sessions that
   // are too large for a host. Otherwise such sessions are rejected later, after --window and
   // --most-sessions have had the chance to exclude them.
-  const isFitted = ['drop', 'clip', 'spread'].includes(textOf(given, 'oversize') ?? '');
+  const isFitted = ['drop', 'clip', 'spread'].includes(getString(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
-  const request = { ...importRequest(given), ...hosts };
+  const request = { ...importOptionsFromFlags(given), ...hosts };
   const { trace, notes } = await loadWithProgress(given, path, request);
   printImportNotes(given, notes);
-  const window = windowRequest(given, 1);
+  const window = windowOptionsFromFlags(given, 1);
   const isCut = window.windowMs !== undefined || window.peakGpus !== undefined;
   return isCut ? sample(trace, window) : trace;
 }
@@ -237,15 +248,15 @@ function hostOf(gpus: number): HostType {
   return { ...unlimited, name: '', gpus, gpuType: '', speed: 1, pricePerHour: 0 };
 }
 
-async function play(given: Arguments, played: Played): Promise<CellCounts> {
+async function play(given: ParsedArguments, played: Played): Promise<CellCounts> {
   const { client, clock, progress, reporter, stop } = played;
   const { cells } = progress;
-  const bar = startProgress('replaying', { unit: 'cells', quiet: isSet(given, 'quiet') });
-  const limitMs = numberOf(given, 'limit');
+  const bar = startProgressBar('replaying', { unit: 'cells', quiet: isFlagSet(given, 'quiet') });
+  const limitMs = getNumber(given, 'limit');
   const end = new AbortController();
   const signal = AbortSignal.any([end.signal, stop.signal]);
   const interrupt = (): void => stop.abort();
-  interruption.signal.addEventListener('abort', interrupt);
+  interruptController.signal.addEventListener('abort', interrupt);
   const limit = limitMs === undefined ? undefined : setTimeout(() => end.abort(), limitMs);
   // Lift Node's listener limit, because every replayed session listens to this abort signal.
   setMaxListeners(0, signal);
@@ -285,7 +296,7 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
     await Promise.all(played.sessions.map((session) => playSession(session, player)));
   } finally {
     clearTimeout(limit);
-    interruption.signal.removeEventListener('abort', interrupt);
+    interruptController.signal.removeEventListener('abort', interrupt);
     bar.end();
   }
   const { ok, error, lost } = cells;

@@ -1,26 +1,26 @@
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
-import { vector } from '../../core/state/resources.ts';
+import { resourceVector } from '../../core/state/resources.ts';
 import {
-  FIDELITY_HEADS,
-  fidelityOf,
+  FIDELITY_COLUMN_HEADERS,
   fidelityRows,
-  fidelityWords,
+  fidelitySummaryText,
+  measureFidelity,
 } from '../../experiments/fidelity/fidelity.ts';
 import { withFittingReplicas } from '../../experiments/fidelity/recorded-site.ts';
 import type { HostStatus } from '../../live/api/admin-types.ts';
 import {
   CHART_COLUMNS,
-  type Comparison,
   type PlayerOrders,
+  type WorkloadComparison,
 } from '../../live/api/workload-types.ts';
-import { Usage } from '../../live/client/replay/gpus-in-use.ts';
-import { CONTEXT_MB } from '../../live/client/replay/plan.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { GpuUsageSeries } from '../../live/client/replay/gpus-in-use.ts';
+import { ASSUMED_CUDA_CONTEXT_MB } from '../../live/client/replay/plan.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { interruption } from '../arguments.ts';
+import { interruptController } from '../arguments.ts';
 
 const SLICE = 20_000;
 /** Timeout for the preview simulation, which delays the start of the workload. */
@@ -32,7 +32,7 @@ const SEEDS = 5;
  * in each of CHART_COLUMNS time slices up to `endMs`, or an empty array on timeout. As in the live
  * chart, a shared GPU counts once for each cell.
  */
-export async function simulatedUsage(
+export async function simulateGpuUsage(
   original: Trace,
   tensorsMb: readonly number[],
   system: NonNullable<PlayerOrders['system']> & { hosts: readonly HostStatus[] },
@@ -40,20 +40,20 @@ export async function simulatedUsage(
 ): Promise<number[]> {
   const { policy } = await resolvePolicy(system.policy);
   const given = system.config as PartialConfig;
-  const site = withFittingReplicas(siteOf(configFor(policy, given), system.hosts), original);
-  const config = configFor(policy, given, site, { loop: 'closed', untilMs: 0 });
+  const site = withFittingReplicas(siteOf(buildRunConfig(policy, given), system.hosts), original);
+  const config = buildRunConfig(policy, given, site, { loop: 'closed', untilMs: 0 });
   // Set the trace's CPU and memory needs to 0, because the live replay requests only GPUs too.
-  const shapes = original.shapes.map(({ gpuMillis }) => vector(0, 0, gpuMillis, 0));
+  const shapes = original.shapes.map(({ gpuMillis }) => resourceVector(0, 0, gpuMillis, 0));
   const sessions = {
     ...original.sessions,
-    gpuMemoryMb: tensorsMb.map((mb) => mb && mb + CONTEXT_MB),
+    gpuMemoryMb: tensorsMb.map((mb) => mb && mb + ASSUMED_CUDA_CONTEXT_MB),
   };
   // Replayed cells sleep, so they do not slow each other.
   const cells = { ...original.cells, utilizationPct: new Uint8Array(original.cells.count) };
   const trace = { ...original, shapes, sessions, cells };
-  const usage = new Usage(endMs, CHART_COLUMNS);
-  let state: Engine['core']['state'] | undefined;
-  const engine = new Engine(
+  const usage = new GpuUsageSeries(endMs, CHART_COLUMNS);
+  let state: SimulationEngine['core']['state'] | undefined;
+  const engine = new SimulationEngine(
     ...([trace, policy, config] as const),
     {
       before: () => undefined,
@@ -64,14 +64,18 @@ export async function simulatedUsage(
   ({ state } = engine.core);
   const late = performance.now() + TIMEOUT_MS;
   while (engine.advance(SLICE, endMs)) {
-    if (performance.now() > late || interruption.signal.aborted) return [];
+    if (performance.now() > late || interruptController.signal.aborted) return [];
     await yieldToLoop();
   }
   usage.set(endMs, 0);
   return usage.values();
 }
 
-function runningGpus({ sharesGpus, totals, executions }: Engine['core']['state']): number {
+function runningGpus({
+  sharesGpus,
+  totals,
+  executions,
+}: SimulationEngine['core']['state']): number {
   if (!sharesGpus) return totals.boundGpuMillis / 1000;
   const running = executions.slots.filter(({ state }) => state === 'running');
   return running.reduce((sum, { need }) => sum + need.gpuMillis, 0) / 1000;
@@ -93,10 +97,16 @@ function siteOf(config: Config, all: readonly HostStatus[]): PartialConfig {
 }
 
 /** The result of `nbos fidelity` for a run, as a table and as text that starts with `warnings`. */
-export async function comparison(folder: string, warnings: readonly string[]): Promise<Comparison> {
-  const fidelity = await fidelityOf(folder, { seeds: SEEDS, signal: interruption.signal });
+export async function compareWithSimulation(
+  folder: string,
+  warnings: readonly string[],
+): Promise<WorkloadComparison> {
+  const fidelity = await measureFidelity(folder, {
+    seeds: SEEDS,
+    signal: interruptController.signal,
+  });
   const { headlines } = fidelity;
   const notes = [...warnings, ...fidelity.warnings].map((each) => `Note: ${each}.`);
-  const words = [...notes, fidelityWords(headlines)].join(' ');
-  return { words, heads: FIDELITY_HEADS, rows: fidelityRows(headlines) };
+  const words = [...notes, fidelitySummaryText(headlines)].join(' ');
+  return { words, heads: FIDELITY_COLUMN_HEADERS, rows: fidelityRows(headlines) };
 }

@@ -1,12 +1,14 @@
-import { flag, type OptionTable } from '../arguments.ts';
+import { booleanOption, type FlagTable } from '../arguments.ts';
 import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from './settings/flags.ts';
 
-const ALL: OptionTable = {
+const ALL: FlagTable = {
   ...GATEWAY_FLAGS,
   ...SHARED_FLAGS,
   ...DOCKER_FLAGS,
-  split: flag('gateway and each host as a process of its own'),
-  'restart-gateway': flag('run the gateway as a process of its own, and restart it if it ends'),
+  split: booleanOption('gateway and each host as a process of its own'),
+  'restart-gateway': booleanOption(
+    'run the gateway as a process of its own, and restart it if it ends',
+  ),
 };
 
 /** The headings of `nbos up --help`, in their order. Other flags come last, under "Options". */
@@ -33,4 +35,4 @@ const grouped = Object.entries(GROUPS).flatMap(([group, names]) =>
 const others = Object.entries(ALL).filter(([name]) => !grouped.some(([each]) => each === name));
 
 /** The flags of `nbos up`. */
-export const UP_FLAGS: OptionTable = Object.fromEntries([...grouped, ...others]);
+export const UP_FLAGS: FlagTable = Object.fromEntries([...grouped, ...others]);

@@ -1,30 +1,41 @@
 import { NbosError } from '../../core/errors.ts';
-import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/api/admin-types.ts';
+import type {
+  MonthlyUsage,
+  QuotaChange,
+  QuotaUsage,
+  UserUsage,
+} from '../../live/api/admin-types.ts';
 import { usageCsv } from '../../live/api/people.ts';
-import { isShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
-import { connect } from './inspect/inspect-actions.ts';
+import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
+import {
+  getString,
+  isFlagSet,
+  type ParsedArguments,
+  printResult,
+  requireString,
+} from '../arguments.ts';
+import { connectAdminClient } from './inspect/inspect-actions.ts';
 
 /** `nbos users`: prints usage and quotas. Administrators see all users, others only themselves. */
-export async function listUsers(given: Arguments): Promise<void> {
-  const users = await connect().users();
+export async function listUsers(given: ParsedArguments): Promise<void> {
+  const users = await connectAdminClient().users();
   printResult(given, usersText(users), users);
 }
 
 /** `nbos quota NAME`: sets a user's quotas, fair-share weight or priority. */
-export async function changeQuota(given: Arguments): Promise<void> {
+export async function changeQuota(given: ParsedArguments): Promise<void> {
   const change: QuotaChange = {};
   for (const kind of QUOTA_KINDS) {
     const option = QUOTAS[kind].flag;
-    const text = textOf(given, option);
+    const text = getString(given, option);
     if (text !== undefined) change[kind] = text === 'default' ? null : numberIn(option, text);
   }
   for (const kind of ['weight', 'priority'] as const) {
-    const text = textOf(given, kind);
+    const text = getString(given, kind);
     if (text !== undefined) change[kind] = text === 'default' ? null : shareIn(kind, text);
   }
-  const user = await connect().setQuota(demandedText(given, 'name'), change);
+  const user = await connectAdminClient().setQuota(requireString(given, 'name'), change);
   printResult(given, usersText([user]), user);
 }
 
@@ -32,12 +43,12 @@ export async function changeQuota(given: Arguments): Promise<void> {
  * `nbos usage`: prints GPU-hours per user and month. Administrators see all users, even removed
  * ones. Other users see only themselves.
  */
-export async function showUsage(given: Arguments): Promise<void> {
+export async function showUsage(given: ParsedArguments): Promise<void> {
   const dates = ['from', 'to'].filter((name) => given[name] !== undefined);
-  const rows = await connect().usage(
-    Object.fromEntries(dates.map((name) => [name, textOf(given, name)])),
+  const rows = await connectAdminClient().usage(
+    Object.fromEntries(dates.map((name) => [name, getString(given, name)])),
   );
-  printResult(given, isSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
+  printResult(given, isFlagSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
 }
 
 function usageText(rows: readonly MonthlyUsage[]): string {
@@ -65,7 +76,7 @@ type Column = [heading: string, text: (user: UserUsage) => string];
 
 /** Columns that say nothing about any user are left out. Older gateways do not report them. */
 function usersText(users: readonly UserUsage[]): string {
-  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isShown(kind, user)));
+  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isQuotaShown(kind, user)));
   const columns: Column[] = [
     ['user', ({ name }) => name],
     ...kinds.map((kind): Column => [QUOTAS[kind].column, (user) => usedText(user[kind])]),
@@ -77,8 +88,8 @@ function usersText(users: readonly UserUsage[]): string {
     );
   if (users.some(({ closedMb, jobLogsMb }) => closedMb || jobLogsMb))
     columns.push(
-      ['closed notebooks, MB', ({ closedMb = 0 }) => shortNumber(closedMb)],
-      ['job logs, MB', ({ jobLogsMb = 0 }) => shortNumber(jobLogsMb)],
+      ['closed notebooks, MB', ({ closedMb = 0 }) => formatShortNumber(closedMb)],
+      ['job logs, MB', ({ jobLogsMb = 0 }) => formatShortNumber(jobLogsMb)],
     );
   const rows = users.map((user) => columns.map(([, text]) => text(user)));
   return textTable(
@@ -87,6 +98,8 @@ function usersText(users: readonly UserUsage[]): string {
   );
 }
 
-function usedText({ used, most }: Used): string {
-  return most === 0 ? shortNumber(used) : `${shortNumber(used)} of ${shortNumber(most)}`;
+function usedText({ used, most }: QuotaUsage): string {
+  return most === 0
+    ? formatShortNumber(used)
+    : `${formatShortNumber(used)} of ${formatShortNumber(most)}`;
 }

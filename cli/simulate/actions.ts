@@ -1,49 +1,49 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { AUTO, autoPolicy, autoText } from '../../core/auto-policy.ts';
-import { DURATION_FORM } from '../../core/config/duration.ts';
+import { AUTO_POLICY, autoPolicyChoiceText, chooseAutoPolicy } from '../../core/auto-policy.ts';
+import { DURATION_FORMAT_HINT } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { configTable } from '../../traces/files/config.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { byShare, noteText } from '../../traces/native/notes.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
+import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../arguments.ts';
 import { INTERNAL_OPTIONS } from '../live/options/internal-options.ts';
-import { FOR_OPERATORS } from '../live/options/operator-options.ts';
-import { configLayers, reportsAsked } from '../run-flags.ts';
-import { startProgress } from '../text/progress.ts';
+import { OPERATOR_OPTIONS } from '../live/options/operator-options.ts';
+import { configLayers, requestedReports } from '../run-flags.ts';
+import { startProgressBar } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
-import { noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
+import { printModelSizeNote, warnOfModelSize } from '../trace/model-size.ts';
 import { clusterOptions, siteNote } from '../trace/site.ts';
-import { loadSource, sourceOf } from '../trace/source.ts';
+import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
 
 /** `nbos simulate`: runs one trace under one policy, and prints a summary. */
-export async function simulateOne(given: Arguments): Promise<void> {
-  const name = demandedText(given, 'policy');
+export async function runSimulateCommand(given: ParsedArguments): Promise<void> {
+  const name = requireString(given, 'policy');
   const layers = await configLayers(given);
   const { policy: named, hash, file } = await resolvePolicy(name, ...layers);
-  configFor(named, ...layers);
-  const source = sourceOf(given, demandedText(given, 'trace'));
-  const loaded = await loadSource(given, source);
+  buildRunConfig(named, ...layers);
+  const source = traceSpecFromFlags(given, requireString(given, 'trace'));
+  const loaded = await loadTraceSpec(given, source);
   const { trace, notes, site } = loaded;
   const options = clusterOptions(loaded, layers);
   if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
-  noteModelSizes(given, layers, { trace, site });
+  printModelSizeNote(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
   // trace's work that they affect) are printed later, above the summary table.
@@ -51,9 +51,9 @@ export async function simulateOne(given: Arguments): Promise<void> {
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  const policy = name === AUTO.name ? autoPolicy(options) : named;
-  if (name === AUTO.name) printNote(given, `note: ${autoText(policy.name)}`);
-  const config = configFor(policy, options);
+  const policy = name === AUTO_POLICY.name ? chooseAutoPolicy(options) : named;
+  if (name === AUTO_POLICY.name) printNote(given, `note: ${autoPolicyChoiceText(policy.name)}`);
+  const config = buildRunConfig(policy, options);
   const repeated: RunSource = {
     trace: source,
     seed: config.seed,
@@ -62,18 +62,21 @@ export async function simulateOne(given: Arguments): Promise<void> {
     policyHash: hash,
     options,
   };
-  const progress = startProgress(policy.name, { unit: 'cells', quiet: isSet(given, 'quiet') });
-  const out = textOf(given, 'out');
+  const progress = startProgressBar(policy.name, {
+    unit: 'cells',
+    quiet: isFlagSet(given, 'quiet'),
+  });
+  const out = getString(given, 'out');
   const started = performance.now();
   try {
-    const result = await simulate({
+    const result = await simulateToFolder({
       trace,
       policy,
       config,
       out,
-      reports: reportsAsked(given),
-      replace: isSet(given, 'replace'),
-      check: isSet(given, 'check'),
+      reports: requestedReports(given),
+      replace: isFlagSet(given, 'replace'),
+      check: isFlagSet(given, 'check'),
       provenance: { source: repeated },
       importNotes: notes,
       onProgress: progress.update,
@@ -81,7 +84,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
         progress.end();
         printNote(given, `warning: ${warning}`);
       },
-      signal: interruption.signal,
+      signal: interruptController.signal,
     });
     progress.end();
     printImportNotes(
@@ -91,11 +94,11 @@ export async function simulateOne(given: Arguments): Promise<void> {
     const aboutWork = byShare([...notes, ...result.notes]).filter(
       ({ share }) => share !== undefined,
     );
-    const first = aboutWork.map((note) => `${noteText(note)}\n`).join('');
+    const first = aboutWork.map((note) => `${importNoteText(note)}\n`).join('');
     const seconds = (performance.now() - started) / 1000;
     const rate = trace.cells.count / Math.max(1e-9, result.timings.engineMs / 1000);
     const where = out === undefined ? 'no --out: nothing was written' : `reports in ${out}`;
-    const took = `${seconds.toFixed(2)} s, engine ${shortNumber(Math.round(rate))} cells/s`;
+    const took = `${seconds.toFixed(2)} s, engine ${formatShortNumber(Math.round(rate))} cells/s`;
     printResult(given, `${first}${summaryText(result.summary, config)}${where} (${took})`, {
       out: out === undefined ? null : resolve(out),
       summary: result.summary,
@@ -109,24 +112,24 @@ export async function simulateOne(given: Arguments): Promise<void> {
 }
 
 /** `nbos explain`: prints why a cell waits or waited. */
-export async function explainOne(given: Arguments): Promise<void> {
+export async function runExplainCommand(given: ParsedArguments): Promise<void> {
   const { text, json } = await explanationOf(given);
   printResult(given, text, json);
 }
 
 /** Explains a cell of a simulated run, a recorded live run or a running notebook. */
-async function explanationOf(given: Arguments): Promise<Explanation> {
-  const run = demandedText(given, 'run');
+async function explanationOf(given: ParsedArguments): Promise<Explanation> {
+  const run = requireString(given, 'run');
   const isFolder = statSync(run, { throwIfNoEntry: false })?.isDirectory() === true;
   const isRun = isFolder || (run.includes('/') && !run.endsWith('.ipynb'));
   const isRecorded = existsSync(join(run, JOURNAL_FILE));
   if (isRun && !isRecorded) return explainRun(given);
-  const { explainJournal, explainLive } = await import('./explain-recorded.ts');
-  return isRecorded ? explainJournal(given) : explainLive(given);
+  const { explainFromJournal, explainLiveCell } = await import('./explain-recorded.ts');
+  return isRecorded ? explainFromJournal(given) : explainLiveCell(given);
 }
 
 /** `nbos policy list`: prints the built-in scheduling policies and placement strategies. */
-export function listPolicies(given: Arguments): Promise<void> {
+export function listPolicies(given: ParsedArguments): Promise<void> {
   const policies = Object.values(POLICIES).map(({ name, summary }) => ({ name, summary }));
   const placements = Object.values(PLACEMENTS).map(({ name, summary }) => ({ name, summary }));
   const own = Object.values(POLICIES).flatMap(({ name, options = {} }) =>
@@ -142,7 +145,7 @@ export function listPolicies(given: Arguments): Promise<void> {
     );
   printResult(
     given,
-    `${table('policy', [AUTO, ...policies])}\n${own.join('')}\n${table('placement', placements)}\n` +
+    `${table('policy', [AUTO_POLICY, ...policies])}\n${own.join('')}\n${table('placement', placements)}\n` +
       'A .ts or .js file of your own can be used in place of a policy name: --policy ./mine.ts',
     { policies, placements },
   );
@@ -155,19 +158,19 @@ function briefly(values: string): string {
 }
 
 /** `nbos config`: prints the options with their units, defaults, legal values and meanings. */
-export async function showConfig(given: Arguments): Promise<void> {
+export async function showConfig(given: ParsedArguments): Promise<void> {
   const { LIVE_OPTIONS } = await import('../../live/options.ts');
   const rows = [...configTable(), ...configTable(LIVE_OPTIONS)].map((row) => ({
     ...row,
     internal: INTERNAL_OPTIONS.has(row.option),
   }));
-  const ofUp = await (await import('../live/options/up-defaults.ts')).defaultsOfUp();
+  const ofUp = await (await import('../live/options/up-defaults.ts')).upCommandDefaults();
   const prefixOf = ({ option, internal, default: usual }: (typeof rows)[number]): string => {
     const live = shown(ofUp[option] ?? usual);
     return internal ? 'internal: ' : live === shown(usual) ? '' : `(nbos up: ${live}) `;
   };
-  const listed = rows.filter(({ internal }) => !internal || isSet(given, 'all'));
-  const leading = Object.values(FOR_OPERATORS).flat();
+  const listed = rows.filter(({ internal }) => !internal || isFlagSet(given, 'all'));
+  const leading = Object.values(OPERATOR_OPTIONS).flat();
   const first = leading.flatMap((name) => listed.filter(({ option }) => option === name));
   const text = textTable(
     ['option', 'unit', 'default', 'source', 'meaning; values'],
@@ -184,7 +187,7 @@ export async function showConfig(given: Arguments): Promise<void> {
   const lines = [
     text,
     `Most sites need only the first ${first.length} options, down to ${leading.at(-1)}.`,
-    `Times in ms may be given as ${DURATION_FORM}.`,
+    `Times in ms may be given as ${DURATION_FORMAT_HINT}.`,
     'Policies change some defaults; --effective shows those of a running gateway.',
     ...(hidden > 0 ? [`--all also lists ${hidden} internal options of the live system.`] : []),
   ];

@@ -1,28 +1,28 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
-import { causeOf, type PlainError } from '../../experiments/run/worker-loop.ts';
-import { policyChecks, type SuiteOutcome } from '../../sim/policy-suite.ts';
+import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
+import { type ConformanceResult, policyChecks } from '../../sim/policy-suite.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
+  requireString,
 } from '../arguments.ts';
 
 /** A request to the worker process to run one named check on a policy file. */
-export interface CheckOrder {
+export interface PolicyCheckRequest {
   readonly file: string;
   readonly check: string;
 }
 
 /** The worker process's result for one check of a policy. */
-export interface CheckAnswer {
+export interface PolicyCheckResult {
   /** name of the policy, which the worker reports because only the worker loads the policy file */
   readonly policy: string;
-  readonly outcome: SuiteOutcome;
+  readonly outcome: ConformanceResult;
   readonly warnings: readonly string[];
 }
 
@@ -33,11 +33,11 @@ const MAX_ENDLESS = 2;
  * `nbos policy check`: runs the standard policy test suite on a policy file, and prints each
  * result. The checks run in a worker process, so that a policy that hangs can be stopped.
  */
-export async function checkPolicyFile(given: Arguments): Promise<void> {
-  const file = demandedText(given, 'file');
-  const outcomes: SuiteOutcome[] = [];
-  const isShown = !isSet(given, 'json') && !isSet(given, 'quiet');
-  const notify = (outcome: SuiteOutcome): void => {
+export async function checkPolicyFile(given: ParsedArguments): Promise<void> {
+  const file = requireString(given, 'file');
+  const outcomes: ConformanceResult[] = [];
+  const isShown = !isFlagSet(given, 'json') && !isFlagSet(given, 'quiet');
+  const notify = (outcome: ConformanceResult): void => {
     outcomes.push(outcome);
     const { check, fault } = outcome;
     const line = fault === '' ? `ok    ${check}` : `FAIL  ${check}: ${fault}`;
@@ -47,16 +47,16 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
   let warnings: readonly string[] = [];
   let endless = 0;
   let unusable: NbosError | undefined;
-  const orders = policyChecks().map((check): CheckOrder => ({ file, check }));
-  await runPool<CheckOrder, CheckAnswer>(orders, {
+  const orders = policyChecks().map((check): PolicyCheckRequest => ({ file, check }));
+  await runPool<PolicyCheckRequest, PolicyCheckResult>(orders, {
     jobs: 1,
-    timeoutMs: numberOf(given, 'timeout')!,
+    timeoutMs: getNumber(given, 'timeout')!,
     countsCpuTime: true,
     worker: new URL(
       `./check-worker.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
       import.meta.url,
     ),
-    signal: interruption.signal,
+    signal: interruptController.signal,
     orderOf: (order) => order,
     onDone: (_, answer) => {
       ({ policy, warnings } = answer);
@@ -78,17 +78,17 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
  * Returns the error to throw if the worker could not load the policy. Returns undefined if the
  * worker crashed or timed out, which counts as a failed check instead.
  */
-function loadingError(error: PlainError): NbosError | undefined {
+function loadingError(error: SerializedError): NbosError | undefined {
   const { code, message, hint } = error;
   const isOfProcess = code === '' || code === 'experiment-failed';
   return isOfProcess ? undefined : new NbosError(code as ErrorCode, message, hint, causeOf(error));
 }
 
 function report(
-  given: Arguments,
+  given: ParsedArguments,
   file: string,
   policy: string | undefined,
-  outcomes: readonly SuiteOutcome[],
+  outcomes: readonly ConformanceResult[],
   checks: number,
 ): void {
   const failed = outcomes.filter(({ fault }) => fault !== '');

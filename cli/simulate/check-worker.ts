@@ -1,11 +1,11 @@
-import { serveOrders } from '../../experiments/run/worker-loop.ts';
+import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { runPolicyCheck } from '../../sim/policy-suite.ts';
 import { policyWarnings } from '../../sim/policy-warnings.ts';
-import type { CheckAnswer, CheckOrder } from './check-policy.ts';
+import type { PolicyCheckRequest, PolicyCheckResult } from './check-policy.ts';
 
 /** The worker process of `nbos policy check`: runs each requested check on the policy file. */
-serveOrders(async ({ file, check }: CheckOrder): Promise<CheckAnswer> => {
+serveWorkerRequests(async ({ file, check }: PolicyCheckRequest): Promise<PolicyCheckResult> => {
   const { policy } = await resolvePolicy(file);
   const outcome = await runPolicyCheck(policy, check);
   return { policy: policy.name, outcome, warnings: policyWarnings(policy, {}) };

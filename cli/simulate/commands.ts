@@ -1,59 +1,63 @@
 import { NbosError } from '../../core/errors.ts';
 import { MAX_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
-  type Arguments,
   addCommand,
-  addGroup,
-  count,
-  duration,
-  flag,
-  isSet,
-  type Program,
-  tcpPort,
-  wholeNumber,
-  word,
+  addCommandGroup,
+  booleanOption,
+  boundedIntegerOption,
+  type CommandParser,
+  durationOption,
+  integerOption,
+  isFlagSet,
+  type ParsedArguments,
+  portOption,
+  stringOption,
 } from '../arguments.ts';
 import { RUN_FLAGS } from '../run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
-type Action = 'simulateOne' | 'explainOne' | 'listPolicies' | 'showConfig';
+type Action = 'runSimulateCommand' | 'runExplainCommand' | 'listPolicies' | 'showConfig';
 
 /** Imports the actions lazily, because they load the simulator. */
-function run(action: Action): (given: Arguments) => Promise<void> {
+function run(action: Action): (given: ParsedArguments) => Promise<void> {
   return async (given) => (await import('./actions.ts'))[action](given);
 }
 
 /** Adds the commands `nbos simulate`, `explain`, `view`, `plan`, `step`, `policy` and `config`. */
-export function addSimulationCommands(program: Program): void {
+export function addSimulationCommands(program: CommandParser): void {
   addCommand(
     program,
     'simulate',
     'replay a trace on a simulated cluster under one policy',
     {
-      trace: word('file or folder of the trace', { demandOption: true }),
-      policy: word('name of a policy, or the path of a .ts or .js file', {
+      trace: stringOption('file or folder of the trace', { demandOption: true }),
+      policy: stringOption('name of a policy, or the path of a .ts or .js file', {
         default: 'notebookos',
       }),
       ...RUN_FLAGS,
-      check: flag('check the scheduler invariants after every step'),
-      out: word('output folder for the run, with a CSV for each report'),
-      replace: flag('overwrite a finished run in that folder'),
-      events: flag('write events.csv too'),
+      check: booleanOption('check the scheduler invariants after every step'),
+      out: stringOption('output folder for the run, with a CSV for each report'),
+      replace: booleanOption('overwrite a finished run in that folder'),
+      events: booleanOption('write events.csv too'),
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
     },
-    run('simulateOne'),
+    run('runSimulateCommand'),
   );
   addCommand(
     program,
     'explain <run>',
     'why a cell waits in a live notebook, or waited in a finished run',
     {
-      session: word('id of the session, for a run'),
-      cell: count('cell', 0, 'number of the cell: in a run from 0, else as its notebook shows it'),
-      trace: word('new path of the trace, if it has moved'),
+      session: stringOption('id of the session, for a run'),
+      cell: integerOption(
+        'cell',
+        0,
+        'number of the cell: in a run from 0, else as its notebook shows it',
+      ),
+      trace: stringOption('new path of the trace, if it has moved'),
     },
-    run('explainOne'),
+    run('runExplainCommand'),
     {
       run: {
         type: 'string',
@@ -67,22 +71,22 @@ export function addSimulationCommands(program: Program): void {
     'view <run>',
     'show a simulated or recorded run in a browser: its timeline and what-if comparisons',
     {
-      port: tcpPort(0, 'port of the page on this machine (default: any free one)'),
-      trace: word('new path of the trace, if it has moved'),
+      port: portOption(0, 'port of the page on this machine (default: any free one)'),
+      trace: stringOption('new path of the trace, if it has moved'),
     },
     async (given) => (await import('./view/actions.ts')).viewRun(given),
     { run: { type: 'string', describe: 'folder of a finished run', demandOption: true } },
   );
   addPlan(program);
   addStep(program);
-  addGroup(program, 'policy', 'list the policies, or check a file of your own', (group) => {
+  addCommandGroup(program, 'policy', 'list the policies, or check a file of your own', (group) => {
     addCommand(group, 'list', 'list policies and placements', {}, run('listPolicies'));
     return addCommand(
       group,
       'check <file>',
       'run the shared suite on a policy file',
       // The default of 10 s is generous: built-in policies need about 0.1 s per check.
-      { timeout: duration('timeout', 'CPU time limit for each check', { default: '10s' }) },
+      { timeout: durationOption('timeout', 'CPU time limit for each check', { default: '10s' }) },
       async (given) => (await import('./check-policy.ts')).checkPolicyFile(given),
       { file: { type: 'string', describe: 'a .ts or .js file, or a name', demandOption: true } },
     );
@@ -92,26 +96,28 @@ export function addSimulationCommands(program: Program): void {
     'config',
     'list options with their units, defaults, legal values, sources and meanings',
     {
-      defaults: flag('show the defaults, which is also done without it'),
-      all: flag('also list the internal options, as --json does'),
-      effective: flag('show the values in force on the running gateway, and their origins'),
+      defaults: booleanOption('show the defaults, which is also done without it'),
+      all: booleanOption('also list the internal options, as --json does'),
+      effective: booleanOption(
+        'show the values in force on the running gateway, and their origins',
+      ),
     },
     async (given) =>
-      isSet(given, 'effective')
-        ? (await import('../live/config-actions.ts')).showEffective(given)
+      isFlagSet(given, 'effective')
+        ? (await import('../live/config-actions.ts')).showEffectiveConfig(given)
         : run('showConfig')(given),
   );
 }
 
-function addStep(program: Program): void {
+function addStep(program: CommandParser): void {
   const { reports: _, ...runFlags } = RUN_FLAGS;
   addCommand(
     program,
     'step',
     'simulate while another program places each cell, over standard input and output',
     {
-      trace: word('file or folder of the trace', { demandOption: true }),
-      policy: word(
+      trace: stringOption('file or folder of the trace', { demandOption: true }),
+      policy: stringOption(
         'name or file of the policy that decides all else; with shared, the program chooses GPUs',
         { default: 'batch-fcfs' },
       ),
@@ -119,20 +125,20 @@ function addStep(program: Program): void {
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
     },
-    async (given) => (await import('./step.ts')).stepThrough(given),
+    async (given) => (await import('./step.ts')).runStepCommand(given),
   );
 }
 
 const SITE_FLAGS = {
-  trace: word(
+  trace: stringOption(
     "a site's log or a folder of notebooks, from which to write one page on the servers that it needs",
   ),
-  out: word('with --trace: folder for report.html and plan.json'),
-  replace: flag('overwrite an earlier report in that folder'),
+  out: stringOption('with --trace: folder for report.html and plan.json'),
+  replace: booleanOption('overwrite an earlier report in that folder'),
   ...TRACE_FLAGS,
 };
 
-async function plan(given: Arguments): Promise<void> {
+async function plan(given: ParsedArguments): Promise<void> {
   const hasTrace = given['trace'] !== undefined;
   const foreign = hasTrace ? ['from', 'users', 'wait'] : Object.keys(SITE_FLAGS);
   const stray = foreign.find((name) => given[name] !== undefined && given[name] !== 'auto');
@@ -141,29 +147,34 @@ async function plan(given: Arguments): Promise<void> {
     throw new NbosError('usage', message, hasTrace ? 'Leave one out.' : 'Add --trace FILE.');
   }
   if (hasTrace) return (await import('./plan-site.ts')).planFromExports(given);
-  if (isSet(given, 'users')) return (await import('./plan-users.ts')).planCrowd(given);
+  if (isFlagSet(given, 'users')) return (await import('./plan-users.ts')).planUserCapacity(given);
   return (await import('./plan.ts')).planCapacity(given);
 }
 
-function addPlan(program: Program): void {
+function addPlan(program: CommandParser): void {
   addCommand(
     program,
     'plan',
     'estimate the hosts that a recorded workload needs, or the users that fit on given hosts',
     {
-      from: word('journal or run folder (default: the journal of the running system)'),
-      target: word(
+      from: stringOption('journal or run folder (default: the journal of the running system)'),
+      target: stringOption(
         "service-level target, such as 'daily_wait_minutes<2' or 'delay.p95<30s'; default with --trace: 5 minutes per user and day, and 'delay.p99<30s'",
       ),
-      users: flag('answer how many users fit on --hosts'),
-      wait: word('with --users: the most that a user may wait in a week (default 2h)'),
-      policies: word(
+      users: booleanOption('answer how many users fit on --hosts'),
+      wait: stringOption('with --users: the most that a user may wait in a week (default 2h)'),
+      policies: stringOption(
         'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing, and batch queues for a log of jobs)',
       ),
-      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'workloads to try each number of hosts with', {
-        default: '5',
-      }),
-      hosts: count(
+      seeds: boundedIntegerOption(
+        'seeds',
+        [1, MAX_SEEDS],
+        'workloads to try each number of hosts with',
+        {
+          default: '5',
+        },
+      ),
+      hosts: integerOption(
         'hosts',
         1,
         'most hosts to try (default 1000); with --users or --trace, the cluster size',

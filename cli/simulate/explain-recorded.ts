@@ -1,23 +1,23 @@
 import { NbosError } from '../../core/errors.ts';
-import type { History, PastCell } from '../../core/record/history.ts';
+import type { PastCell, RecordedHistory } from '../../core/record/history.ts';
 import {
-  historyOf,
   type JournalPart,
+  journalPartHistory,
   parseJournal,
   readJournal,
-  replayPart,
-  whyNotRepeated,
+  replayJournalPart,
+  whyReplayDiverges,
 } from '../../experiments/fidelity/journal.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
-import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
-import { plainPath } from '../../live/api/session-path.ts';
-import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
-import { findSystem } from '../../live/client/running.ts';
+import { JOB_ID_PATTERN, type JobStatus } from '../../live/api/job-types.ts';
+import { withoutVsCodeIds } from '../../live/api/session-path.ts';
+import { AdminClient, findKernelByName } from '../../live/client/admin-client.ts';
+import { findSystem } from '../../live/client/running-systems.ts';
 import { notebookName, recordedWork } from '../../sim/recorded/work.ts';
-import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
-import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
-import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
-import { liveJournal } from './recorded.ts';
+import { getNumber, getString, type ParsedArguments, requireString } from '../arguments.ts';
+import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';
+import { explainFromRecord, readCellEvents } from './explanation-from-record.ts';
+import { fetchLiveJournal } from './recorded-workload.ts';
 
 /** Identifies the cell to look up in a gateway's journal of scheduler events. */
 interface Wanted {
@@ -31,19 +31,22 @@ interface Wanted {
  * `nbos explain KERNEL`: why a cell of the running system waited or waits.
  * @throws NbosError system-not-found, kernel-unknown, usage for an unknown cell
  */
-export async function explainLive(given: Arguments): Promise<Explanation> {
+export async function explainLiveCell(given: ParsedArguments): Promise<Explanation> {
   const client = new AdminClient(findSystem());
   const { kernels, user } = await client.status();
-  const name = demandedText(given, 'run');
-  if (JOB_ID.test(name) && !kernels.some((each) => each.id.startsWith(name) && each.queue.length)) {
+  const name = requireString(given, 'run');
+  if (
+    JOB_ID_PATTERN.test(name) &&
+    !kernels.some((each) => each.id.startsWith(name) && each.queue.length)
+  ) {
     // The scheduler sees a job as a cell only from the time it is queued until it ends. At other
     // times there is no cell to explain, so show the job's state.
     const job = await client.json<JobStatus>(`/nbos/jobs/${name}`).catch(() => undefined);
     if (job) return { text: `job ${name}: ${job.state}\n${job.reason}`.trim(), json: { job } };
   }
-  const { id, path, queue, hostShortage } = kernelNamed(kernels, name);
-  const shown = plainPath(path) || id;
-  const count = numberOf(given, 'cell');
+  const { id, path, queue, hostShortage } = findKernelByName(kernels, name);
+  const shown = withoutVsCodeIds(path) || id;
+  const count = getNumber(given, 'cell');
   const cells = await client.cells(id);
   const cell = count === undefined ? cells.at(-1) : cells.find((each) => each.count === count);
   if (hostShortage !== undefined && count === undefined && queue.length === 0)
@@ -56,7 +59,7 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
     );
   const title = `${shown}, ${cell.count > 0 ? `cell [${cell.count}]` : 'a cell that waits'}`;
   const wanted = { kernel: id, cell: cell.cell };
-  const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
+  const parts = await (user?.admin === false ? partsSince(client, wanted) : fetchLiveJournal());
   const { text, json } = await explained(parts, wanted, title);
   const at = queue.findIndex((each) => each.cell === cell.cell);
   const now = queue[at]?.reason ?? '';
@@ -92,10 +95,10 @@ async function partsSince(client: AdminClient, wanted: Wanted): Promise<JournalP
  * Explains a cell's wait from the journal of a run that `nbos replay` recorded.
  * @throws NbosError journal-invalid, usage
  */
-export async function explainJournal(given: Arguments): Promise<Explanation> {
-  const kernel = textOf(given, 'session') ?? '';
-  const cell = numberOf(given, 'cell');
-  const folder = demandedText(given, 'run');
+export async function explainFromJournal(given: ParsedArguments): Promise<Explanation> {
+  const kernel = getString(given, 'session') ?? '';
+  const cell = getNumber(given, 'cell');
+  const folder = requireString(given, 'run');
   const parts = await readJournal(folder);
   return explained(parts, { kernel, cell }, `${kernel}, cell ${cell ?? '(latest)'}`, folder);
 }
@@ -129,7 +132,7 @@ async function explained(
   // The cell may end in a later journal part, so include all later parts that the same scheduler
   // instance wrote (same `epochMs`).
   const parts = all.slice(first).filter((each) => each.start.epochMs === start.epochMs);
-  const watch = new CellWatch(session, cell);
+  const watch = new CellEventCollector(session, cell);
   const observer = {
     watch: () => undefined,
     before: () => undefined,
@@ -137,12 +140,12 @@ async function explained(
   };
   let why = '';
   for (const part of parts) {
-    why = whyNotRepeated(part);
-    if (why === '') replayPart(part, observer, { session, cell });
+    why = whyReplayDiverges(part);
+    if (why === '') replayJournalPart(part, observer, { session, cell });
     if (why !== '' || watch.cell !== undefined) break;
   }
   if (why === '')
-    return explanationOf({ ...about, source: 'repeated', hops: watch.hops, cell: watch.cell });
+    return formatExplanation({ ...about, source: 'repeated', hops: watch.hops, cell: watch.cell });
   const { history, past } = inJournal(parts, session, cell);
   const reported = folder === undefined ? undefined : await inReports(folder, history, past);
   if (reported === undefined) return explainFromRecord(about, history, past, why);
@@ -151,9 +154,9 @@ async function explained(
 
 /** The cell's latest state in the journal. `parts[0]` must contain the cell's submission. */
 function inJournal(parts: readonly JournalPart[], session: number, cell: number) {
-  let found: { history: History; past: PastCell } | undefined;
+  let found: { history: RecordedHistory; past: PastCell } | undefined;
   for (const part of parts) {
-    const history = historyOf(part);
+    const history = journalPartHistory(part);
     const past = history.cells.findLast((each) => each.session === session && each.cell === cell);
     if (past === undefined) break;
     found = { history, past };
@@ -166,7 +169,7 @@ function inJournal(parts: readonly JournalPart[], session: number, cell: number)
  * Finds a journal's cell in the run's CSV reports. Undefined if it is not there: the reports cover
  * only the time since the gateway's last start.
  */
-async function inReports(folder: string, journal: History, wanted: PastCell) {
+async function inReports(folder: string, journal: RecordedHistory, wanted: PastCell) {
   const history = await readHistory(folder);
   if (history.epochMs !== journal.epochMs || history.hosts.length === 0) return undefined;
   // Try both names that the session can have in the reports: the kernel id, which a gateway uses,
@@ -176,7 +179,7 @@ async function inReports(folder: string, journal: History, wanted: PastCell) {
   for (const past of history.cells) {
     const { id } = history.sessions[past.session]!;
     if (past.cell === wanted.cell && past.submittedAt === wanted.submittedAt && names.includes(id))
-      return { history, past, events: await recordedHops(folder, id, past.cell) };
+      return { history, past, events: await readCellEvents(folder, id, past.cell) };
   }
   return undefined;
 }

@@ -1,40 +1,40 @@
-import type { Effect } from '../../core/effects.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import { type RunHistory, readHistory } from '../../experiments/fidelity/run-history.ts';
-import { suggestion } from '../../traces/files/suggest.ts';
-import { type Arguments, demandedText } from '../arguments.ts';
-import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
-import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
-import { type RepeatableRun, repeatable, repeatRun } from './repeat.ts';
+import { didYouMeanHint } from '../../traces/files/suggest.ts';
+import { type ParsedArguments, requireString } from '../arguments.ts';
+import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';
+import { explainFromRecord, readCellEvents } from './explanation-from-record.ts';
+import { loadRepeatableRun, type RepeatableRun, repeatRun } from './repeat-run.ts';
 
 /**
  * Explains one cell of a simulated run. If rerunning the simulation reproduces the recorded cells,
  * the explanation includes why each host was refused. Otherwise it uses only the reports.
  * @throws NbosError as `readHistory`; usage for an unknown cell
  */
-export async function explainRun(given: Arguments): Promise<Explanation> {
-  const folder = demandedText(given, 'run');
+export async function explainRun(given: ParsedArguments): Promise<Explanation> {
+  const folder = requireString(given, 'run');
   const history = await readHistory(folder);
-  const id = demandedText(given, 'session');
-  const cell = Number(demandedText(given, 'cell'));
+  const id = requireString(given, 'session');
+  const cell = Number(requireString(given, 'cell'));
   const about = {
     title: `session ${id}, cell ${cell}, policy ${history.policy}`,
     json: { session: id, cell },
   };
   const past = history.hasCells ? recordedCell(history, id, cell) : undefined;
-  const run = await repeatable(given, folder);
+  const run = await loadRepeatableRun(given, folder);
   const { why, watch } =
     typeof run === 'string' ? { why: run } : await repeatCell(given, run, history, id, cell);
   if (watch !== undefined && why === '')
-    return explanationOf({
+    return formatExplanation({
       ...about,
       source: 'repeated',
       hops: watch.hops,
       cell: past ?? watch.cell,
     });
   if (past !== undefined)
-    return explainFromRecord(about, history, past, why, await recordedHops(folder, id, cell));
+    return explainFromRecord(about, history, past, why, await readCellEvents(folder, id, cell));
   if (watch?.cell === undefined)
     throw new NbosError(
       'run-incomplete',
@@ -42,23 +42,30 @@ export async function explainRun(given: Arguments): Promise<Explanation> {
       'Explain the run of the first seed, or run the experiment with "cells": "all".',
     );
   const note = `A new simulation, not the record: the run kept no cells.csv, and ${why}.`;
-  return explanationOf({ ...about, source: 'simulated', note, hops: watch.hops, cell: watch.cell });
+  return formatExplanation({
+    ...about,
+    source: 'simulated',
+    note,
+    hops: watch.hops,
+    cell: watch.cell,
+  });
 }
 
 async function repeatCell(
-  given: Arguments,
+  given: ParsedArguments,
   run: RepeatableRun,
   history: RunHistory,
   id: string,
   cell: number,
-): Promise<{ why: string; watch?: CellWatch }> {
+): Promise<{ why: string; watch?: CellEventCollector }> {
   const { ids, firstCell } = run.trace.sessions;
   const session = ids.indexOf(id);
   if (session < 0) throw noSession(id, ids);
   const cells = firstCell[session + 1]! - firstCell[session]!;
   if (cell >= cells) throw noCell(cells, cell);
-  const watch = new CellWatch(session, cell);
-  const after = (event: Event, effects: readonly Effect[]): void => watch.after(event, effects);
+  const watch = new CellEventCollector(session, cell);
+  const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void =>
+    watch.after(event, effects);
   const explain = { session, cell };
   return { why: await repeatRun(given, run, history, { explain, watch: () => after }), watch };
 }
@@ -77,7 +84,7 @@ function recordedCell({ sessions, cells }: RunHistory, id: string, cell: number)
 }
 
 function noSession(id: string, ids: readonly string[]): NbosError {
-  const hint = suggestion(id, ids, 'sessions.csv of the run lists them.');
+  const hint = didYouMeanHint(id, ids, 'sessions.csv of the run lists them.');
   return new NbosError('usage', `--session: the run has no session "${id}"`, hint);
 }
 

@@ -1,38 +1,47 @@
 import {
-  fromRecordText,
-  type History,
-  isThere,
+  existsAt,
+  notReplayedText,
   type PastCell,
+  type RecordedHistory,
   runSpan,
 } from '../../core/record/history.ts';
-import { STEP } from '../../core/state/execution.ts';
-import { keptReport } from '../../experiments/fidelity/run-history.ts';
-import { type About, type Explanation, explanationOf, type Hop } from './explanation.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
+import { readReportIfPresent } from '../../experiments/fidelity/run-history.ts';
+import {
+  type CellHistoryEvent,
+  type ExplainedCellInfo,
+  type Explanation,
+  formatExplanation,
+} from './explanation.ts';
 
 /**
  * Explains a cell's wait without rerunning the scheduler. Uses the cell's recorded events, or else
  * the durations of its steps, and adds the GPUs in use on each host when the wait began.
  */
 export function explainFromRecord(
-  about: About,
-  history: History,
+  about: ExplainedCellInfo,
+  history: RecordedHistory,
   cell: PastCell,
   why: string,
-  events: readonly Hop[] = [],
+  events: readonly CellHistoryEvent[] = [],
 ): Explanation {
   const own = events.length > 0 ? events : hopsOfSteps(cell);
   const first = own.findIndex(({ fact }) => fact === 'wait');
   const hops = first === -1 ? own : own.toSpliced(first + 1, 0, ...heldAt(history, own[first]!.at));
-  const note = fromRecordText(why, history);
-  return explanationOf({ ...about, source: 'record', note, hops, cell });
+  const note = notReplayedText(why, history);
+  return formatExplanation({ ...about, source: 'record', note, hops, cell });
 }
 
 /** A cell's rows of events.csv, with current event names. Empty if the run has no such file. */
-export async function recordedHops(folder: string, id: string, cell: number): Promise<Hop[]> {
-  const table = await keptReport(folder, 'events.csv');
+export async function readCellEvents(
+  folder: string,
+  id: string,
+  cell: number,
+): Promise<CellHistoryEvent[]> {
+  const table = await readReportIfPresent(folder, 'events.csv');
   if (table === undefined) return [];
   const cells = table.numbers('cell_index');
-  const hops = table.texts('session_id').flatMap((session, row): Hop[] => {
+  const hops = table.texts('session_id').flatMap((session, row): CellHistoryEvent[] => {
     const fact = table.texts('event')[row]!;
     if (session !== id || cells[row] !== cell || fact === 'start' || fact === 'reply') return [];
     const at = table.numbers('time_ms')[row]!;
@@ -46,12 +55,12 @@ export async function recordedHops(folder: string, id: string, cell: number): Pr
   return hops.map((hop) => ({ ...hop, fact: renamed[hop.fact] ?? hop.fact }));
 }
 
-function hopsOfSteps(cell: PastCell): Hop[] {
+function hopsOfSteps(cell: PastCell): CellHistoryEvent[] {
   const { steps, ranOn: host, reason, status, endedAt } = cell;
   const { gpuMillis } = cell.need;
-  const hops: Hop[] = [];
-  if (steps[STEP.queue]! + steps[STEP.provisioning]! > 0) {
-    const at = cell.submittedAt + steps[STEP.gateway]!;
+  const hops: CellHistoryEvent[] = [];
+  if (steps[CELL_STEP_INDEX.queue]! + steps[CELL_STEP_INDEX.provisioning]! > 0) {
+    const at = cell.submittedAt + steps[CELL_STEP_INDEX.gateway]!;
     hops.push({ at, fact: 'wait', host: -1, gpuMillis, detail: reason });
   }
   const span = runSpan(cell);
@@ -69,16 +78,16 @@ function hopsOfSteps(cell: PastCell): Hop[] {
  * the cells' requests, so the count is omitted if cells shared GPUs, or if suspended cells make the
  * count exceed the number of GPUs.
  */
-function heldAt({ config, hosts, cells }: History, at: number): Hop[] {
+function heldAt({ config, hosts, cells }: RecordedHistory, at: number): CellHistoryEvent[] {
   if (config.gpuSharing === 'managed' || config.gpuSharing === 'plain') return [];
   const held = new Map<number, number>();
   for (const cell of cells) {
     const span = runSpan(cell);
-    if (span !== undefined && isThere(...span, at))
+    if (span !== undefined && existsAt(...span, at))
       held.set(cell.ranOn, (held.get(cell.ranOn) ?? 0) + cell.need.gpuMillis);
   }
-  const up = hosts.filter(({ upAt, endAt }) => isThere(upAt, endAt, at));
-  const hop = (host: number, capacity: number): Hop[] => {
+  const up = hosts.filter(({ upAt, endAt }) => existsAt(upAt, endAt, at));
+  const hop = (host: number, capacity: number): CellHistoryEvent[] => {
     const gpuMillis = held.get(host) ?? 0;
     const detail = `of ${capacity / 1000}`;
     return gpuMillis > capacity ? [] : [{ at, fact: 'held', host, gpuMillis, detail }];

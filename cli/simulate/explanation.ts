@@ -1,12 +1,12 @@
 import { DELAY_STEPS } from '../../core/cell-steps.ts';
 import { formatDuration } from '../../core/config/duration.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import { reasonText, refusalText } from '../../core/reasons.ts';
-import { tctOf } from '../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../core/record/cell-row.ts';
 import type { PastCell } from '../../core/record/history.ts';
-import { delayOf, STEP } from '../../core/state/execution.ts';
-import { shortNumber } from '../../traces/files/text-table.ts';
+import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
+import { formatShortNumber } from '../../traces/files/text-table.ts';
 
 /** The output of `nbos explain`, as text and as the value to print with `--json`. */
 export interface Explanation {
@@ -18,7 +18,7 @@ export interface Explanation {
  * One event in a cell's history. `fact` is the type of the scheduler's event, such as `wait` or
  * `bind`, or `held` for a line that reports the GPUs in use on a host.
  */
-export interface Hop {
+export interface CellHistoryEvent {
   readonly at: number;
   readonly fact: string;
   readonly host: number;
@@ -27,7 +27,7 @@ export interface Hop {
 }
 
 /** Which cell is explained. */
-export interface About {
+export interface ExplainedCellInfo {
   readonly title: string;
   /** the fields that identify the cell in `--json` output */
   readonly json: Readonly<Record<string, string | number>>;
@@ -38,7 +38,7 @@ export interface About {
 }
 
 /** The events and outcome of one cell, from which `nbos explain` builds its output. */
-export interface Account extends About {
+export interface CellHistory extends ExplainedCellInfo {
   /**
    * Origin of the explanation. `repeated`: a rerun that matched the run's recorded results;
    * `record`: those results alone; `simulated`: a new simulation that differs from them.
@@ -46,14 +46,14 @@ export interface Account extends About {
   readonly source: 'repeated' | 'record' | 'simulated';
   /** one line that tells the user why the run could not be reproduced */
   readonly note?: string;
-  readonly hops: readonly Hop[];
+  readonly hops: readonly CellHistoryEvent[];
   /** the cell's final status and step durations; undefined if the cell has not ended */
   readonly cell: PastCell | undefined;
 }
 
 /** Observes a scheduler, and collects the events and the final outcome of one cell. */
-export class CellWatch {
-  readonly hops: Hop[] = [];
+export class CellEventCollector {
+  readonly hops: CellHistoryEvent[] = [];
   cell: PastCell | undefined;
   readonly #session: number;
   readonly #cell: number;
@@ -63,7 +63,7 @@ export class CellWatch {
     this.#cell = cell;
   }
 
-  after({ at }: Event, effects: readonly Effect[]): void {
+  after({ at }: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== 'fact' && effect.kind !== 'reply') continue;
       if (effect.session !== this.#session || effect.cell !== this.#cell) continue;
@@ -77,7 +77,7 @@ export class CellWatch {
 }
 
 /** Formats a cell's events and outcome as the text and JSON output of `nbos explain`. */
-export function explanationOf(account: Account): Explanation {
+export function formatExplanation(account: CellHistory): Explanation {
   const { source, note = '', cell, names } = account;
   // Omit "host is not up" refusals for unnamed hosts. Those are not real machines, but placeholders
   // that a gateway keeps for hosts that may join later.
@@ -100,21 +100,23 @@ export function explanationOf(account: Account): Explanation {
 
 /** A cell's outcome, keyed by the column names of cells.csv. */
 function outcomeOf(cell: PastCell) {
-  const steps = DELAY_STEPS.map((step) => [`${step}_ms`, cell.steps[STEP[step]]!] as const);
+  const steps = DELAY_STEPS.map(
+    (step) => [`${step}_ms`, cell.steps[CELL_STEP_INDEX[step]]!] as const,
+  );
   const isKnown = cell.status !== 'unknown';
   return {
     status: cell.status,
     reason: cell.reason,
     cell_index: cell.cell,
     submit_ms: cell.submittedAt,
-    delay_ms: isKnown ? delayOf(cell) : null,
-    tct_ms: isKnown ? tctOf(cell) : null,
-    suspended_ms: cell.steps[STEP.suspended] ?? 0,
+    delay_ms: isKnown ? startDelayMs(cell) : null,
+    tct_ms: isKnown ? taskCompletionMs(cell) : null,
+    suspended_ms: cell.steps[CELL_STEP_INDEX.suspended] ?? 0,
     ...Object.fromEntries(steps),
   };
 }
 
-function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
+function textOf({ title, note, hops, cell, names, epochMs }: CellHistory): string {
   const start = cell?.submittedAt ?? hops[0]?.at ?? 0;
   const lines = note === undefined ? [title] : [title, note];
   const moment =
@@ -140,8 +142,8 @@ function textOf({ title, note, hops, cell, names, epochMs }: Account): string {
   return lines.join('\n');
 }
 
-function sentence({ fact, host, gpuMillis, detail }: Hop, named: string): string {
-  const gpus = `${shortNumber(gpuMillis / 1000)} GPU${gpuMillis === 1000 ? '' : 's'}`;
+function sentence({ fact, host, gpuMillis, detail }: CellHistoryEvent, named: string): string {
+  const gpus = `${formatShortNumber(gpuMillis / 1000)} GPU${gpuMillis === 1000 ? '' : 's'}`;
   const are = gpuMillis === 1000 ? 'is' : 'are';
   switch (fact) {
     case 'wait':
@@ -181,13 +183,13 @@ function refusal(detail: string): string {
 
 function outcomeLines(cell: PastCell): string[] {
   if (cell.status === 'unknown') return ['the record does not say what became of it'];
-  const parts = DELAY_STEPS.map((step) => [step, cell.steps[STEP[step]]!] as const)
+  const parts = DELAY_STEPS.map((step) => [step, cell.steps[CELL_STEP_INDEX[step]]!] as const)
     .filter(([, ms]) => ms > 0)
     .map(([step, ms]) => `${step.replace('_', ' ')} ${formatDuration(ms)}`);
-  const suspendedMs = cell.steps[STEP.suspended] ?? 0;
+  const suspendedMs = cell.steps[CELL_STEP_INDEX.suspended] ?? 0;
   const suspended = suspendedMs > 0 ? ` and ${formatDuration(suspendedMs)} of suspension` : '';
   return [
-    `${cell.status} after ${formatDuration(delayOf(cell))} of delay${suspended}: ${reasonText(cell.reason)}`,
+    `${cell.status} after ${formatDuration(startDelayMs(cell))} of delay${suspended}: ${reasonText(cell.reason)}`,
     `the delay: ${parts.length > 0 ? parts.join(', ') : 'none'}`,
   ];
 }

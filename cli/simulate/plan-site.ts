@@ -4,49 +4,53 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import {
   type FixedCluster,
   fixedConfig,
   isOversize,
-  plannedWork,
+  workThatFitsCluster,
 } from '../../experiments/capacity/fixed-hosts.ts';
 import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
 import {
   largestCluster,
   planSite,
   type SitePlan,
-  type SiteQuestion,
+  type SitePlanRequest,
 } from '../../experiments/capacity/site-plan.ts';
-import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capacity/target.ts';
-import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
+import {
+  LOCK_OUT_TEXT,
+  parseTarget,
+  type ServiceLevelTarget,
+} from '../../experiments/capacity/target.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import type { Site } from '../../traces/formats/site.ts';
+import type { RecordedSite } from '../../traces/formats/site.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { TraceCopy } from '../../traces/native/copy.ts';
-import { noteText, workOf } from '../../traces/native/notes.ts';
+import { importNoteText, totalCellWork } from '../../traces/native/import-notes.ts';
 import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
 import {
-  type Arguments,
-  commaList,
-  commandLine,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
+  parseCommaList,
   printResult,
-  textOf,
+  requireString,
+  typedCommandLine,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
-import { startProgress } from '../text/progress.ts';
+import { startProgressBar } from '../text/progress.ts';
 import { modelSizeText, modelSizeWarning } from '../trace/model-size.ts';
 import { clusterOptions, serversText } from '../trace/site.ts';
-import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
+import { loadTraceSpec, type TraceWithOrigin, traceSpecFromFlags } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -54,7 +58,10 @@ const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharin
 /** Further alternatives for a log of batch jobs. They can spread a job over several servers. */
 const JOB_POLICIES = 'batch-easy,batch-fcfs';
 const DAILY_WAIT_MINUTES = 5;
-const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: DAILY_WAIT_MINUTES };
+const TARGET: ServiceLevelTarget = {
+  ...parseTarget('delay.p99<30s'),
+  dailyWaitMinutes: DAILY_WAIT_MINUTES,
+};
 const MIN_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
@@ -65,14 +72,17 @@ const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
 /**
  * `nbos plan --trace`: reports how many servers a site needs, from its exported logs and metrics.
  */
-export async function planFromExports(given: Arguments): Promise<void> {
+export async function planFromExports(given: ParsedArguments): Promise<void> {
   const out = outputFolder(given);
-  const wanted = textOf(given, 'target');
+  const wanted = getString(given, 'target');
   const target = wanted === undefined ? TARGET : parseTarget(wanted);
-  const named = textOf(given, 'policies');
-  for (const name of commaList('policies', named ?? POLICIES)) await resolvePolicy(name);
+  const named = getString(given, 'policies');
+  for (const name of parseCommaList('policies', named ?? POLICIES)) await resolvePolicy(name);
   const layers = await configLayers(given);
-  const loaded = await loadSource(given, sourceOf(given, demandedText(given, 'trace')));
+  const loaded = await loadTraceSpec(
+    given,
+    traceSpecFromFlags(given, requireString(given, 'trace')),
+  );
   const { site } = loaded;
   const chosen = mergeOptions(loaded.recordedOn, ...layers);
   const known = clusterOptions(loaded, layers);
@@ -80,7 +90,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const { trace, cpuWork } = withoutCpuWork(loaded.trace);
   const config = { ...SCENARIOS.fixed, ...known };
   const isJobLog = jobNames(trace) !== undefined;
-  const names = commaList(
+  const names = parseCommaList(
     'policies',
     named ?? (isJobLog ? `${POLICIES},${JOB_POLICIES}` : POLICIES),
   );
@@ -93,7 +103,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
     });
   const servers = serversOf(fixedConfig(clusters[0]!));
   const otherWork = otherWorkOf(loaded, servers);
-  const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), numberOf(given, 'seeds')!];
+  const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), getNumber(given, 'seeds')!];
   const fits = clusters.map((cluster) => fitOf(trace, { ...cluster, hosts }));
   const refusal = fits.find(isOversize);
   const main = fits.findIndex((fit) => !isOversize(fit));
@@ -102,8 +112,15 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const usual = fixedConfig(clusters[main]!);
   const question = { trace, policies, hosts, config, target, seeds };
   const search = (): Promise<SitePlan> => {
-    const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
-    const options = { jobs: defaultJobs(), signal: interruption.signal, onProgress: bar.update };
+    const bar = startProgressBar('planning', {
+      unit: 'searches',
+      quiet: isFlagSet(given, 'quiet'),
+    });
+    const options = {
+      jobs: defaultJobs(),
+      signal: interruptController.signal,
+      onProgress: bar.update,
+    };
     return planSite(question, options).finally(bar.end);
   };
   let plan = await search();
@@ -135,13 +152,13 @@ export async function planFromExports(given: Arguments): Promise<void> {
     assumptions: [...assumptionsOf(question, usual, chosen, site), ...(cpuWork ? [cpuWork] : [])],
     warnings: [
       ...(refusal === undefined ? [] : [unableText(unable, refusal)]),
-      ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(noteText)),
+      ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(importNoteText)),
       ...(loosened === undefined ? [] : [loosened.warning]),
       ...doubtsOf(question, spanMs, chosen, site),
     ],
   };
   if (out !== undefined) {
-    const command = commandLine();
+    const command = typedCommandLine();
     makeFolder(out);
     writeWholeFile(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
     writeWholeFile(join(out, 'report.html'), sitePage(report, command));
@@ -154,7 +171,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
  * Replaces TARGET where even idle servers miss it, as when kernels run few cells or users submit
  * many jobs. `idleMinutes` is the daily wait that remains on such servers.
  */
-function loosenedTarget(idleMinutes: number): { target: Target; warning: string } {
+function loosenedTarget(idleMinutes: number): { target: ServiceLevelTarget; warning: string } {
   const isAboveLimit = idleMinutes >= DAILY_WAIT_MINUTES;
   const limit = DAILY_WAIT_MINUTES + (isAboveLimit ? Math.ceil(idleMinutes) : 0);
   const warning = isAboveLimit
@@ -186,7 +203,7 @@ function withoutCpuWork(whole: Trace): { trace: Trace; cpuWork: string | undefin
 /** The notes on fitting the work to a policy's largest cluster, or why that cannot be done. */
 function fitOf(trace: Trace, today: FixedCluster): readonly ImportNote[] | NbosError {
   try {
-    return plannedWork(trace, largestCluster(today)).notes;
+    return workThatFitsCluster(trace, largestCluster(today)).notes;
   } catch (error) {
     if (isOversize(error)) return error;
     throw error;
@@ -197,10 +214,10 @@ function unableText(policies: readonly string[], { message }: NbosError): string
   return `${policies.join(', ')} cannot run this work, because a kernel stays on one server: ${message}. To size them without such jobs, add --oversize drop.`;
 }
 
-function outputFolder(given: Arguments): string | undefined {
-  const out = textOf(given, 'out');
+function outputFolder(given: ParsedArguments): string | undefined {
+  const out = getString(given, 'out');
   const has = (file: string): boolean => out !== undefined && existsSync(join(out, file));
-  if (isSet(given, 'replace') || !['report.html', 'plan.json'].some(has)) return out;
+  if (isFlagSet(given, 'replace') || !['report.html', 'plan.json'].some(has)) return out;
   const hint = 'Name another folder, or overwrite the report with --replace.';
   throw new NbosError('file-exists', `${out} already has a report`, hint);
 }
@@ -226,7 +243,7 @@ function serversOf(config: Config): number[] {
  * its log, enough for that work's peak. Undefined if that work is less than the fraction
  * MIN_OTHER_SHARE of all work.
  */
-function otherWorkOf({ notes, site }: SourcedTrace, servers: number[]): SiteReport['otherWork'] {
+function otherWorkOf({ notes, site }: TraceWithOrigin, servers: number[]): SiteReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
   const gpus = site?.otherGpus ?? 0;
   if (share < MIN_OTHER_SHARE) return undefined;
@@ -246,15 +263,15 @@ function gpuHoursOf(trace: Trace, servers: number[], spanMs: number): SiteReport
   return {
     owned: (servers.reduce((sum, gpus) => sum + gpus) * spanMs) / HOUR_MS,
     held: held / 1000 / HOUR_MS,
-    used: workOf(trace) / 1000 / HOUR_MS,
+    used: totalCellWork(trace) / 1000 / HOUR_MS,
   };
 }
 
 function assumptionsOf(
-  { target, seeds, trace }: SiteQuestion,
+  { target, seeds, trace }: SitePlanRequest,
   config: Config,
   chosen: PartialConfig,
-  site: Site | undefined,
+  site: RecordedSite | undefined,
 ): string[] {
   const wait = `users wait at most ${target.dailyWaitMinutes} minutes a day on average`;
   const start = target === TARGET ? ', and 99 % of the cells start within 30 s' : '';
@@ -271,9 +288,9 @@ function assumptionsOf(
     site?.intervalMs &&
     ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
   return [
-    `The target: ${goal} (--target), in each of ${counted(seeds, 'simulation')}. ${LOCK_OUT_TEXT} The tables show the worst values.`,
+    `The target: ${goal} (--target), in each of ${pluralize(seeds, 'simulation')}. ${LOCK_OUT_TEXT} The tables show the worst values.`,
     `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
-    `The record is taken to be typical: ${counted(trace.sessions.count, 'session')} with ${counted(trace.cells.count, 'cell')}.${sampling || ''}`,
+    `The record is taken to be typical: ${pluralize(trace.sessions.count, 'session')} with ${pluralize(trace.cells.count, 'cell')}.${sampling || ''}`,
     `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
@@ -283,16 +300,16 @@ function assumptionsOf(
 }
 
 function doubtsOf(
-  { trace, target }: SiteQuestion,
+  { trace, target }: SitePlanRequest,
   spanMs: number,
   chosen: PartialConfig,
-  site: Site | undefined,
+  site: RecordedSite | undefined,
 ): string[] {
   // Count more than six days as a full week: a week's log begins with the first notebook on Monday,
   // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   const doubts = [
-    tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
+    smallWorkloadWarning({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
     modelSizeWarning(chosen, site),
   ];
   if (site === undefined)

@@ -1,50 +1,54 @@
 import { formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
+import {
+  NO_OVERLAP_TEXT,
+  notebooksNeverOverlap,
+  smallWorkloadWarning,
+} from '../../experiments/capacity/small-workload.ts';
 import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
-import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
 import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { sessionsByUser } from '../../traces/native/population.ts';
 import {
-  type Arguments,
-  commaList,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
+  parseCommaList,
   printResult,
-  textOf,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
-import { startProgress } from '../text/progress.ts';
+import { startProgressBar } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
-import { loadRecorded } from './recorded.ts';
+import { loadRecordedWorkload } from './recorded-workload.ts';
 
 const HOUR_MS = 3_600_000;
 
 /** `nbos plan --users`: how many users like the recorded ones fit on these hosts. */
-export async function planCrowd(given: Arguments): Promise<void> {
+export async function planUserCapacity(given: ParsedArguments): Promise<void> {
   const { hosts: count, ...flags } = given;
   if (count === undefined)
     throw new NbosError('usage', '--users requires --hosts', 'Add, for example, --hosts 4.');
-  const [hosts, seeds] = [Number(count), numberOf(given, 'seeds')!];
-  const wait = textOf(given, 'wait') ?? '2h';
+  const [hosts, seeds] = [Number(count), getNumber(given, 'seeds')!];
+  const wait = getString(given, 'wait') ?? '2h';
   const waitMs = parseDuration(wait);
   if (waitMs === undefined)
     throw new NbosError('usage', `--wait: expected a duration such as 2h, found "${wait}"`);
-  const wanted = textOf(given, 'target');
+  const wanted = getString(given, 'target');
   const target = wanted === undefined ? undefined : parseTarget(wanted);
-  const policies = commaList(
+  const policies = parseCommaList(
     'policies',
-    textOf(given, 'policies') ?? 'auto,reservation,notebookos,fair',
+    getString(given, 'policies') ?? 'auto,reservation,notebookos,fair',
   );
   for (const policy of policies) await resolvePolicy(policy);
   const layers = await configLayers(flags);
   warnOfModelSize(given, layers);
-  const { trace, options } = await loadRecorded(given, textOf(given, 'from'));
-  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
+  const { trace, options } = await loadRecordedWorkload(given, getString(given, 'from'));
+  const bar = startProgressBar('planning', { unit: 'searches', quiet: isFlagSet(given, 'quiet') });
   const plans = await planUsers({
     trace,
     policies,
@@ -53,7 +57,7 @@ export async function planCrowd(given: Arguments): Promise<void> {
     seeds,
     maxWaitHours: waitMs / HOUR_MS,
     config: overrideOptions(options, mergeOptions(...layers)),
-    signal: interruption.signal,
+    signal: interruptController.signal,
     jobs: defaultJobs(),
     onProgress: bar.update,
   }).finally(bar.end);
@@ -65,15 +69,15 @@ export async function planCrowd(given: Arguments): Promise<void> {
       `or to go on. Figures are means of ${seeds} workloads, with users drawn from the recorded ones.`,
     LOCK_OUT_TEXT,
   ];
-  const isApart = areApart(trace);
+  const isApart = notebooksNeverOverlap(trace);
   const text = [
     `${recorded} users, ${trace.cells.count} cells in ${formatDuration(trace.endMs)}; ${hosts} hosts`,
     '',
     ...(isApart ? [] : answer),
   ];
   const seen = { notebooks: trace.sessions.count, cells: trace.cells.count, ms: trace.endMs };
-  const lacks = tooLittle(seen, target ?? parseTarget('delay.p99<1h'));
-  const warnings = [lacks, isApart ? APART_TEXT : ''].filter(Boolean);
+  const lacks = smallWorkloadWarning(seen, target ?? parseTarget('delay.p99<1h'));
+  const warnings = [lacks, isApart ? NO_OVERLAP_TEXT : ''].filter(Boolean);
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { hosts, waitMs, target, seeds, plans, warnings });
 }
@@ -84,10 +88,10 @@ function usersText(plans: readonly UsersPlan[]): string {
     return [
       policy,
       isAtLimit ? `${users} or more` : String(users),
-      fitting ? shortNumber(fitting.waitHoursAWeek) : '',
+      fitting ? formatShortNumber(fitting.waitHoursAWeek) : '',
       fitting ? formatDuration(Math.round(fitting.delayP99Ms)) : '',
       fitting ? `${Math.round(100 * fitting.utilization)} %` : '',
-      more ? shortNumber(more.waitHoursAWeek) : '',
+      more ? formatShortNumber(more.waitHoursAWeek) : '',
     ];
   });
   const header = ['policy', 'users', 'hours waited a week', 'delay.p99', 'GPUs busy'];

@@ -1,46 +1,50 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { type Plan, planHosts } from '../../experiments/capacity/plan.ts';
+import { type HostCountPlan, planHosts } from '../../experiments/capacity/plan.ts';
 import {
+  NO_OVERLAP_TEXT,
+  notebooksNeverOverlap,
+  smallWorkloadWarning,
+} from '../../experiments/capacity/small-workload.ts';
+import {
+  formatTargetValue,
   LOCK_OUT_TEXT,
   parseTarget,
-  shownValue,
-  type Target,
+  type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
-import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import {
-  type Arguments,
-  commaList,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
+  parseCommaList,
   printResult,
-  textOf,
+  requireString,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
-import { startProgress } from '../text/progress.ts';
+import { startProgressBar } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
-import { loadRecorded } from './recorded.ts';
+import { loadRecordedWorkload } from './recorded-workload.ts';
 
 /** `nbos plan`: estimates how many hosts each policy needs for a recorded workload. */
-export async function planCapacity(given: Arguments): Promise<void> {
-  const target = parseTarget(demandedText(given, 'target'));
-  const policies = commaList(
+export async function planCapacity(given: ParsedArguments): Promise<void> {
+  const target = parseTarget(requireString(given, 'target'));
+  const policies = parseCommaList(
     'policies',
-    textOf(given, 'policies') ?? 'auto,reservation,notebookos,batch-fcfs',
+    getString(given, 'policies') ?? 'auto,reservation,notebookos,batch-fcfs',
   );
   for (const policy of policies) await resolvePolicy(policy);
   const { hosts: max = 1000, ...flags } = given;
   const layers = await configLayers(flags);
   warnOfModelSize(given, layers);
-  const { trace, options } = await loadRecorded(given, textOf(given, 'from'));
-  const seeds = numberOf(given, 'seeds')!;
-  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
+  const { trace, options } = await loadRecordedWorkload(given, getString(given, 'from'));
+  const seeds = getNumber(given, 'seeds')!;
+  const bar = startProgressBar('planning', { unit: 'searches', quiet: isFlagSet(given, 'quiet') });
   const plans = await planHosts({
     trace,
     policies,
@@ -48,7 +52,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
     seeds,
     config: overrideOptions(options, mergeOptions(...layers)),
     max: Number(max),
-    signal: interruption.signal,
+    signal: interruptController.signal,
     jobs: defaultJobs(),
     onProgress: bar.update,
   }).finally(bar.end);
@@ -60,17 +64,24 @@ export async function planCapacity(given: Arguments): Promise<void> {
       'recorded one, and others with its notebooks resampled.',
     LOCK_OUT_TEXT,
   );
-  const lacks = tooLittle({ notebooks: count, cells: trace.cells.count, ms: trace.endMs }, target);
-  const warnings = [lacks, areApart(trace) ? APART_TEXT : ''].filter(Boolean);
+  const lacks = smallWorkloadWarning(
+    { notebooks: count, cells: trace.cells.count, ms: trace.endMs },
+    target,
+  );
+  const warnings = [lacks, notebooksNeverOverlap(trace) ? NO_OVERLAP_TEXT : ''].filter(Boolean);
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { target, seeds, plans, warnings });
 }
 
-function planText(plans: readonly Plan[], target: Target, seeds: number): string {
+function planText(
+  plans: readonly HostCountPlan[],
+  target: ServiceLevelTarget,
+  seeds: number,
+): string {
   const rows = plans.map(({ policy, hosts, values, withOneLess, weeklyCost, ...waits }) => [
     policy,
     hosts === undefined ? 'not met' : String(hosts),
-    hosts === undefined ? '' : `$${shortNumber(Math.round(weeklyCost))}`,
+    hosts === undefined ? '' : `$${formatShortNumber(Math.round(weeklyCost))}`,
     rangeOf(values, target),
     withOneLess === undefined ? '' : `met in ${withOneLess} of ${seeds}`,
     `${minutesText(waits.dailyWaitMinutes)}; ${minutesText(waits.worstUserDailyWaitMinutes)}`,
@@ -86,8 +97,8 @@ function planText(plans: readonly Plan[], target: Target, seeds: number): string
   return textTable(header, rows, { right: [1, 2] });
 }
 
-function rangeOf(values: readonly number[], target: Target): string {
+function rangeOf(values: readonly number[], target: ServiceLevelTarget): string {
   const [low, high] = [Math.min(...values), Math.max(...values)];
-  const shown = shownValue(target, high);
-  return low === high ? shown : `${shownValue(target, low)} to ${shown}`;
+  const shown = formatTargetValue(target, high);
+  return low === high ? shown : `${formatTargetValue(target, low)} to ${shown}`;
 }

@@ -9,15 +9,15 @@ import type {
   Place,
   Policy,
 } from '../../core/policies/policy.ts';
-import { noteForesight } from '../../sim/foresight.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { inheritForesight } from '../../sim/foresight.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { isGpuChoice, isPlace } from '../../sim/policy-guard.ts';
-import { simulate } from '../../sim/simulate.ts';
-import { type Arguments, demandedText } from '../arguments.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
+import { type ParsedArguments, requireString } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 import { printImportNotes } from '../trace/actions.ts';
 import { clusterOptions } from '../trace/site.ts';
-import { loadSource, sourceOf } from '../trace/source.ts';
+import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
 
 const MAX_WAITING = 100;
 const MAX_ANSWER_BYTES = 4096;
@@ -26,19 +26,19 @@ const ANSWERS =
 const GPU_ANSWERS = 'Answer each step with one line: {"host":0,"gpu":1}, "wait" or null.';
 
 /** `nbos step`: a simulation in which another program places the cells, through JSON lines. */
-export async function stepThrough(given: Arguments): Promise<void> {
+export async function runStepCommand(given: ParsedArguments): Promise<void> {
   // Let Ctrl-C and SIGTERM kill the process at once. Our handlers could not run during the blocking
   // reads of stdin, and this command has no files to clean up.
   for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
   const layers = await configLayers(given);
-  const source = sourceOf(given, demandedText(given, 'trace'));
-  const loaded = await loadSource(given, source);
+  const source = traceSpecFromFlags(given, requireString(given, 'trace'));
+  const loaded = await loadTraceSpec(given, source);
   const { trace, notes } = loaded;
   const options = clusterOptions(loaded, layers);
   printImportNotes(given, notes);
-  const { policy: base } = await resolvePolicy(demandedText(given, 'policy'), options);
+  const { policy: base } = await resolvePolicy(requireString(given, 'policy'), options);
   const sharesGpus = base.container === 'session';
-  if (sharesGpus && configFor(base, options).gpuSharing !== 'managed')
+  if (sharesGpus && buildRunConfig(base, options).gpuSharing !== 'managed')
     throw new NbosError(
       'usage',
       `--policy: ${base.name} places kernels, not cells`,
@@ -81,8 +81,8 @@ export async function stepThrough(given: Arguments): Promise<void> {
       base.onCell?.(cell, state, own);
     },
   };
-  const config = configFor(policy, options);
-  const result = await simulate({ trace, policy: noteForesight(policy, base), config });
+  const config = buildRunConfig(policy, options);
+  const result = await simulateToFolder({ trace, policy: inheritForesight(policy, base), config });
   printImportNotes(given, result.notes);
   send({ type: 'done', completed, summary: result.summary, warnings: result.warnings });
 }

@@ -1,30 +1,30 @@
 import type { Comparison } from '../../experiments/report/comparison.ts';
-import type { Table } from '../../experiments/report/findings.ts';
+import type { ResultTable } from '../../experiments/report/findings.ts';
 import {
-  HEADLINE,
-  notesOf,
+  comparisonFootnotes,
+  HEADLINE_MEASURES,
   overviewOf,
   traceNotesOf,
   workRemarksOf,
 } from '../../experiments/report/overview.ts';
-import { inWords } from '../../experiments/report/sentences.ts';
+import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { isAboutWork } from '../../traces/native/notes.ts';
+import { isChangedWorkNote } from '../../traces/native/import-notes.ts';
 
 /**
  * Formats a policy comparison as a table, with measures as rows and policies as columns. With
  * several seeds, values are means with 95 % intervals, and a second table shows the differences
  * from the first policy, paired by seed.
  */
-export function comparisonText(comparison: Comparison, differingOptions?: Table): string {
+export function comparisonText(comparison: Comparison, differingOptions?: ResultTable): string {
   const { values, differences } = overviewOf(comparison);
   const tables = [values, differences, differingOptions].filter((table) => table !== undefined);
   const all = [comparison];
-  const notes = [...workRemarksOf(all), ...traceNotesOf(all), ...notesOf(comparison)];
+  const notes = [...workRemarksOf(all), ...traceNotesOf(all), ...comparisonFootnotes(comparison)];
   const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join('');
-  const below = lines(notes.filter((note) => !isAboutWork(note)));
-  return lines(notes.filter(isAboutWork)) + [...tables.map(tableText), below].join('\n');
+  const below = lines(notes.filter((note) => !isChangedWorkNote(note)));
+  return lines(notes.filter(isChangedWorkNote)) + [...tables.map(tableText), below].join('\n');
 }
 
 /**
@@ -40,16 +40,16 @@ export function cullingHint(policies: readonly string[]): string {
 function mainMeasures({ policies }: Comparison): Comparison['policies'] {
   return policies.map((each) => ({
     ...each,
-    measures: each.measures.filter(({ measure }) => HEADLINE.has(measure.name)),
+    measures: each.measures.filter(({ measure }) => HEADLINE_MEASURES.has(measure.name)),
   }));
 }
 
 /** A comparison's main measures, the finding that opens its report, and any caveats. */
-export function briefText(comparison: Comparison): string {
+export function briefComparisonText(comparison: Comparison): string {
   const all = [comparison];
   const { values } = overviewOf({ ...comparison, policies: mainMeasures(comparison) });
-  const { findings, caveats } = inWords(verdictsOf(all));
-  const remarks = [...workRemarksOf(all), ...traceNotesOf(all).filter(isAboutWork)];
+  const { findings, caveats } = summarizeVerdicts(verdictsOf(all));
+  const remarks = [...workRemarksOf(all), ...traceNotesOf(all).filter(isChangedWorkNote)];
   return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
 }
 
@@ -60,7 +60,7 @@ export const DEMO_CAVEAT =
 export function demoText(comparison: Comparison): string {
   const policies = mainMeasures(comparison);
   return (
-    `${inWords(verdictsOf([comparison])).findings[0]!.replace(/([;.]) /g, '$1\n')}\n` +
+    `${summarizeVerdicts(verdictsOf([comparison])).findings[0]!.replace(/([;.]) /g, '$1\n')}\n` +
     `${DEMO_CAVEAT}\n\n` +
     `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
     'The table shows savings against reservation, which holds GPUs for whole sessions.\n' +
@@ -68,7 +68,7 @@ export function demoText(comparison: Comparison): string {
   );
 }
 
-function tableText({ columns, rows }: Table): string {
+function tableText({ columns, rows }: ResultTable): string {
   const right = columns.map((_, column) => column).slice(1);
   return textTable(columns, rows, { right });
 }

@@ -1,5 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { shortNumber } from '../../traces/files/text-table.ts';
+import { formatShortNumber } from '../../traces/files/text-table.ts';
 
 const FIRST_AFTER_MS = 1_000;
 const REDRAW_MS = 100;
@@ -17,7 +17,7 @@ export interface ProgressOptions {
 }
 
 /** A progress bar on the terminal. */
-export interface Progress {
+export interface ProgressBar {
   /** Reports progress. Pass a `total` of 0 or less while the total is unknown. */
   readonly update: (done: number, total: number) => void;
   /** Erases the progress bar from the terminal. */
@@ -28,7 +28,7 @@ export interface Progress {
  * A one-line progress bar on stderr, with percentage, rate and time left. It appears after a
  * second, only on a terminal, and is erased at the end so that it never mixes with output.
  */
-export function startProgress(label: string, options: ProgressOptions): Progress {
+export function startProgressBar(label: string, options: ProgressOptions): ProgressBar {
   const stream = options.stream ?? process.stderr;
   const now = options.now ?? (() => performance.now());
   if (options.quiet === true || stream.isTTY !== true) return SILENT;
@@ -61,8 +61,8 @@ export function progressLine(
   rate: number,
   unit: string,
 ): string {
-  const speed = `${shortNumber(Math.round(rate * 1_000))} ${unit}/s`;
-  if (total <= 0) return `${label}  ${shortNumber(Math.round(done))} ${unit}  ${speed}`;
+  const speed = `${formatShortNumber(Math.round(rate * 1_000))} ${unit}/s`;
+  if (total <= 0) return `${label}  ${formatShortNumber(Math.round(done))} ${unit}  ${speed}`;
   const share = Math.min(1, done / total);
   const filled = Math.round(share * BAR_WIDTH);
   const bar = `${'#'.repeat(filled)}${'.'.repeat(BAR_WIDTH - filled)}`;
@@ -70,4 +70,4 @@ export function progressLine(
   return `${label} [${bar}] ${Math.floor(share * 100)} %  ${speed}  ${left}`.trimEnd();
 }
 
-const SILENT: Progress = { update: () => undefined, end: () => undefined };
+const SILENT: ProgressBar = { update: () => undefined, end: () => undefined };

@@ -1,28 +1,28 @@
 import type { Config } from '../../core/config/options.ts';
+import { workRemarks } from '../../sim/record/completed-work.ts';
 import {
+  formatMeasure,
   hasLowerBound,
-  isAboutBound,
-  isAboutSales,
+  isLowerBoundMeasure,
+  isRevenueMeasure,
   MEASURES,
-  shownValue,
 } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { workRemarks } from '../../sim/record/work.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 
 const COUNTS = ['sessions', 'cells', 'completed', 'aborted', 'rejected', 'unfinished'] as const;
 
 /** A run's summary as a two-column table, followed by remarks on late or unfinished work. */
-export function summaryText(summary: Summary, config: Config): string {
+export function summaryText(summary: RunSummary, config: Config): string {
   const counts = COUNTS.filter((name) => name === 'cells' || summary[name] !== 0);
   const rows = [
-    ...['trace', 'policy', ...counts].map((name) => [name, shownValue(summary[name], name)]),
+    ...['trace', 'policy', ...counts].map((name) => [name, formatMeasure(summary[name], name)]),
     ...MEASURES.filter(
       ({ needsSameWork, isRare, of }) => !needsSameWork && (!isRare || of(summary) > 0),
     )
-      .filter(({ name }) => !(config.fixed && isAboutSales(name)))
-      .filter(({ name }) => !isAboutBound(name) || hasLowerBound(summary, config))
-      .map(({ name, label, of }) => [label, shownValue(of(summary), name)]),
+      .filter(({ name }) => !(config.fixed && isRevenueMeasure(name)))
+      .filter(({ name }) => !isLowerBoundMeasure(name) || hasLowerBound(summary, config))
+      .map(({ name, label, of }) => [label, formatMeasure(of(summary), name)]),
   ];
   const remarks = workRemarks(summary).map(({ text }) => `${summary['policy']} ${text}.\n`);
   return textTable(['measure', 'value'], rows, { right: [1] }) + remarks.join('');

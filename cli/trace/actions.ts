@@ -2,54 +2,55 @@ import { readFile } from 'node:fs/promises';
 import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../../traces/files/input.ts';
-import { suggestion } from '../../traces/files/suggest.ts';
-import { shortNumber } from '../../traces/files/text-table.ts';
+import { didYouMeanHint } from '../../traces/files/suggest.ts';
+import { formatShortNumber } from '../../traces/files/text-table.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
-import { checkTrace, type Finding } from '../../traces/inspect/check.ts';
-import { describe } from '../../traces/inspect/describe.ts';
-import { noteText } from '../../traces/native/notes.ts';
+import { checkTrace, type TraceFinding } from '../../traces/inspect/check.ts';
+import { describeTrace } from '../../traces/inspect/describe.ts';
+import { importNoteText } from '../../traces/native/import-notes.ts';
 import { peakReservedGpus, sample } from '../../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
-import { type WriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
+import { type NativeWriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
 import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
-import { isPeopleName } from '../../traces/synthesize/people.ts';
+import { isPeopleProfileName } from '../../traces/synthesize/people.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../arguments.ts';
-import { descriptionText } from '../text/describe.ts';
-import { startProgress } from '../text/progress.ts';
-import { fitAsInRun } from './fit.ts';
-import { importRequest, tracePath, windowRequest } from './flags.ts';
+import { traceDescriptionText } from '../text/describe.ts';
+import { startProgressBar } from '../text/progress.ts';
+import { createHostFitCheck } from './cluster-fit.ts';
+import { importOptionsFromFlags, tracePath, windowOptionsFromFlags } from './flags.ts';
 
 /** Loads a trace while showing a progress bar. */
 export function loadWithProgress(
-  given: Arguments,
+  given: ParsedArguments,
   path: string,
-  request: Arguments,
+  request: ParsedArguments,
 ): Promise<LoadedTrace> {
-  return withReadingBar(given, (onProgress) => loadTrace(path, { ...request, onProgress }));
+  return withReadProgressBar(given, (onProgress) => loadTrace(path, { ...request, onProgress }));
 }
 
 /** Shows a progress bar of the bytes read while `read` loads a trace. */
-export async function withReadingBar(
-  given: Arguments,
+export async function withReadProgressBar(
+  given: ParsedArguments,
   read: (onProgress: OnProgress) => Promise<LoadedTrace>,
 ): Promise<LoadedTrace> {
-  const progress = startProgress('reading', {
+  const progress = startProgressBar('reading', {
     unit: 'MB',
     scale: 1e6,
-    quiet: isSet(given, 'quiet'),
+    quiet: isFlagSet(given, 'quiet'),
   });
   try {
     const onProgress = (done: number, total: number): void => {
-      if (interruption.signal.aborted) throw new NbosError('interrupted', 'reading was stopped');
+      if (interruptController.signal.aborted)
+        throw new NbosError('interrupted', 'reading was stopped');
       progress.update(done, total);
     };
     return await read(onProgress);
@@ -59,31 +60,31 @@ export async function withReadingBar(
 }
 
 /** Prints each note from a trace import as one line on stderr. */
-export function printImportNotes(given: Arguments, notes: readonly ImportNote[]): void {
-  for (const note of notes) printNote(given, `note: ${noteText(note)}`);
+export function printImportNotes(given: ParsedArguments, notes: readonly ImportNote[]): void {
+  for (const note of notes) printNote(given, `note: ${importNoteText(note)}`);
 }
 
-function requestOf(given: Arguments): Arguments {
-  return importRequest(given);
+function requestOf(given: ParsedArguments): ParsedArguments {
+  return importOptionsFromFlags(given);
 }
 
 /** Writes a trace in our native format to the folder given by `--out`, and prints its size. */
-function save(given: Arguments, trace: Trace, about: WriteOptions): void {
-  const out = demandedText(given, 'out');
-  writeNativeTrace(trace, out, { ...about, replace: isSet(given, 'replace') });
+function save(given: ParsedArguments, trace: Trace, about: NativeWriteOptions): void {
+  const out = requireString(given, 'out');
+  writeNativeTrace(trace, out, { ...about, replace: isFlagSet(given, 'replace') });
   const { sessions, cells, endMs, hash } = trace;
   const peakGpus = peakReservedGpus(trace);
   const hours = endMs / 3_600_000;
   printResult(
     given,
-    `${out}: ${shortNumber(sessions.count)} sessions, ${shortNumber(cells.count)} cells, ` +
-      `${shortNumber(hours)} h, at most ${shortNumber(peakGpus)} GPUs reserved at once`,
+    `${out}: ${formatShortNumber(sessions.count)} sessions, ${formatShortNumber(cells.count)} cells, ` +
+      `${formatShortNumber(hours)} h, at most ${formatShortNumber(peakGpus)} GPUs reserved at once`,
     { out, sessions: sessions.count, cells: cells.count, hours, peakGpus, hash },
   );
 }
 
 /** `nbos trace import`: converts a trace of any format into a native folder. */
-export async function importTrace(given: Arguments): Promise<void> {
+export async function importTrace(given: ParsedArguments): Promise<void> {
   const { trace, notes, seed, site } = await loadWithProgress(
     given,
     tracePath(given),
@@ -94,18 +95,18 @@ export async function importTrace(given: Arguments): Promise<void> {
 }
 
 /** `nbos trace check`: prints a trace's errors and warnings, and fails if there is an error. */
-export async function checkOne(given: Arguments): Promise<void> {
+export async function runTraceCheck(given: ParsedArguments): Promise<void> {
   const path = tracePath(given);
   const { usable, findings, trace } = await checkTrace(path, requestOf(given), {
-    hosts: numberOf(given, 'hosts'),
-    gpusPerHost: numberOf(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default,
-    fit: await fitAsInRun(given),
+    hosts: getNumber(given, 'hosts'),
+    gpusPerHost: getNumber(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default,
+    fit: await createHostFitCheck(given),
   });
-  const counted = (severity: Finding['severity']): number =>
+  const counted = (severity: TraceFinding['severity']): number =>
     findings.filter((finding) => finding.severity === severity).length;
   const errors = counted('error');
   const size = trace
-    ? `${shortNumber(trace.sessions.count)} sessions, ${shortNumber(trace.cells.count)} cells; `
+    ? `${formatShortNumber(trace.sessions.count)} sessions, ${formatShortNumber(trace.cells.count)} cells; `
     : '';
   const lines = [
     ...findings.map((finding) => findingLine(finding)),
@@ -130,61 +131,64 @@ export async function checkOne(given: Arguments): Promise<void> {
   );
 }
 
-function findingLine(finding: Finding): string {
-  return `${finding.severity}: ${noteText(finding)}`;
+function findingLine(finding: TraceFinding): string {
+  return `${finding.severity}: ${importNoteText(finding)}`;
 }
 
 /** `nbos trace describe`: prints a trace's statistics. */
-export async function describeOne(given: Arguments): Promise<void> {
+export async function runTraceDescribe(given: ParsedArguments): Promise<void> {
   const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
-  const hosts = numberOf(given, 'hosts');
-  const gpusPerHost = numberOf(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default;
-  const description = describe(trace, hosts === undefined ? undefined : { hosts, gpusPerHost });
-  printResult(given, descriptionText(description), description);
+  const hosts = getNumber(given, 'hosts');
+  const gpusPerHost = getNumber(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default;
+  const description = describeTrace(
+    trace,
+    hosts === undefined ? undefined : { hosts, gpusPerHost },
+  );
+  printResult(given, traceDescriptionText(description), description);
 }
 
 /** `nbos trace synthesize`: generates a synthetic trace, and writes it to `--out`. */
-export function synthesizeOne(given: Arguments): Promise<void> {
-  const name = demandedText(given, 'profile');
+export function runTraceSynthesize(given: ParsedArguments): Promise<void> {
+  const name = requireString(given, 'profile');
   const profile = PROFILE_NAMES.find((each) => each === name);
   if (profile === undefined)
     throw new NbosError(
       'usage',
       `--profile: unknown profile "${name}"`,
-      suggestion(name, PROFILE_NAMES),
+      didYouMeanHint(name, PROFILE_NAMES),
     );
-  const users = numberOf(given, 'users');
-  if (users !== undefined && !isPeopleName(profile))
+  const users = getNumber(given, 'users');
+  if (users !== undefined && !isPeopleProfileName(profile))
     throw new NbosError('usage', '--users needs a profile of a lab or class', 'Use --sessions.');
-  const seed = numberOf(given, 'seed')!;
+  const seed = getNumber(given, 'seed')!;
   const trace = synthesize({
     profile,
-    sessions: users ?? numberOf(given, 'sessions')!,
-    hours: numberOf(given, 'hours')!,
+    sessions: users ?? getNumber(given, 'sessions')!,
+    hours: getNumber(given, 'hours')!,
     seed,
-    cells: numberOf(given, 'cells'),
-    gapFactor: numberOf(given, 'gap-factor'),
-    runFactor: numberOf(given, 'run-factor'),
-    peakGpus: numberOf(given, 'peak'),
+    cells: getNumber(given, 'cells'),
+    gapFactor: getNumber(given, 'gap-factor'),
+    runFactor: getNumber(given, 'run-factor'),
+    peakGpus: getNumber(given, 'peak'),
   });
   save(given, trace, { seed });
   return Promise.resolve();
 }
 
 /** `nbos trace sample`: writes a time window or a subset of a trace's sessions to `--out`. */
-export async function sampleOne(given: Arguments): Promise<void> {
-  const seed = numberOf(given, 'seed')!;
+export async function runTraceSample(given: ParsedArguments): Promise<void> {
+  const seed = getNumber(given, 'seed')!;
   const { trace, notes, site } = await loadWithProgress(given, tracePath(given), requestOf(given));
   printImportNotes(given, notes);
-  if (textOf(given, 'window') === undefined && textOf(given, 'peak') === undefined)
+  if (getString(given, 'window') === undefined && getString(given, 'peak') === undefined)
     throw new NbosError('usage', 'sample: expected --window, --peak or both, found neither');
-  const part = sample(trace, windowRequest(given, seed));
+  const part = sample(trace, windowOptionsFromFlags(given, seed));
   save(given, part, { seed, notes, site: site && { ...site, spanMs: part.endMs } });
 }
 
 /** `nbos trace recorder`: prints the recorder's source, of which the build has no copy. */
-export async function printRecorder(given: Arguments): Promise<void> {
+export async function printRecorderSource(given: ParsedArguments): Promise<void> {
   const root = new URL(import.meta.url.endsWith('.ts') ? '../../' : '../../../', import.meta.url);
   const source = await readFile(new URL('traces/recorder/record_cells.py', root), 'utf8');
   printResult(given, source.trimEnd(), { source });

@@ -1,20 +1,20 @@
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { ampleHostTypes } from '../../sim/ample-hosts.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
-import type { Site } from '../../traces/formats/site.ts';
+import type { RecordedSite } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { medianModels, namedGpuGb } from './model-size.ts';
-import type { SourcedTrace } from './source.ts';
+import { gpuGbFromModelNames, medianModelSizeOptions } from './model-size.ts';
+import type { TraceWithOrigin } from './source.ts';
 
 /**
  * The options with which every command simulates a trace: the cluster on which it was recorded, as
  * far as its files tell, overridden by the user's `layers`.
  */
 export function clusterOptions(
-  { trace, site, recordedOn }: SourcedTrace,
+  { trace, site, recordedOn }: TraceWithOrigin,
   layers: readonly PartialConfig[],
 ): PartialConfig {
   const chosen = mergeOptions(recordedOn, ...layers);
@@ -23,15 +23,15 @@ export function clusterOptions(
   return { ...options, ...ampleHosts(options, trace) };
 }
 
-function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
+function siteConfig(site: RecordedSite | undefined, chosen: PartialConfig): PartialConfig {
   const { servers = [] } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
-  const sizesGb = namedGpuGb(site);
+  const sizesGb = gpuGbFromModelNames(site);
   return {
     ...(sizesGb.length > 0 && { gpuSizeMb: 1000 * Math.min(...sizesGb) }),
     ...(servers.length > 0 && { hosts: servers.length }),
     ...(hasServers && chosen.gpusPerHost === undefined && serverOptions(servers, chosen)),
-    ...medianModels(site),
+    ...medianModelSizeOptions(site),
     ...chosen,
   };
 }
@@ -46,11 +46,11 @@ function ampleHosts(config: PartialConfig, trace: Trace): PartialConfig {
 export function serversText(servers: readonly number[]): string {
   return Array.from(new Set(servers), (gpus) => {
     const count = servers.filter((each) => each === gpus).length;
-    return `${counted(count, 'server')} of ${counted(gpus, 'GPU')}`;
+    return `${pluralize(count, 'server')} of ${pluralize(gpus, 'GPU')}`;
   }).join(' and ');
 }
 
 /** A note for the user on the servers found in the site's GPU metrics. */
-export function siteNote({ servers }: Site): string {
+export function siteNote({ servers }: RecordedSite): string {
   return `the metrics show ${serversText(servers) || 'no server names'} (--hosts and --gpus-per-host set them)`;
 }

@@ -3,24 +3,27 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import {
   buildTrace,
   type FileTrace,
-  loadFile,
+  loadTraceFile,
   type TraceSpec,
 } from '../../experiments/matrix/trace-source.ts';
-import type { Site } from '../../traces/formats/site.ts';
+import type { RecordedSite } from '../../traces/formats/site.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
-import { type Arguments, numberOf } from '../arguments.ts';
-import { withReadingBar } from './actions.ts';
-import { recordedHosts } from './fit.ts';
-import { importRequest, windowRequest } from './flags.ts';
+import { getNumber, type ParsedArguments } from '../arguments.ts';
+import { withReadProgressBar } from './actions.ts';
+import { recordedClusterOptions } from './cluster-fit.ts';
+import { importOptionsFromFlags, windowOptionsFromFlags } from './flags.ts';
 
 const HOUR_MS = 3_600_000;
 
 /**
  * Builds a trace specification from the flags. `--seed` seeds the choice of window and sessions.
  */
-export function sourceOf(given: Arguments, path: string): FileTrace {
-  const { format, ...options } = importRequest(given);
-  const { windowMs, fromMs, peakGpus, seed } = windowRequest(given, numberOf(given, 'seed') ?? 1);
+export function traceSpecFromFlags(given: ParsedArguments, path: string): FileTrace {
+  const { format, ...options } = importOptionsFromFlags(given);
+  const { windowMs, fromMs, peakGpus, seed } = windowOptionsFromFlags(
+    given,
+    getNumber(given, 'seed') ?? 1,
+  );
   const metrics = options['gpuMetrics'];
   const isCut = windowMs !== undefined || peakGpus !== undefined;
   return {
@@ -37,26 +40,28 @@ export function sourceOf(given: Arguments, path: string): FileTrace {
 /**
  * A loaded trace, with the importer's notes and what is known about the cluster that it came from.
  */
-export interface SourcedTrace {
+export interface TraceWithOrigin {
   readonly trace: Trace;
   readonly notes: readonly ImportNote[];
   /** simulator options for the hosts on which the trace was recorded; empty if they are unknown */
   readonly recordedOn: PartialConfig;
-  readonly site: Site | undefined;
+  readonly site: RecordedSite | undefined;
 }
 
 /**
  * Loads or generates the trace that `source` specifies, including changes such as a time window.
  * Shows a progress bar while reading a file.
  */
-export async function loadSource(
-  given: Arguments,
+export async function loadTraceSpec(
+  given: ParsedArguments,
   source: TraceSpec,
   { seed, resample } = { seed: 1, resample: false },
-): Promise<SourcedTrace> {
+): Promise<TraceWithOrigin> {
   const file =
-    'path' in source ? await withReadingBar(given, (bar) => loadFile(source, bar)) : undefined;
+    'path' in source
+      ? await withReadProgressBar(given, (bar) => loadTraceFile(source, bar))
+      : undefined;
   const trace = await buildTrace(source, seed, resample);
-  const recordedOn = recordedHosts(file?.hostTypes);
+  const recordedOn = recordedClusterOptions(file?.hostTypes);
   return { trace, notes: file?.notes ?? [], recordedOn, site: file?.site };
 }

@@ -4,24 +4,24 @@ import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import {
-  devicesIn,
-  hasCuda,
+  deviceIdsInBits,
+  hasCudaStarted,
   isOnGpu,
   type MemoryClaim,
-  processIn,
+  processInContainer,
   type TrackedProcess,
 } from '../state/gpu.ts';
 import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
-import { reservedAgainst } from '../state/nominations.ts';
-import type { Plan } from '../state/plan.ts';
-import { gpuUseOf, isAvailable, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import { gpusReservedForOthers } from '../state/nominations.ts';
+import type { CellPlan } from '../state/plan.ts';
+import { gpuUseOf, isReplicaAvailable, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
 
 /** A place where a waiting cell could run, if it had room. */
-export interface Candidate {
+export interface PlacementCandidate {
   /** -1 if a replica must migrate to the host first */
   readonly replica: number;
   readonly host: Host;
@@ -34,13 +34,16 @@ export interface Candidate {
 }
 
 /** The GPUs on which the waiting cell could run, if they had room. */
-export function candidatesOfCell(state: State, execution: Execution): Candidate[] {
+export function gpuCandidatesForCell(
+  state: SchedulerState,
+  execution: Execution,
+): PlacementCandidate[] {
   const session = state.sessions[execution.session]!;
   if (execution.state === 'suspended') {
     const { replica, ranOn, container, turn } = execution;
     const host = state.hosts[ranOn]!;
-    const proc = processIn(host, container) ?? newProcess(container, session.id);
-    return devicesIn(turn!.pause!.devices).map((gpu) => ({
+    const proc = processInContainer(host, container) ?? newProcess(container, session.id);
+    return deviceIdsInBits(turn!.pause!.devices).map((gpu) => ({
       replica,
       host,
       gpu,
@@ -48,7 +51,7 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
       isMove: false,
     }));
   }
-  return candidatesOf(state, session, execution).filter(
+  return reachableGpuCandidates(state, session, execution).filter(
     ({ replica, host }) =>
       (execution.yielded & (1 << replica)) === 0 &&
       (host.state === 'up' || blocksDrain(state, execution, session.replicas[replica]!)),
@@ -56,30 +59,32 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
 }
 
 /** The GPUs that the notebook can reach without losing a value, and that are large enough. */
-export function candidatesOf(
-  state: State,
+export function reachableGpuCandidates(
+  state: SchedulerState,
   session: Session,
   cell?: Execution,
   ignoresTies = false,
-): Candidate[] {
+): PlacementCandidate[] {
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
-  const last = lastHost && processIn(lastHost, session.lastContainer);
+  const last = lastHost && processInContainer(lastHost, session.lastContainer);
   const isTied =
     !ignoresTies && lastHost !== undefined && (session.pinned || last?.canRestart === false);
   // Unsaved state pins a kernel too, but saving it for a move is better than failing again.
   const mustLeave = cell?.sharing?.repeat === 'lacked-memory' || cell?.sharing?.leavesGpu === true;
   const mayRestart = !isTied || (mustLeave && last?.canRestart === true);
-  const candidates: Candidate[] = [];
+  const candidates: PlacementCandidate[] = [];
   for (const [replica, { host: id, container }] of session.replicas.entries()) {
-    if (!isAvailable(session, replica)) continue;
+    if (!isReplicaAvailable(session, replica)) continue;
     const host = state.hosts[id]!;
     if (host.isSuspect || (isTied && host !== lastHost)) continue;
-    const proc = processIn(host, container) ?? newProcess(container, session.id);
+    const proc = processInContainer(host, container) ?? newProcess(container, session.id);
     const isPortable = proc.state === 'parked' && state.config.parkedMoves;
     const allowed = cell === undefined ? ANY_GPU : allowedGpus(state, host, cell);
     for (let gpu = 0; gpu < host.gpus.length; gpu++) {
       if (((host.excludedDevices | ~allowed) & (1 << gpu)) !== 0) continue;
-      const isMove = hasCuda(proc) ? !isPortable && proc.devices !== 1 << gpu : hasCuda(last);
+      const isMove = hasCudaStarted(proc)
+        ? !isPortable && proc.devices !== 1 << gpu
+        : hasCudaStarted(last);
       if (!isMove || mayRestart) candidates.push({ replica, host, gpu, proc, isMove });
     }
   }
@@ -94,33 +99,33 @@ export function candidatesOf(
   const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
   // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
   // onto a GPU needs a margin. A process that already uses the GPU has shown that it fits.
-  const neededMb = ({ proc, isMove }: Candidate): number =>
-    rules.sizeMb(use) + (hasCuda(proc) && !isMove ? 0 : UNUSABLE_MB);
+  const neededMb = ({ proc, isMove }: PlacementCandidate): number =>
+    rules.sizeMb(use) + (hasCudaStarted(proc) && !isMove ? 0 : UNUSABLE_MB);
   return candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
 }
 
 /** The memory that the cell gets if it starts there. */
-export function claimOf(
-  state: State,
+export function memoryClaimAt(
+  state: SchedulerState,
   cell: Execution,
-  { host, gpu, proc }: Candidate,
+  { host, gpu, proc }: PlacementCandidate,
 ): MemoryClaim {
   return state.memory.claimOf(state, cell, host, gpu, proc);
 }
 
-export function sizeMb({ host, gpu }: Candidate): number {
+export function candidateGpuSizeMb({ host, gpu }: PlacementCandidate): number {
   return host.gpus[gpu]!.memoryMb;
 }
 
-function usableMb(candidate: Candidate): number {
-  return sizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
+function usableMb(candidate: PlacementCandidate): number {
+  return candidateGpuSizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
 }
 
 /**
  * The GPU's usable memory, minus the memory of neighbouring processes that can be neither parked
  * nor restarted.
  */
-function freeableMb({ sessions }: State, candidate: Candidate): number {
+function freeableMb({ sessions }: SchedulerState, candidate: PlacementCandidate): number {
   const { host, gpu, proc } = candidate;
   let mb = usableMb(candidate);
   for (const other of host.processes) {
@@ -134,15 +139,20 @@ function freeableMb({ sessions }: State, candidate: Candidate): number {
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */
-export function isOpenTo(state: State, cell: Execution, { host, gpu, proc }: Candidate): boolean {
-  if (!canShare(host, gpu) || (reservedAgainst(state, host, cell) & (1 << gpu)) !== 0) return false;
+export function isGpuOpenToCell(
+  state: SchedulerState,
+  cell: Execution,
+  { host, gpu, proc }: PlacementCandidate,
+): boolean {
+  if (!canShare(host, gpu) || (gpusReservedForOthers(state, host, cell) & (1 << gpu)) !== 0)
+    return false;
   // A process may use a GPU that it already holds on a host that a starving cell has reserved,
   // because that cell may need the process to finish.
   return host.reservedFor === -1 || host.reservedFor === cell.id || (proc.held & (1 << gpu)) !== 0;
 }
 
 /** The cells that run on the GPU, or are suspended and will return to it. */
-export function cellsOn(state: State, host: Host, gpu: number): Execution[] {
+export function cellsOnGpu(state: SchedulerState, host: Host, gpu: number): Execution[] {
   return state.runs!.on(host.id).filter((each) => {
     const devices = each.state === 'suspended' ? each.turn!.pause!.devices : devicesOf(each);
     return (devices & (1 << gpu)) !== 0;
@@ -150,30 +160,33 @@ export function cellsOn(state: State, host: Host, gpu: number): Execution[] {
 }
 
 /** A cell's expected remaining time: its time so far, or its notebook's usual time if longer. */
-export function expectedMs({ now, sessions }: State, cell: Execution): number {
+export function expectedRemainingMs({ now, sessions }: SchedulerState, cell: Execution): number {
   return Math.max(now - cell.executedAt, sessions[cell.session]!.gpuUse?.usualRunMs ?? 0);
 }
 
-export function longCellsOn(state: State, host: Host, gpu: number): number {
+export function countLongCellsOnGpu(state: SchedulerState, host: Host, gpu: number): number {
   const isLong = (cell: Execution): boolean =>
-    expectedMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
-  return cellsOn(state, host, gpu).filter(isLong).length;
+    expectedRemainingMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
+  return cellsOnGpu(state, host, gpu).filter(isLong).length;
 }
 
 /** The number of suspended cells that can only resume on this GPU. */
-export function suspendedOn(state: State, host: Host, gpu: number): number {
-  return cellsOn(state, host, gpu).filter((each) => each.state === 'suspended').length;
+export function countSuspendedOnGpu(state: SchedulerState, host: Host, gpu: number): number {
+  return cellsOnGpu(state, host, gpu).filter((each) => each.state === 'suspended').length;
 }
 
-export function isPlaceOf(plan: Plan, { host, replica, gpu, proc, isMove }: Candidate): boolean {
+export function candidateMatchesPlan(
+  plan: CellPlan,
+  { host, replica, gpu, proc, isMove }: PlacementCandidate,
+): boolean {
   if (host.id !== plan.host || replica !== plan.replica) return false;
   if (plan.claim) return 1 << gpu === plan.devices;
   // The plan may be to restart the notebook's process on other GPUs. If that process has ended
   // since, for example to free host memory, no restart is needed and the plan still holds.
-  return gpu === -1 && (isMove === plan.isMove || !hasCuda(proc));
+  return gpu === -1 && (isMove === plan.isMove || !hasCudaStarted(proc));
 }
 
 /** A cell waits for a replica's process to restart, which is faster than starting another one. */
-export function mayMigrate({ policy }: State, { replicas }: Session): boolean {
+export function mayMigrate({ policy }: SchedulerState, { replicas }: Session): boolean {
   return policy.migrates === true && replicas.every(({ state }) => state !== 'recovering');
 }

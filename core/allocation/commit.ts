@@ -1,26 +1,37 @@
-import type { GpuPlan } from '../effects.ts';
-import { occupies } from '../gpus/booking.ts';
-import { gpusFor } from '../gpus/choice.ts';
-import { endProcess, newProcess, noteProcess, setGpus } from '../gpus/processes.ts';
-import { holdGpus } from '../gpus/stuck.ts';
+import type { GpuHandoverPlan } from '../effects.ts';
+import { occupiesGpu } from '../gpus/booking.ts';
+import { wholeGpuCount } from '../gpus/gpu-choice.ts';
+import { endProcess, newProcess, recordCudaStarted, setGpus } from '../gpus/processes.ts';
+import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
+import { markHostDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
-import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import {
+  deviceBitsOf,
+  deviceIdsInBits,
+  hasCudaStarted,
+  processInContainer,
+  type TrackedProcess,
+} from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
-import { allocate, allocateShared, exchangeDevices, holdDevices } from '../state/ledger.ts';
-import { markHost, markSharedGpus } from '../state/marks.ts';
-import type { Plan } from '../state/plan.ts';
+import type { CellPlan } from '../state/plan.ts';
+import {
+  allocate,
+  allocateShared,
+  exchangeDevices,
+  holdDevices,
+} from '../state/resource-ledger.ts';
 import { gpuUseOf } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { type Handover, planHandover, type Step } from './handover.ts';
-import { displaced, gpuHostOf } from './host-view.ts';
-import { gpusHeldFor } from './whole-gpus.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { type HandoverPlan, type HandoverStep, planHandover } from './handover.ts';
+import { handoverHostOf, parkedToEndOnHost } from './host-view.ts';
+import { gpusHeldByProcess } from './whole-gpus.ts';
 
 /** Carries out the planner's decisions in the scheduler's state. */
 
-const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
+const AS_IT_IS: GpuHandoverPlan = { start: 'kept', steps: [] };
 
 /** Allocates the planned GPUs to the cell. The caller then starts, resumes or migrates it. */
-export function commit(state: State, cell: Execution, plan: Plan): void {
+export function commitPlan(state: SchedulerState, cell: Execution, plan: CellPlan): void {
   const host = state.hosts[plan.host]!;
   const session = state.sessions[cell.session]!;
   if (cell.host !== -1) {
@@ -37,47 +48,48 @@ export function commit(state: State, cell: Execution, plan: Plan): void {
     allocate(state, cell, host, plan.devices);
     return;
   }
-  allocateShared(state, cell, host, devicesIn(plan.devices)[0]!, plan.claim);
+  allocateShared(state, cell, host, deviceIdsInBits(plan.devices)[0]!, plan.claim);
   if (cell.state === 'suspended') return;
   if (plan.isOverflow) host.overflowedAt = state.now;
   state.memory.started?.(gpuUseOf(session));
 }
 
 /** Frees the GPUs that are held for the container's process, so that its cell gets them. */
-function releaseHeldGpus(state: State, host: Host, container: number): void {
-  const held = host.heldDevices === 0 ? 0 : gpusHeldFor(host, processIn(host, container));
+function releaseHeldGpus(state: SchedulerState, host: Host, container: number): void {
+  const held =
+    host.heldDevices === 0 ? 0 : gpusHeldByProcess(host, processInContainer(host, container));
   if (held === 0) return;
   holdDevices(state, host, host.heldDevices & ~held);
-  markHost(state, host.id);
+  markHostDirty(state, host.id);
 }
 
 /**
  * Records that a cell starts on its GPUs. Returns which other kernels must leave those GPUs, and
  * whether the cell's kernel still has its data on them or must load it again.
  */
-export function takeGpus(state: State, host: Host, execution: Execution): GpuPlan {
-  const own = processIn(host, execution.container);
+export function takeGpus(state: SchedulerState, host: Host, execution: Execution): GpuHandoverPlan {
+  const own = processInContainer(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
   if (state.sharesGpus) {
-    markSharedGpus(state, host.id);
+    markSharedGpusDirty(state, host.id);
     state.crowds.delete(host);
   }
   // Recompute now which GPUs processes cannot give up, because the next cell may start in the same
   // pass. Parking has used host memory, so another process may no longer be parkable.
   if (hasMore || plan.steps.some(({ of }) => of !== execution.session)) {
-    holdGpus(state, host);
-    markHost(state, host.id, execution.claim === undefined ? -1 : devicesOf(execution));
+    bookStuckGpus(state, host);
+    markHostDirty(state, host.id, execution.claim === undefined ? -1 : devicesOf(execution));
   }
   return plan;
 }
 
 function enterRun(
-  state: State,
+  state: SchedulerState,
   host: Host,
   known: TrackedProcess | undefined,
   execution: Execution,
-): GpuPlan {
+): GpuHandoverPlan {
   const { container, session, need } = execution;
   let own = known;
   const leased = devicesOf(execution);
@@ -88,14 +100,14 @@ function enterRun(
     own.isBusy = true;
     host.processes.push(own);
   }
-  const isHome = bitsOf(own.cards, gpusFor(need.gpuMillis)) === leased;
+  const isHome = deviceBitsOf(own.cards, wholeGpuCount(need.gpuMillis)) === leased;
   const stays =
     isHome && (own.state !== 'parked' || (own.devices & ~leased & ~host.freeDevices) === 0);
-  const gpus = devicesIn(stays && hasCuda(own) ? own.devices : leased);
-  const view = gpuHostOf(state, host);
+  const gpus = deviceIdsInBits(stays && hasCudaStarted(own) ? own.devices : leased);
+  const view = handoverHostOf(state, host);
   const { claim } = execution;
   if (claim !== undefined && view.order !== undefined) {
-    const neighbours = host.processes.filter((each) => each !== own && occupies(each, gpus[0]!));
+    const neighbours = host.processes.filter((each) => each !== own && occupiesGpu(each, gpus[0]!));
     execution.sharing!.givingWay = neighbours.sort(view.order).map((each) => each.session);
   }
   // Plain sharing evicts no process. For a fixed fraction of a GPU, only the host's agent checks
@@ -112,12 +124,12 @@ function enterRun(
 
 /** Changes the records of the host's processes as the handover will change the processes. */
 function assumeHandover(
-  state: State,
+  state: SchedulerState,
   host: Host,
   own: TrackedProcess,
   gpus: readonly number[],
-  { steps, blockers }: Handover<TrackedProcess>,
-): GpuPlan {
+  { steps, blockers }: HandoverPlan<TrackedProcess>,
+): GpuHandoverPlan {
   own.usedAt = -1;
   own.turn = ++host.turns;
   if (steps.length + blockers.length === 0) return AS_IT_IS;
@@ -134,19 +146,22 @@ function assumeHandover(
     else if (of !== own && of.savingAt !== undefined)
       of.savingAt = Math.min(of.savingAt, state.now);
   }
-  if (own.devices !== bitsOf(gpus)) setGpus(own, gpus);
+  if (own.devices !== deviceBitsOf(gpus)) setGpus(own, gpus);
   return { start, steps: all.map(({ kind, of }) => ({ kind, of: of.session })) };
 }
 
-function assumeTrimmed({ sessions }: State, proc: TrackedProcess): void {
+function assumeTrimmed({ sessions }: SchedulerState, proc: TrackedProcess): void {
   const use = gpuUseOf(sessions[proc.session]!);
   use.neededMb = Math.max(use.neededMb ?? 0, proc.keptMb);
   proc.keptMb -= proc.cacheMb!;
   proc.cacheMb = undefined;
 }
 
-function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): GpuPlan['start'] {
-  if (!hasCuda(own)) return own.state === 'ended' ? 'reloaded' : 'new';
+function startOf(
+  own: TrackedProcess,
+  steps: readonly HandoverStep<TrackedProcess>[],
+): GpuHandoverPlan['start'] {
+  if (!hasCudaStarted(own)) return own.state === 'ended' ? 'reloaded' : 'new';
   if (steps.some(({ kind }) => kind === 'load')) return 'rebuilt';
   return own.state === 'parked' ? 'restored' : 'kept';
 }
@@ -155,13 +170,18 @@ function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): G
  * Records that a suspended cell's GPU state has moved to host memory. If that memory is short,
  * records the end of idle processes that also keep their GPU state there.
  */
-export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
-  const proc = processIn(host, execution.container);
+export function parkSuspended(
+  state: SchedulerState,
+  host: Host,
+  execution: Execution,
+  usedMb: number,
+) {
+  const proc = processInContainer(host, execution.container);
   if (proc === undefined) return;
   const { devices } = execution.turn!.pause!;
-  if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
-  noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
-  for (const each of displaced(state, host, proc) ?? []) {
+  if ((proc.devices & devices) !== devices) setGpus(proc, deviceIdsInBits(devices));
+  recordCudaStarted(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
+  for (const each of parkedToEndOnHost(state, host, proc) ?? []) {
     endProcess(each, 'ended');
     state.totals.restarts++;
   }

@@ -1,15 +1,15 @@
-import { askExecutor } from '../asking/choices.ts';
+import { askPolicyForExecutor } from '../asking/policy-hooks.ts';
 import { warmGpuMillis } from '../gpus/costs.ts';
-import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
-import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
-import { ratioWith } from '../hosts/subscription.ts';
+import { hasRoomFor, processBlockedFromItsGpus } from '../gpus/own-gpu.ts';
+import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
+import { subscriptionRatioWith } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, processIn } from '../state/gpu.ts';
+import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import { mustStay } from '../state/must-stay.ts';
-import { fitsIn, ZERO } from '../state/resources.ts';
-import { isAvailable, type Replica, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import { mustStayOnReplica } from '../state/must-stay.ts';
+import { fitsIn, ZERO_RESOURCES } from '../state/resources.ts';
+import { isReplicaAvailable, type KernelReplicaSlot, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /**
  * Chooses which replica of a kernel runs a cell. The scheduler picks a replica, and one commit in
@@ -19,8 +19,8 @@ import type { State } from '../state/state.ts';
  */
 
 /** Whether the replica can run the cell on whole GPUs now. `host` may be a trial copy. */
-export function canLead(
-  state: State,
+export function canReplicaRunCell(
+  state: SchedulerState,
   session: Session,
   index: number,
   execution: Execution,
@@ -28,17 +28,22 @@ export function canLead(
 ): boolean {
   const replica = session.replicas[index]!;
   return (
-    isAvailable(session, index, execution.yielded) &&
+    isReplicaAvailable(session, index, execution.yielded) &&
     hasRoomFor(state, replica, execution, host) &&
     // Skip a replica whose process has lost its GPUs and cannot be restarted on others, because
     // that replica would decline to run the cell.
-    shutOut(state, replica, execution.need.gpuMillis, host)?.canRestart !== false
+    processBlockedFromItsGpus(state, replica, execution.need.gpuMillis, host)?.canRestart !== false
   );
 }
 
 /** Whether the replica's process would have to be restarted on other GPUs. */
-function mustRebuild(state: State, session: Session, index: number, { need }: Execution): boolean {
-  return shutOut(state, session.replicas[index]!, need.gpuMillis) !== undefined;
+function mustRebuild(
+  state: SchedulerState,
+  session: Session,
+  index: number,
+  { need }: Execution,
+): boolean {
+  return processBlockedFromItsGpus(state, session.replicas[index]!, need.gpuMillis) !== undefined;
 }
 
 /**
@@ -47,9 +52,13 @@ function mustRebuild(state: State, session: Session, index: number, { need }: Ex
  * replica whose process has lost its GPUs to a running cell ranks last, and one on the idle buffer
  * host before it. -1 if none is able.
  */
-export function chooseExecutor(state: State, session: Session, execution: Execution): number {
+export function chooseExecutor(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+): number {
   const last = session.lastReplica;
-  const lastCan = last !== -1 && canLead(state, session, last, execution);
+  const lastCan = last !== -1 && canReplicaRunCell(state, session, last, execution);
   if (lastCan && (session.pinned || staysWithModel(state, session, execution))) return last;
   if (state.policy.executor !== undefined && !execution.moves) {
     const chosen = policyExecutor(state, session, execution);
@@ -59,7 +68,7 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
   let best = -1;
   let bestRebuilds = false;
   for (let index = 0; index < session.replicas.length; index++) {
-    if (index === last || !canLead(state, session, index, execution)) continue;
+    if (index === last || !canReplicaRunCell(state, session, index, execution)) continue;
     const rebuilds = mustRebuild(state, session, index, execution);
     if (best !== -1) {
       const [replica, rival] = [session.replicas[index]!, session.replicas[best]!];
@@ -75,42 +84,61 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
  * Whether the cell needs no GPU, and the last executor has GPU state. Running the cell elsewhere
  * would discard that state and free nothing.
  */
-function staysWithModel(state: State, session: Session, { need, moves }: Execution): boolean {
+function staysWithModel(
+  state: SchedulerState,
+  session: Session,
+  { need, moves }: Execution,
+): boolean {
   if (need.gpuMillis > 0 || moves) return false;
   const { host, container } = session.replicas[session.lastReplica]!;
-  return hasCuda(processIn(state.hosts[host]!, container));
+  return hasCudaStarted(processInContainer(state.hosts[host]!, container));
 }
 
-function policyExecutor(state: State, session: Session, execution: Execution): number | undefined {
+function policyExecutor(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+): number | undefined {
   const { replicas, lastReplica, lastContainer } = session;
-  const able = [...replicas.keys()].filter((index) => canLead(state, session, index, execution));
+  const able = [...replicas.keys()].filter((index) =>
+    canReplicaRunCell(state, session, index, execution),
+  );
   const host = able.includes(lastReplica) ? state.hosts[replicas[lastReplica]!.host] : undefined;
-  const isPinned = host !== undefined && processIn(host, lastContainer)?.canRestart === false;
-  return isPinned ? lastReplica : askExecutor(state, session, execution, able);
+  const isPinned =
+    host !== undefined && processInContainer(host, lastContainer)?.canRestart === false;
+  return isPinned ? lastReplica : askPolicyForExecutor(state, session, execution, able);
 }
 
 /**
  * Whether the cell should keep waiting for the replica that ran the previous cell. That applies if
  * the replica holds state that cannot move, and is ready but cannot take the cell now.
  */
-export function awaitsPinned(state: State, session: Session, execution: Execution): boolean {
+export function awaitsPinnedReplica(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+): boolean {
   const last = session.lastReplica;
-  if (!session.pinned || last === -1 || canLead(state, session, last, execution)) return false;
+  if (!session.pinned || last === -1 || canReplicaRunCell(state, session, last, execution))
+    return false;
   const replica = session.replicas[last]!;
   if (replica.state !== 'ready' || (execution.yielded & (1 << last)) !== 0) return false;
-  if (mustStay(state, session) && fitsIn(execution.need, state.hosts[replica.host]!.spec))
+  if (mustStayOnReplica(state, session) && fitsIn(execution.need, state.hosts[replica.host]!.spec))
     return true;
   const { waitingSince } = execution;
   return waitingSince === -1 || state.now - waitingSince < state.config.pinWaitMs;
 }
 
-function leadsBefore(state: State, a: Replica, b: Replica): boolean {
+function leadsBefore(state: SchedulerState, a: KernelReplicaSlot, b: KernelReplicaSlot): boolean {
   const left = state.hosts[a.host]!;
   const right = state.hosts[b.host]!;
-  if (hasBusyGpus(left) !== hasBusyGpus(right) && isBufferAtStake(state)) return hasBusyGpus(left);
+  if (hasBusyGpus(left) !== hasBusyGpus(right) && wouldDepleteBuffer(state))
+    return hasBusyGpus(left);
   const spare = left.idle.gpuMillis - warmGpuMillis(state, left, 0);
   const otherSpare = right.idle.gpuMillis - warmGpuMillis(state, right, 0);
   if (spare !== otherSpare) return spare > otherSpare;
-  const difference = ratioWith(state, left, ZERO) - ratioWith(state, right, ZERO);
+  const difference =
+    subscriptionRatioWith(state, left, ZERO_RESOURCES) -
+    subscriptionRatioWith(state, right, ZERO_RESOURCES);
   return difference !== 0 ? difference < 0 : left.id < right.id;
 }

@@ -1,4 +1,4 @@
-import { byEndOrder } from '../gpus/end-order.ts';
+import { byTerminationOrder } from '../gpus/termination-order.ts';
 import type { GpuProcess } from '../state/gpu.ts';
 
 /**
@@ -7,10 +7,10 @@ import type { GpuProcess } from '../state/gpu.ts';
  */
 
 /** How a process frees its GPUs, or its host memory, for another kernel. */
-export type WayOut = 'park' | 'restart';
+export type EvictionMethod = 'park' | 'restart';
 
 /** The cost of freeing a GPU, cheapest first. */
-export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
+export const EVICTION_COST = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
 
 /**
  * Chooses the parked processes (those whose GPU state is in host memory) that must end so that the
@@ -18,7 +18,7 @@ export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
  * undefined if not enough memory can be freed.
  * @param parked the other processes that are parked, or about to be
  */
-export function displacedBy<K extends GpuProcess>(
+export function parkedProcessesToEnd<K extends GpuProcess>(
   proc: GpuProcess,
   parked: readonly K[],
   budgetMb: number,
@@ -28,7 +28,7 @@ export function displacedBy<K extends GpuProcess>(
   for (const each of parked) excess += each.keptMb;
   const displaced: K[] = [];
   if (excess <= 0) return displaced;
-  for (const each of [...parked].sort(byEndOrder)) {
+  for (const each of [...parked].sort(byTerminationOrder)) {
     // A restartable process does not evict one that was used more recently.
     const yields = each.canRestart && (!proc.canRestart || each.turn < proc.turn);
     if (excess <= 0 || !yields || !mayEnd(each)) continue;
@@ -42,16 +42,16 @@ export function displacedBy<K extends GpuProcess>(
  * How the process can free its GPUs: by moving its GPU state to host memory ('park'), by
  * restarting, or not at all (undefined). `fits` says whether host memory has room for that state.
  */
-export function wayOut(proc: GpuProcess, fits: boolean): WayOut | undefined {
+export function evictionMethod(proc: GpuProcess, fits: boolean): EvictionMethod | undefined {
   if (proc.canPark && fits) return 'park';
   return proc.canRestart ? 'restart' : undefined;
 }
 
 /**
- * For each GPU of a host: the `EFFORT` to free the GPU, and in `turn` the sequence number of the
- * latest lease among the processes that would lose it (higher means more recently used).
+ * For each GPU of a host: the `EVICTION_COST` to free the GPU, and in `turn` the sequence number of
+ * the latest lease among the processes that would lose it (higher means more recently used).
  */
-export interface Survey {
+export interface GpuEvictionCosts {
   readonly effort: number[];
   readonly turn: number[];
 }
@@ -61,20 +61,20 @@ export interface Survey {
  * costs no effort, but counts as recently used, so that a wholly unused GPU is preferred.
  * @param wayOf how a process would free the GPU; 'stays' if it need not
  */
-export function survey<K extends GpuProcess>(
+export function computeEvictionCosts<K extends GpuProcess>(
   gpus: number,
   processes: Iterable<K>,
-  wayOf: (proc: K, gpu: number) => WayOut | 'stays' | undefined,
-): Survey {
-  const effort: number[] = new Array(gpus).fill(EFFORT.none);
+  wayOf: (proc: K, gpu: number) => EvictionMethod | 'stays' | undefined,
+): GpuEvictionCosts {
+  const effort: number[] = new Array(gpus).fill(EVICTION_COST.none);
   const turn: number[] = new Array(gpus).fill(0);
   for (const proc of processes)
     for (const gpu of proc.cards) {
       const way = proc.state === 'parked' ? 'stays' : wayOf(proc, gpu);
-      const own = way === 'stays' ? EFFORT.none : EFFORT[way ?? 'impossible'];
-      const wasEmpty = effort[gpu] === EFFORT.none;
-      if (own === EFFORT.none && !wasEmpty) continue;
-      const isFirstInTheWay = own !== EFFORT.none && wasEmpty;
+      const own = way === 'stays' ? EVICTION_COST.none : EVICTION_COST[way ?? 'impossible'];
+      const wasEmpty = effort[gpu] === EVICTION_COST.none;
+      if (own === EVICTION_COST.none && !wasEmpty) continue;
+      const isFirstInTheWay = own !== EVICTION_COST.none && wasEmpty;
       turn[gpu] = isFirstInTheWay ? proc.turn : Math.max(turn[gpu]!, proc.turn);
       effort[gpu] = Math.max(effort[gpu]!, own);
     }

@@ -1,15 +1,21 @@
-import { contextMbOf, occupiedMb, occupies, roomMb, UNUSABLE_MB } from '../gpus/booking.ts';
-import { byLoss } from '../gpus/end-order.ts';
-import { shared } from '../policies/shared.ts';
 import {
-  type Demand,
+  availableGpuMb,
+  cudaContextMbOf,
+  occupiedMb,
+  occupiesGpu,
+  UNUSABLE_MB,
+} from '../gpus/booking.ts';
+import { byTerminationLoss } from '../gpus/termination-order.ts';
+import { sharedPolicy } from '../policies/shared.ts';
+import {
+  type GpuMemoryDemand,
   type GpuOccupancy,
   type GpuProcess,
-  hasCuda,
+  hasCudaStarted,
   isShareable,
   type MemoryClaim,
 } from '../state/gpu.ts';
-import { displacedBy, wayOut } from './evict.ts';
+import { evictionMethod, parkedProcessesToEnd } from './evict.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
@@ -28,19 +34,19 @@ import { displacedBy, wayOut } from './evict.ts';
  *
  * `copy` and `save` do nothing for a process whose state is saved.
  */
-export type StepKind = 'trim' | 'copy' | 'park' | 'save' | 'end' | 'restore' | 'load';
+export type HandoverStepKind = 'trim' | 'copy' | 'park' | 'save' | 'end' | 'restore' | 'load';
 
-export interface Step<P> {
-  readonly kind: StepKind;
+export interface HandoverStep<P> {
+  readonly kind: HandoverStepKind;
   readonly of: P;
 }
 
 /** A parked process writes last, so that no neighbour waits for the disk. */
-const TO_PARK: readonly StepKind[] = ['copy', 'park', 'save'];
-const TO_END: readonly StepKind[] = ['copy', 'save', 'end'];
+const TO_PARK: readonly HandoverStepKind[] = ['copy', 'park', 'save'];
+const TO_END: readonly HandoverStepKind[] = ['copy', 'save', 'end'];
 
 /** A host as `planHandover` needs it. */
-export interface GpuHost<P> extends GpuOccupancy<P> {
+export interface HandoverHost<P> extends GpuOccupancy<P> {
   /** host memory that parked processes may fill; -1 if the host cannot park */
   readonly parkedBudgetMb: number;
   /** whether a parked process can be restored on other GPUs */
@@ -54,22 +60,22 @@ function demandOf(
   own: GpuProcess,
   gpu: number,
   { needMb, spareMb }: MemoryClaim,
-): Demand {
+): GpuMemoryDemand {
   const wantedMb = needMb + spareMb || -Infinity;
   // A resident process never waits for idle ones, because two could wait for each other.
-  if (occupies(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, minMb: -Infinity };
-  const minMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, contextMbOf(gpus[gpu]!));
+  if (occupiesGpu(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, minMb: -Infinity };
+  const minMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, cudaContextMbOf(gpus[gpu]!));
   // A restore cannot ask for more room, and destroys the process if it finds too little.
   const neededMb = Math.max(needMb, minMb + (own.state === 'parked' ? UNUSABLE_MB : 0));
   return { wantedMb: Math.max(wantedMb, neededMb), neededMb, minMb };
 }
 
-export interface Handover<P> {
+export interface HandoverPlan<P> {
   /**
    * Each process takes its steps in order, and different processes work in parallel. `restore` and
    * `load` wait until every `trim`, `park` and `end` is done.
    */
-  readonly steps: readonly Step<P>[];
+  readonly steps: readonly HandoverStep<P>[];
   /** the processes that keep the cell from starting; if there are any, perform no step */
   readonly blockers: readonly P[];
   /** true if the steps free less than the claim needs. Without blockers, a cell starts anyway. */
@@ -82,17 +88,17 @@ export interface Handover<P> {
  * idle processes give way only until the claim fits: by the cheapest step, in the host's order.
  */
 export function planHandover<P extends GpuProcess>(
-  host: GpuHost<P>,
+  host: HandoverHost<P>,
   own: P,
   gpus: readonly number[],
   claim?: MemoryClaim,
-): Handover<P> {
+): HandoverPlan<P> {
   const plan = new HandoverBuilder(host, own);
   const isSameCount = own.cards.length === gpus.length;
   const isHome = isSameCount && gpus.every((gpu) => own.cards.includes(gpu));
   const canMove = isSameCount && own.state === 'parked' && host.parkedMoves;
-  const survives = hasCuda(own) && (isHome || canMove);
-  if (hasCuda(own) && !survives) plan.end(own);
+  const survives = hasCudaStarted(own) && (isHome || canMove);
+  if (hasCudaStarted(own) && !survives) plan.end(own);
   if (claim !== undefined && isShareable(host.gpus[gpus[0]!])) plan.makeRoom(gpus[0]!, claim);
   else for (const gpu of gpus) plan.clear(gpu);
   if (!survives) plan.steps.push({ kind: 'load', of: own });
@@ -106,14 +112,14 @@ export function planHandover<P extends GpuProcess>(
  * waited for. Of two waiting cells that cannot be parked, one thus fails and frees the other.
  */
 export function isWorthQueuing<P extends GpuProcess>(
-  host: GpuHost<P>,
+  host: HandoverHost<P>,
   own: P,
   gpu: number,
   needMb: number,
   hasQueued: boolean,
 ): boolean {
   const cells = host.processes.filter(
-    (each) => each !== own && occupies(each, gpu) && (each.claim !== undefined || each.isBusy),
+    (each) => each !== own && occupiesGpu(each, gpu) && (each.claim !== undefined || each.isBusy),
   );
   if (!cells.some(({ claim }) => !hasQueued || claim !== undefined)) return false;
   const processes = host.processes.filter((each) => !cells.includes(each));
@@ -122,13 +128,13 @@ export function isWorthQueuing<P extends GpuProcess>(
 
 /** A handover while it is planned. It changes no process. */
 class HandoverBuilder<P extends GpuProcess> {
-  readonly steps: Step<P>[] = [];
+  readonly steps: HandoverStep<P>[] = [];
   readonly blockers: P[] = [];
   isShort = false;
-  readonly #host: GpuHost<P>;
+  readonly #host: HandoverHost<P>;
   readonly #own: P;
 
-  constructor(host: GpuHost<P>, own: P) {
+  constructor(host: HandoverHost<P>, own: P) {
     this.#host = host;
     this.#own = own;
   }
@@ -145,16 +151,16 @@ class HandoverBuilder<P extends GpuProcess> {
   makeRoom(gpu: number, claim: MemoryClaim): void {
     const host = this.#host;
     const { wantedMb, neededMb, minMb } = demandOf(host, this.#own, gpu, claim);
-    let freeMb = roomMb(host, gpu, this.#own);
+    let freeMb = availableGpuMb(host, gpu, this.#own);
     if (freeMb >= wantedMb) return;
-    const others = this.#remainingOn(gpu).sort(host.order ?? shared.giveWay);
+    const others = this.#remainingOn(gpu).sort(host.order ?? sharedPolicy.giveWay);
     for (const other of others) if (freeMb < wantedMb) freeMb += this.#trim(other);
     const restMb = (other: P): number => occupiedMb(other) - this.#trimmedMb(other);
     const budgetMb = host.parkedBudgetMb - this.#swapReserveMb();
     for (const other of others)
       if (freeMb < wantedMb && this.#evict(other, budgetMb, false)) freeMb += restMb(other);
     // A healthy process ends only for memory that the cell is known to need.
-    for (const other of others.sort(byLoss))
+    for (const other of others.sort(byTerminationLoss))
       if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
         freeMb += restMb(other);
     if (freeMb >= neededMb) return;
@@ -191,8 +197,8 @@ class HandoverBuilder<P extends GpuProcess> {
     const isEndable = (each: P): boolean => mayEnd && !each.isBusy && each !== this.#own;
     const parked = this.#parked();
     const trimmedMb = [proc, ...parked].reduce((sum, each) => sum + this.#trimmedMb(each), 0);
-    const displaced = displacedBy(proc, parked, budgetMb + trimmedMb, isEndable);
-    const way = wayOut(proc, displaced !== undefined);
+    const displaced = parkedProcessesToEnd(proc, parked, budgetMb + trimmedMb, isEndable);
+    const way = evictionMethod(proc, displaced !== undefined);
     if (way === 'park') {
       for (const each of displaced!) this.end(each);
       for (const kind of TO_PARK) this.steps.push({ kind, of: proc });
@@ -205,7 +211,7 @@ class HandoverBuilder<P extends GpuProcess> {
     return this.#host.processes.filter(
       (each) =>
         each !== this.#own &&
-        occupies(each, gpu) &&
+        occupiesGpu(each, gpu) &&
         !this.#leaves(each) &&
         !this.blockers.includes(each),
     );
@@ -222,7 +228,7 @@ class HandoverBuilder<P extends GpuProcess> {
     return this.#has('park', proc) || this.#has('end', proc);
   }
 
-  #has(kind: StepKind, proc: P): boolean {
+  #has(kind: HandoverStepKind, proc: P): boolean {
     return this.steps.some((step) => step.of === proc && step.kind === kind);
   }
 }

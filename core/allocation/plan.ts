@@ -1,83 +1,89 @@
-import { sharesGpu } from '../gpus/choice.ts';
+import { sharesGpu } from '../gpus/gpu-choice.ts';
 import type { Execution } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { processInContainer } from '../state/gpu.ts';
 import { canShare } from '../state/host.ts';
-import { type Plan, WAIT, type Wait } from '../state/plan.ts';
-import { isUsable } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { type Candidate, candidatesOfCell } from './candidates.ts';
-import { isFreeFor } from './free-gpu.ts';
+import { CELL_WAITS, type CellPlan, type CellWait } from '../state/plan.ts';
+import { canKernelRunCell } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { gpuCandidatesForCell, type PlacementCandidate } from './candidates.ts';
+import { isGpuFreeForMove } from './free-gpu.ts';
 import { planHandover } from './handover.ts';
-import { gpuHostOf, hostWithout } from './host-view.ts';
-import { offerAt } from './offers.ts';
+import { handoverHostOf, hostWithoutVictims } from './host-view.ts';
+import { offerForCandidate } from './offers.ts';
 import { planSharedGpu } from './shared-gpus.ts';
 import {
-  isOpen,
+  isHostUpAndResponsive,
   planWholeGpus,
   planWholeGpusAt,
-  wholeCandidates,
+  wholeGpuCandidates,
   wholeGpusFit,
 } from './whole-gpus.ts';
 
 /** Decides where a waiting cell can run. Nothing here changes the state or sets a timer. */
 
-export function planFor(state: State, cell: Execution): Plan | Wait {
+export function planFor(state: SchedulerState, cell: Execution): CellPlan | CellWait {
   if (cell.state === 'suspended' && !mayResume(state, cell))
-    return cell.isOverQuota ? WAIT.quota : WAIT.paused;
+    return cell.isOverQuota ? CELL_WAITS.quota : CELL_WAITS.paused;
   const candidates = sharesGpu(state, cell) ? sharedPlaces(state, cell) : undefined;
   return candidates?.length ? planSharedGpu(state, cell, candidates) : planWholeGpus(state, cell);
 }
 
 /** The places that `planFor` chooses among, on the hosts that take new work. */
-export function candidatesFor(state: State, cell: Execution): Candidate[] {
+export function placementCandidates(state: SchedulerState, cell: Execution): PlacementCandidate[] {
   const isSuspended = cell.state === 'suspended';
-  if (isSuspended ? !mayResume(state, cell) : !isUsable(state.sessions[cell.session]!)) return [];
+  if (isSuspended ? !mayResume(state, cell) : !canKernelRunCell(state.sessions[cell.session]!))
+    return [];
   const shared = sharesGpu(state, cell) ? sharedPlaces(state, cell) : [];
-  const all = shared.length > 0 ? shared : wholeCandidates(state, cell);
-  return all.filter(({ host }) => isOpen(host));
+  const all = shared.length > 0 ? shared : wholeGpuCandidates(state, cell);
+  return all.filter(({ host }) => isHostUpAndResponsive(host));
 }
 
 /**
  * The shared GPUs that the cell may use. If the user was advised to run the cell again on a free
  * GPU, only free GPUs are returned, as long as any exist.
  */
-function sharedPlaces(state: State, cell: Execution): Candidate[] {
-  const all = candidatesOfCell(state, cell);
+function sharedPlaces(state: SchedulerState, cell: Execution): PlacementCandidate[] {
+  const all = gpuCandidatesForCell(state, cell);
   if (!cell.sharing!.leavesGpu || cell.state === 'suspended') return all;
-  const free = all.filter((each) => isFreeFor(state, cell, each));
+  const free = all.filter((each) => isGpuFreeForMove(state, cell, each));
   return free.length > 0 ? free : all;
 }
 
 /** The plan for one place, as if the running cells `without` had been suspended. */
-export function planAt(
-  state: State,
+export function planAtCandidate(
+  state: SchedulerState,
   cell: Execution,
-  place: Candidate,
+  place: PlacementCandidate,
   without: readonly Execution[],
-): Plan | undefined {
-  const trial = placeWithout(state, place, without);
+): CellPlan | undefined {
+  const trial = candidateWithoutVictims(state, place, without);
   if (place.gpu === -1) return planWholeGpusAt(state, cell, trial);
-  const offer = offerAt(state, cell, trial);
+  const offer = offerForCandidate(state, cell, trial);
   return offer.readyAt <= state.now ? offer.plan : undefined;
 }
 
 /**
  * Returns the candidate with a copy of its host on which the running cells `without` are suspended.
  */
-export function placeWithout(
-  state: State,
-  place: Candidate,
+export function candidateWithoutVictims(
+  state: SchedulerState,
+  place: PlacementCandidate,
   without: readonly Execution[],
-): Candidate {
-  const host = hostWithout(state, place.host, without, place.gpu === -1);
-  return { ...place, host, proc: processIn(host, place.proc.container) ?? place.proc };
+): PlacementCandidate {
+  const host = hostWithoutVictims(state, place.host, without, place.gpu === -1);
+  return { ...place, host, proc: processInContainer(host, place.proc.container) ?? place.proc };
 }
 
 /** Whether a stored plan still fits. The policy and the cell's rank are not asked again. */
-export function hasCapacity(state: State, cell: Execution, place: Candidate, plan: Plan): boolean {
+export function planStillFits(
+  state: SchedulerState,
+  cell: Execution,
+  place: PlacementCandidate,
+  plan: CellPlan,
+): boolean {
   if (plan.claim === undefined) return wholeGpusFit(state, cell, place, plan.devices);
   const { host, gpu, proc } = place;
-  const { blockers } = planHandover(gpuHostOf(state, host), proc, [gpu], plan.claim);
+  const { blockers } = planHandover(handoverHostOf(state, host), proc, [gpu], plan.claim);
   return canShare(host, gpu) && blockers.length === 0;
 }
 
@@ -85,6 +91,9 @@ export function hasCapacity(state: State, cell: Execution, place: Candidate, pla
  * Whether a suspended cell may try to resume: its host's last refusal has expired, it is within its
  * quota, and the host is not suspected of failure. Draining the host does not prevent it.
  */
-function mayResume({ now, hosts }: State, { turn, isOverQuota, ranOn }: Execution): boolean {
+function mayResume(
+  { now, hosts }: SchedulerState,
+  { turn, isOverQuota, ranOn }: Execution,
+): boolean {
   return now >= turn!.refusedUntil && !isOverQuota && !hosts[ranOn]!.isSuspect;
 }

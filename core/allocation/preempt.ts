@@ -1,25 +1,29 @@
-import { priorityOf, standingOf } from '../fair-share/ranks.ts';
-import { type Consent, givesWayAtOnce, verdictFor } from '../fair-share/time-slices.ts';
-import { awaitedGpus } from '../gpus/choice.ts';
-import { returningMb, roomToSuspendMb } from '../gpus/parking.ts';
+import { priorityOf, weightedUsageOf } from '../fair-share/ranks.ts';
+import {
+  isPreemptibleAtOnce,
+  preemptionVerdictFor,
+  type WeakestUsefulVerdict,
+} from '../fair-share/time-slices.ts';
+import { awaitedGpus } from '../gpus/gpu-choice.ts';
+import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking.ts';
 import { minBy } from '../min-by.ts';
-import { type Execution, holdsGpus, servedMs } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { activeRunMs, type Execution, holdsGpus } from '../state/execution.ts';
+import { processInContainer } from '../state/gpu.ts';
 import { ANY_GPU } from '../state/gpu-types.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
-import { reservedAgainst } from '../state/nominations.ts';
-import type { Plan } from '../state/plan.ts';
-import { URGENCY } from '../state/share.ts';
-import type { State } from '../state/state.ts';
-import { type Candidate, suspendedOn } from './candidates.ts';
-import { reachable } from './offers.ts';
-import { planAt } from './plan.ts';
-import { awaitsLastExecutor, boundGpus } from './whole-gpus.ts';
+import { gpusReservedForOthers } from '../state/nominations.ts';
+import type { CellPlan } from '../state/plan.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { URGENCY } from '../state/user-share.ts';
+import { countSuspendedOnGpu, type PlacementCandidate } from './candidates.ts';
+import { eligibleCandidates } from './offers.ts';
+import { planAtCandidate } from './plan.ts';
+import { awaitsLastExecutor, requiredGpuBits } from './whole-gpus.ts';
 
 /** Finds running cells whose suspension gives a waiting cell a plan. Changes nothing. */
 
 export interface Preemption {
-  readonly plan: Plan;
+  readonly plan: CellPlan;
   readonly victims: readonly Execution[];
   /** bit set of the GPUs to reserve until the plan is committed */
   readonly gpus: number;
@@ -34,13 +38,13 @@ const HARM = 2;
 
 /** The cheapest preemption in any place. `consent` is the weakest verdict that is of use. */
 export function findPreemption(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  places: readonly Candidate[],
-  consent: Consent,
+  places: readonly PlacementCandidate[],
+  consent: WeakestUsefulVerdict,
 ): Preemption | undefined {
   let best: { found: Preemption; cost: number[] } | undefined;
-  for (const place of worthTrying(state, cell, places)) {
+  for (const place of preemptionCandidates(state, cell, places)) {
     const isDue = best?.found.isDue;
     if (isDue && minHarmAt(state, cell, place) > best!.cost[HARM]!) continue;
     const found = preemptionAt(state, cell, place, isDue ? 'now' : consent);
@@ -52,42 +56,42 @@ export function findPreemption(
 }
 
 /** Leaves out the places that are reserved, and those to which the cell would not move yet. */
-export function worthTrying(
-  state: State,
+export function preemptionCandidates(
+  state: SchedulerState,
   cell: Execution,
-  places: readonly Candidate[],
-): Candidate[] {
+  places: readonly PlacementCandidate[],
+): PlacementCandidate[] {
   // Two cells that gather whole GPUs on one host could deadlock, so any reservation closes it.
-  const isFree = (place: Candidate): boolean =>
-    (reservedAgainst(state, place.host, cell) & gpuBits(place)) === 0;
-  if (places[0]?.gpu !== -1) return reachable(state, cell, places).filter(isFree);
+  const isFree = (place: PlacementCandidate): boolean =>
+    (gpusReservedForOthers(state, place.host, cell) & gpuBits(place)) === 0;
+  if (places[0]?.gpu !== -1) return eligibleCandidates(state, cell, places).filter(isFree);
   if (cell.state === 'suspended' || !awaitsLastExecutor(state, cell)) return places.filter(isFree);
   return places.filter((each) => effortAt(state, cell, each) === 0 && isFree(each));
 }
 
 /** The GPUs of the place's host on which the cell could run, as a bit set. */
-function gpuBits({ gpu }: Candidate): number {
+function gpuBits({ gpu }: PlacementCandidate): number {
   return gpu === -1 ? ANY_GPU : 1 << gpu;
 }
 
-export function runsAt(cell: Execution, place: Candidate): boolean {
+export function runsOnCandidate(cell: Execution, place: PlacementCandidate): boolean {
   return holdsGpus(cell) && (devicesOf(cell) & gpuBits(place)) !== 0;
 }
 
 /** A preemption in one place: with victims that must leave now if possible, or else in advance. */
 function preemptionAt(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  place: Candidate,
-  consent: Consent,
+  place: PlacementCandidate,
+  consent: WeakestUsefulVerdict,
 ): Preemption | undefined {
-  const needed = place.gpu === -1 ? boundGpus(state, cell, place) : 1 << place.gpu;
+  const needed = place.gpu === -1 ? requiredGpuBits(state, cell, place) : 1 << place.gpu;
   const isOnNeeded = (each: Execution): number => Number((devicesOf(each) & needed) !== 0);
   const willing: Execution[] = [];
   const due: Execution[] = [];
   for (const each of state.runs!.on(place.host.id)) {
-    if (!runsAt(each, place)) continue;
-    const verdict = verdictFor(state, each, cell, consent);
+    if (!runsOnCandidate(each, place)) continue;
+    const verdict = preemptionVerdictFor(state, each, cell, consent);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
   }
@@ -100,7 +104,7 @@ function preemptionAt(
   };
 
   const now = fewestVictims(state, cell, place, due.sort(order));
-  if (now !== undefined && fitIntoHostMemory(state, cell, place.host, now.victims))
+  if (now !== undefined && victimsFitHostMemory(state, cell, place.host, now.victims))
     return reserve(now, true);
 
   if (consent !== 'later') return undefined;
@@ -121,23 +125,23 @@ function preemptionAt(
  * them, then drops each victim that turns out to be unnecessary. Undefined if it never fits.
  */
 export function fewestVictims(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  place: Candidate,
+  place: PlacementCandidate,
   cells: readonly Execution[],
 ): Trial | undefined {
   const isWhole = place.gpu === -1;
   const lacking = isWhole ? lackingGpuMillis(cell, place.host) : 0;
-  const taken = isWhole ? takenFrom(cell, place.host) : 0;
-  const planWithout = (victims: readonly Execution[]): Plan | undefined => {
+  const taken = isWhole ? resumeGpusTakenByOthers(cell, place.host) : 0;
+  const planWithout = (victims: readonly Execution[]): CellPlan | undefined => {
     const freed = victims.reduce((sum, each) => sum + freedGpuMillis(each), 0);
     const gpus = victims.reduce((bits, each) => bits | devicesOf(each), 0);
     return freed < lacking || (taken & ~gpus) !== 0
       ? undefined
-      : planAt(state, cell, place, victims);
+      : planAtCandidate(state, cell, place, victims);
   };
   let victims: Execution[] = [];
-  let plan: Plan | undefined;
+  let plan: CellPlan | undefined;
   for (const each of cells) {
     victims.push(each);
     plan = planWithout(victims);
@@ -158,7 +162,7 @@ export function lackingGpuMillis({ need }: Execution, host: Host): number {
 }
 
 /** The whole GPUs on which a suspended cell must resume and that others have, as a bit set. */
-export function takenFrom({ state, need, turn }: Execution, host: Host): number {
+export function resumeGpusTakenByOthers({ state, need, turn }: Execution, host: Host): number {
   if (state !== 'suspended' || need.gpuMillis < 1000) return 0;
   return turn!.pause!.devices & ~(host.freeDevices | host.heldDevices);
 }
@@ -171,8 +175,8 @@ export function freedGpuMillis({ claim, need }: Execution): number {
  * Whether the host can park all victims, and the cells that it is suspending already. It would
  * refuse the last one, after the others had been suspended for nothing.
  */
-export function fitIntoHostMemory(
-  state: State,
+export function victimsFitHostMemory(
+  state: SchedulerState,
   cell: Execution,
   host: Host,
   victims: readonly Execution[],
@@ -182,20 +186,20 @@ export function fitIntoHostMemory(
     .filter((each) => each.state === 'suspending' || victims.includes(each));
   if (leaving.length < 2 || victims.every((each) => each.state === 'suspending')) return true;
   const sizeMb = ({ container, turn }: Execution): number =>
-    Math.max(turn!.usedMb, processIn(host, container)?.keptMb ?? 0);
+    Math.max(turn!.usedMb, processInContainer(host, container)?.keptMb ?? 0);
   return (
     leaving.reduce((sum, each) => sum + sizeMb(each), 0) <=
-    roomToSuspendMb(state, host) + returningMb(host, cell)
+    hostMbForSuspension(state, host) + mbFreedOnResume(host, cell)
   );
 }
 
 /** The order in which running cells are suspended: those of the heaviest users first. */
-function bySacrifice(state: State, a: Execution, b: Execution): number {
+function bySacrifice(state: SchedulerState, a: Execution, b: Execution): number {
   return (
     Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
-    Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
+    Number(isPreemptibleAtOnce(b)) - Number(isPreemptibleAtOnce(a)) ||
     priorityOf(state, a) - priorityOf(state, b) ||
-    standingOf(state, b) - standingOf(state, a) ||
+    weightedUsageOf(state, b) - weightedUsageOf(state, a) ||
     a.id - b.id
   );
 }
@@ -207,16 +211,17 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
  * that waits for the GPU, because the victims then stay suspended for longer.
  */
 function costOf(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  place: Candidate,
+  place: PlacementCandidate,
   { victims, isDue }: Preemption,
 ): number[] {
   const harmed = victims.filter((each) => harmOf(state, each) > 0);
   const harm = harmed.reduce((sum, each) => sum + harmOf(state, each), 0);
   const effort = effortAt(state, cell, place);
   const isAwaited = (awaitedGpus(state, place.host) & gpuBits(place)) !== 0;
-  const inLine = place.gpu === -1 ? Number(isAwaited) : suspendedOn(state, place.host, place.gpu);
+  const inLine =
+    place.gpu === -1 ? Number(isAwaited) : countSuspendedOnGpu(state, place.host, place.gpu);
   return [
     Number(!isDue),
     Number(harmed.length > 0),
@@ -224,12 +229,16 @@ function costOf(
     effort,
     harmed.reduce((sum, { need }) => sum + need.gpuMillis, 0),
     Number(isAwaited),
-    -Math.min(Number.MAX_VALUE, ...harmed.map((each) => standingOf(state, each))),
+    -Math.min(Number.MAX_VALUE, ...harmed.map((each) => weightedUsageOf(state, each))),
   ];
 }
 
 /** 0 if the cell's process is ready there, 1 if it must load its state, 2 if it must migrate. */
-function effortAt({ sessions }: State, cell: Execution, { replica, isMove }: Candidate): number {
+function effortAt(
+  { sessions }: SchedulerState,
+  cell: Execution,
+  { replica, isMove }: PlacementCandidate,
+): number {
   if (cell.state === 'suspended') return 0;
   if (replica === -1) return 2;
   return Number(isMove || replica !== sessions[cell.session]!.lastReplica);
@@ -240,13 +249,13 @@ function effortAt({ sessions }: State, cell: Execution, { replica, isMove }: Can
  * it has run. The cell would alternate with the waiting cell until either ends, and the longer a
  * cell has run, the longer it is likely to go on.
  */
-function harmOf(state: State, victim: Execution): number {
-  if (givesWayAtOnce(victim) || victim.state === 'suspending') return 0;
-  return 31 - Math.clz32(2 + servedMs(state, victim) / 60_000);
+function harmOf(state: SchedulerState, victim: Execution): number {
+  if (isPreemptibleAtOnce(victim) || victim.state === 'suspending') return 0;
+  return 31 - Math.clz32(2 + activeRunMs(state, victim) / 60_000);
 }
 
 /** A cheap lower bound on the harm in this place, so that most hosts need no trial. */
-function minHarmAt(state: State, cell: Execution, place: Candidate): number {
+function minHarmAt(state: SchedulerState, cell: Execution, place: PlacementCandidate): number {
   const lacking = place.gpu === -1 ? lackingGpuMillis(cell, place.host) : 0;
   if (lacking <= 0) return 0;
   let min = Number.POSITIVE_INFINITY;

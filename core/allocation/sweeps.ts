@@ -1,8 +1,8 @@
 import { type Execution, isUnderWay } from '../state/execution.ts';
-import { hasCuda, processIn } from '../state/gpu.ts';
+import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import { userOf } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { fairShareUserOf } from '../state/user-share.ts';
 
 /** Paces jobs on shared GPUs. Nobody repeats a failed job, so a sweep measures before it adds one. */
 
@@ -14,7 +14,10 @@ export const MAX_MEASURING_MS = 600_000;
 export const MAX_JOBS_PER_GPU = 4;
 
 /** The memory of the largest job of the same sweep that is under way; 0 if none has any. */
-export function sweepMb({ executions, hosts }: State, { sharing }: Execution): number {
+export function largestSweepJobMb(
+  { executions, hosts }: SchedulerState,
+  { sharing }: Execution,
+): number {
   const sweep = sharing?.sweep;
   if (sweep === undefined) return 0;
   const siblings = executions.slots.filter(
@@ -22,22 +25,27 @@ export function sweepMb({ executions, hosts }: State, { sharing }: Execution): n
   );
   return Math.max(
     0,
-    ...siblings.map((each) => processIn(hosts[each.ranOn]!, each.container)?.keptMb ?? 0),
+    ...siblings.map((each) => processInContainer(hosts[each.ranOn]!, each.container)?.keptMb ?? 0),
   );
 }
 
 /** When the job may join its user's jobs on this GPU; Infinity while there are too many. */
-export function sweepReadyAt(state: State, job: Execution, host: Host, gpu: number): number {
+export function sweepReadyAt(
+  state: SchedulerState,
+  job: Execution,
+  host: Host,
+  gpu: number,
+): number {
   const sweep = job.sharing?.sweep;
   if (sweep === undefined || job.state === 'suspended') return state.now;
-  const user = userOf(state.sessions[job.session]!);
+  const user = fairShareUserOf(state.sessions[job.session]!);
   const jobs = state
     .runs!.on(host.id)
     .filter(
       (each) =>
         each.sharing?.sweep !== undefined &&
         each.sharedDevice === gpu &&
-        userOf(state.sessions[each.session]!) === user,
+        fairShareUserOf(state.sessions[each.session]!) === user,
     );
   if (jobs.length >= MAX_JOBS_PER_GPU) return Infinity;
   const siblings = jobs.filter(({ sharing }) => sharing?.sweep === sweep);
@@ -45,7 +53,7 @@ export function sweepReadyAt(state: State, job: Execution, host: Host, gpu: numb
 }
 
 function measuredAt(host: Host, { container, executedAt }: Execution): number {
-  const proc = processIn(host, container);
-  const steadyAt = hasCuda(proc) ? (proc!.grewAt ?? executedAt) + STEADY_MS : Infinity;
+  const proc = processInContainer(host, container);
+  const steadyAt = hasCudaStarted(proc) ? (proc!.grewAt ?? executedAt) + STEADY_MS : Infinity;
   return Math.min(steadyAt, executedAt + MAX_MEASURING_MS);
 }

@@ -1,13 +1,13 @@
-import { roomMb, withMarginMb } from '../gpus/booking.ts';
-import { reloadMs, saversOn, swapMs } from '../gpus/costs.ts';
+import { availableGpuMb, withMarginMb } from '../gpus/booking.ts';
+import { countSavingProcesses, parkAndRestoreMs, reloadMs } from '../gpus/costs.ts';
 import type { Execution } from '../state/execution.ts';
-import { type Crowd, hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import { type HostCrowding, hasCudaStarted, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { gpuUseOf } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
-import type { Handover } from './handover.ts';
-import { gpuHostOf } from './host-view.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { cellsOnGpu, expectedRemainingMs, type PlacementCandidate } from './candidates.ts';
+import type { HandoverPlan } from './handover.ts';
+import { handoverHostOf } from './host-view.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
 
@@ -22,7 +22,7 @@ const USUAL_SAVERS = 3;
 /** Host memory is kept free for this many processes: one that swaps, and one that is suspended. */
 const RESERVED_PROCESSES = 2;
 
-export function waitingSince({ now }: State, cell: Execution): number {
+export function waitingSince({ now }: SchedulerState, cell: Execution): number {
   return cell.waitingSince === -1 ? now : cell.waitingSince;
 }
 
@@ -30,22 +30,22 @@ export function waitingSince({ now }: State, cell: Execution): number {
  * When the cell may evict the processes in its way. A notebook keeps its GPU for queued cells. A
  * process in use is not ended for a newcomer, or while a running cell may free memory sooner.
  */
-export function evictionAt(
-  state: State,
+export function evictionAllowedAt(
+  state: SchedulerState,
   cell: Execution,
-  place: Candidate,
-  { steps }: Handover<TrackedProcess>,
+  place: PlacementCandidate,
+  { steps }: HandoverPlan<TrackedProcess>,
 ): number {
   const { host, proc } = place;
   let at = state.now;
   for (const { kind, of } of steps) {
     if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
-    const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
+    const costMs = kind === 'park' ? parkAndRestoreMs(state, of) : reloadMs(state, of);
     const contention = kind === 'end' ? contentionOn(state, host) : 1;
     const patienceMs = contention * TURN_SWAPS * costMs;
     let sparedUntil = -Infinity;
     if (kind === 'end')
-      sparedUntil = hasCuda(proc) ? shortCellsUntil(state, place, patienceMs) : Infinity;
+      sparedUntil = hasCudaStarted(proc) ? shortCellsUntil(state, place, patienceMs) : Infinity;
     const since =
       sparedUntil === Infinity ? inLineSince(state, cell, host) : waitingSince(state, cell);
     const idleAt =
@@ -61,8 +61,14 @@ export function evictionAt(
  * Until when some cell on the GPU is still expected to end within `withinMs`. A suspended cell
  * counts too, even for its own turn: ending a notebook in use costs more than a short cell gains.
  */
-function shortCellsUntil(state: State, { host, gpu }: Candidate, withinMs: number): number {
-  const short = cellsOn(state, host, gpu).filter((each) => expectedMs(state, each) < withinMs);
+function shortCellsUntil(
+  state: SchedulerState,
+  { host, gpu }: PlacementCandidate,
+  withinMs: number,
+): number {
+  const short = cellsOnGpu(state, host, gpu).filter(
+    (each) => expectedRemainingMs(state, each) < withinMs,
+  );
   return Math.max(...short.map(({ executedAt }) => Math.ceil(executedAt + withinMs)));
 }
 
@@ -71,13 +77,13 @@ function shortCellsUntil(state: State, { host, gpu }: Candidate, withinMs: numbe
  * parking, each further one pushes another out to the disk. Such newcomers enter one at a time and
  * far apart. Returns when to try this cell again, or undefined if the host is not that full.
  */
-export function overflowAt(
-  state: State,
+export function admissionAt(
+  state: SchedulerState,
   cell: Execution,
-  candidate: Candidate,
+  candidate: PlacementCandidate,
 ): number | undefined {
   const { proc } = candidate;
-  if (hasCuda(proc) || cell.state === 'suspended') return undefined;
+  if (hasCudaStarted(proc) || cell.state === 'suspended') return undefined;
   // Suspending a cell makes a host no emptier, so a trial copy of the host does not count.
   const host = state.hosts[candidate.host.id]!;
   if (!state.crowds.has(host)) state.crowds.set(host, crowdOn(state, host));
@@ -94,15 +100,16 @@ export function overflowAt(
 }
 
 /** The factor by which the waits before ending a process grow, because many saves share one disk. */
-function contentionOn(state: State, host: Host): number {
-  return Math.max(1, saversOn(state, host) / USUAL_SAVERS);
+function contentionOn(state: SchedulerState, host: Host): number {
+  return Math.max(1, countSavingProcesses(state, host) / USUAL_SAVERS);
 }
 
-function crowdOn(state: State, host: Host): Crowd | undefined {
+function crowdOn(state: SchedulerState, host: Host): HostCrowding | undefined {
   const contention = contentionOn(state, host);
   const inUse = host.processes.filter(
     (each) =>
-      (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each, contention) > state.now,
+      (hasCudaStarted(each) || each.claim !== undefined) &&
+      unusedAt(state, each, contention) > state.now,
   );
   const typical = typicalOf(inUse);
   if (typical === undefined || typical.keptMb === 0) return undefined;
@@ -116,28 +123,28 @@ function crowdOn(state: State, host: Host): Crowd | undefined {
   };
 }
 
-function sizeMb({ memory, sessions }: State, proc: TrackedProcess): number {
+function sizeMb({ memory, sessions }: SchedulerState, proc: TrackedProcess): number {
   return proc.keptMb || memory.sizeMb(gpuUseOf(sessions[proc.session]!));
 }
 
 /** Each newcomer that pushes a notebook out of the host restarts the wait of the others. */
-function inLineSince(state: State, cell: Execution, { overflowedAt = 0 }: Host): number {
+function inLineSince(state: SchedulerState, cell: Execution, { overflowedAt = 0 }: Host): number {
   return Math.max(waitingSince(state, cell), overflowedAt);
 }
 
 /** The process of median size. */
 function typicalOf(processes: readonly TrackedProcess[]): TrackedProcess | undefined {
-  const known = processes.filter(hasCuda).sort((a, b) => a.keptMb - b.keptMb);
+  const known = processes.filter(hasCudaStarted).sort((a, b) => a.keptMb - b.keptMb);
   return known[Math.floor(known.length / 2)];
 }
 
 /** The memory of as many processes like this one as the host can hold, resident or parked. */
 function capacityMb(
-  state: State,
+  state: SchedulerState,
   host: Host,
   { keptMb, canPark, session }: TrackedProcess,
 ): number {
-  const parkedMb = canPark ? gpuHostOf(state, host).parkedBudgetMb : 0;
+  const parkedMb = canPark ? handoverHostOf(state, host).parkedBudgetMb : 0;
   // A small host reserves room for the swap only, so that two notebooks can still alternate.
   const reservedMb = Math.max(keptMb, Math.min(RESERVED_PROCESSES * keptMb, parkedMb / 2));
   let mb = Math.max(0, parkedMb - reservedMb);
@@ -152,7 +159,7 @@ function capacityMb(
 }
 
 /** When the notebook stops counting as in use, unless another cell comes. */
-function unusedAt(state: State, proc: TrackedProcess, contention: number): number {
+function unusedAt(state: SchedulerState, proc: TrackedProcess, contention: number): number {
   const { active, lastActiveAt } = state.sessions[proc.session]!;
   return active === -1
     ? Math.round(lastActiveAt + contention * IN_USE_RELOADS * reloadMs(state, proc))
@@ -164,8 +171,8 @@ export function uncommittedMb({
   host,
   gpu,
   proc,
-}: Pick<Candidate, 'host' | 'gpu'> & Partial<Candidate>): number {
-  let mb = roomMb(host, gpu, proc);
+}: Pick<PlacementCandidate, 'host' | 'gpu'> & Partial<PlacementCandidate>): number {
+  let mb = availableGpuMb(host, gpu, proc);
   for (const other of host.processes) {
     if (other === proc || !other.cards.includes(gpu)) continue;
     mb -= other.state === 'parked' ? other.keptMb : (other.claim?.spareMb ?? 0);

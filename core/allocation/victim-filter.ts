@@ -1,10 +1,10 @@
-import { priorityOf, standingOf } from '../fair-share/ranks.ts';
-import { givesWayAtOnce, standingAfterTurn } from '../fair-share/time-slices.ts';
+import { priorityOf, weightedUsageOf } from '../fair-share/ranks.ts';
+import { isPreemptibleAtOnce, weightedUsageAfterSlice } from '../fair-share/time-slices.ts';
 import { type Execution, holdsGpus } from '../state/execution.ts';
 import { devicesOf, type Host } from '../state/host.ts';
-import { URGENCY } from '../state/share.ts';
-import type { State } from '../state/state.ts';
-import { freedGpuMillis, lackingGpuMillis, takenFrom } from './preempt.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { URGENCY } from '../state/user-share.ts';
+import { freedGpuMillis, lackingGpuMillis, resumeGpusTakenByOthers } from './preempt.ts';
 
 interface Holder {
   readonly devices: number;
@@ -16,14 +16,15 @@ interface Holder {
 
 /**
  * Rules out the hosts on which a waiting cell does not outrank enough running cells. On a crowded
- * cluster that is nearly every host, and `verdictFor` would take most of the time to say so.
- * An instance is valid until the state changes, apart from the hosts that it is told to `forget`.
+ * cluster that is nearly every host, and `preemptionVerdictFor` would take most of the time to say
+ * so. An instance is valid until the state changes, apart from the hosts that it is told to
+ * `forget`.
  */
 export class VictimFilter {
-  readonly #state: State;
+  readonly #state: SchedulerState;
   readonly #holders: (readonly Holder[] | undefined)[] = [];
 
-  constructor(state: State) {
+  constructor(state: SchedulerState) {
     this.#state = state;
   }
 
@@ -31,7 +32,7 @@ export class VictimFilter {
   mayPreempt(cell: Execution): boolean {
     if (cell.turn!.urgency <= URGENCY.fresh) return true;
     const { hosts, up } = this.#state;
-    const standing = standingAfterTurn(this.#state, cell);
+    const standing = weightedUsageAfterSlice(this.#state, cell);
     if (cell.state === 'suspended') return this.#suffices(cell, standing, hosts[cell.ranOn]!);
     for (const id of up) if (this.#suffices(cell, standing, hosts[id]!)) return true;
     return false;
@@ -51,7 +52,7 @@ export class VictimFilter {
       gpuMillis += holder.gpuMillis;
     }
     if (gpuMillis === 0 || gpuMillis < lackingGpuMillis(cell, host)) return false;
-    return (takenFrom(cell, host) & ~devices) === 0;
+    return (resumeGpusTakenByOthers(cell, host) & ~devices) === 0;
   }
 
   #holdersOn(host: Host): Holder[] {
@@ -59,12 +60,13 @@ export class VictimFilter {
     const holders: Holder[] = [];
     for (const each of state.runs!.on(host.id)) {
       if (!holdsGpus(each)) continue;
-      const isUnranked = each.state === 'suspending' || givesWayAtOnce(each) || each.turn!.isJob;
+      const isUnranked =
+        each.state === 'suspending' || isPreemptibleAtOnce(each) || each.turn!.isJob;
       holders.push({
         devices: devicesOf(each),
         gpuMillis: freedGpuMillis(each),
         priority: priorityOf(state, each),
-        standing: isUnranked ? Number.POSITIVE_INFINITY : standingOf(state, each),
+        standing: isUnranked ? Number.POSITIVE_INFINITY : weightedUsageOf(state, each),
       });
     }
     return holders;

@@ -1,24 +1,34 @@
-import { objectionTo } from '../fair-share/time-slices.ts';
-import { shutOut } from '../gpus/own-gpu.ts';
-import { stuckGpus } from '../gpus/stuck.ts';
+import { preemptionObjection } from '../fair-share/time-slices.ts';
+import { processBlockedFromItsGpus } from '../gpus/own-gpu.ts';
+import { countOthersStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minBy } from '../min-by.ts';
-import { type Execution, isDeferred } from '../state/execution.ts';
+import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
 import { devicesOf } from '../state/host.ts';
-import { reservedAgainst } from '../state/nominations.ts';
-import { OBJECTIONS, type Objection, WAIT, type WaitReport } from '../state/plan.ts';
-import { mayPreempt, type State } from '../state/state.ts';
-import type { Candidate } from './candidates.ts';
-import { offerAt } from './offers.ts';
-import { candidatesFor, placeWithout, planFor } from './plan.ts';
-import { fewestVictims, fitIntoHostMemory, runsAt, worthTrying } from './preempt.ts';
+import { gpusReservedForOthers } from '../state/nominations.ts';
+import {
+  CELL_WAITS,
+  PREEMPTION_OBJECTIONS,
+  type PreemptionObjection,
+  type WaitReport,
+} from '../state/plan.ts';
+import { mayPreempt, type SchedulerState } from '../state/state.ts';
+import type { PlacementCandidate } from './candidates.ts';
+import { offerForCandidate } from './offers.ts';
+import { candidateWithoutVictims, placementCandidates, planFor } from './plan.ts';
+import {
+  fewestVictims,
+  preemptionCandidates,
+  runsOnCandidate,
+  victimsFitHostMemory,
+} from './preempt.ts';
 
 /** Asks the planner why a cell is waiting, in order to tell users. Does not change the state. */
-export function reportWait(state: State, cell: Execution): WaitReport {
+export function buildWaitReport(state: SchedulerState, cell: Execution): WaitReport {
   if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
-  const wait = isDeferred(cell) ? WAIT.policy : planFor(state, cell);
+  const wait = isDeferredByPolicy(cell) ? CELL_WAITS.policy : planFor(state, cell);
   if (wait.kind === 'plan') return { cause: 'in-line' };
   if (wait.reason !== 'memory' && wait.cause !== 'no-gpus') return wait;
-  const places = candidatesFor(state, cell);
+  const places = placementCandidates(state, cell);
   const objection = objectionAmong(state, cell, places);
   if (wait.reason === 'memory') {
     const { cause, shortage } = wait;
@@ -29,19 +39,23 @@ export function reportWait(state: State, cell: Execution): WaitReport {
     if (objection !== undefined) return { ...report, objection };
     // The cell might not start even if all running cells were suspended. In that case, report the
     // obstacle that would remain.
-    const rest = offerAt(state, cell, placeWithout(state, place, runningAt(state, place)));
+    const rest = offerForCandidate(
+      state,
+      cell,
+      candidateWithoutVictims(state, place, runningAt(state, place)),
+    );
     return rest.readyAt > state.now ? { ...report, cause: rest.cause } : report;
   }
   const ties = tiesOf(state, cell, wait.reason === 'own-gpus');
   if (objection !== undefined) return { cause: 'no-gpus', objection, ...ties };
-  if (places.some(({ host }) => stuckGpus(host, cell.session) > 0))
+  if (places.some(({ host }) => countOthersStuckGpus(host, cell.session) > 0))
     return { cause: 'stuck', ...ties };
-  const isReserved = places.some(({ host }) => reservedAgainst(state, host, cell) !== 0);
+  const isReserved = places.some(({ host }) => gpusReservedForOthers(state, host, cell) !== 0);
   return { cause: isReserved ? 'reserved' : 'no-gpus', ...ties };
 }
 
-function runningAt({ runs }: State, place: Candidate): Execution[] {
-  return runs?.on(place.host.id).filter((each) => runsAt(each, place)) ?? [];
+function runningAt({ runs }: SchedulerState, place: PlacementCandidate): Execution[] {
+  return runs?.on(place.host.id).filter((each) => runsOnCandidate(each, place)) ?? [];
 }
 
 /**
@@ -49,34 +63,34 @@ function runningAt({ runs }: State, place: Candidate): Execution[] {
  * soonest. Undefined if suspending cells would not let the cell start anywhere.
  */
 function objectionAmong(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  places: readonly Candidate[],
-): Objection | undefined {
+  places: readonly PlacementCandidate[],
+): PreemptionObjection | undefined {
   const rankOf = (victim: Execution): number =>
-    OBJECTIONS.indexOf(
-      mayPreempt(state) ? (objectionTo(state, victim, cell) ?? 'under-way') : 'no-turns',
+    PREEMPTION_OBJECTIONS.indexOf(
+      mayPreempt(state) ? (preemptionObjection(state, victim, cell) ?? 'under-way') : 'no-turns',
     );
   if (state.runs === undefined) return state.totals.runningGpuMillis > 0 ? 'no-turns' : undefined;
-  const ranks = worthTrying(state, cell, places).flatMap((place) => {
+  const ranks = preemptionCandidates(state, cell, places).flatMap((place) => {
     const running = runningAt(state, place).sort((a, b) => rankOf(a) - rankOf(b));
     const { victims = [] } = fewestVictims(state, cell, place, running) ?? {};
     if (victims.length === 0) return [];
-    const fit = !mayPreempt(state) || fitIntoHostMemory(state, cell, place.host, victims);
-    return Math.max(fit ? 0 : OBJECTIONS.indexOf('no-ram'), ...victims.map(rankOf));
+    const fit = !mayPreempt(state) || victimsFitHostMemory(state, cell, place.host, victims);
+    return Math.max(fit ? 0 : PREEMPTION_OBJECTIONS.indexOf('no-ram'), ...victims.map(rankOf));
   });
-  return OBJECTIONS[minBy(ranks, (rank) => [rank]) ?? -1];
+  return PREEMPTION_OBJECTIONS[minBy(ranks, (rank) => [rank]) ?? -1];
 }
 
 /**
  * Whether the process that ran the kernel's previous cell ties this cell to particular GPUs; see
  * `WaitReport`.
  */
-function tiesOf(state: State, cell: Execution, awaitsProcess: boolean) {
+function tiesOf(state: SchedulerState, cell: Execution, awaitsProcess: boolean) {
   const { replicas, lastReplica, pinned } = state.sessions[cell.session]!;
   const last = replicas[lastReplica];
   if (last?.state !== 'ready') return {};
-  const own = shutOut(state, last, cell.need.gpuMillis);
+  const own = processBlockedFromItsGpus(state, last, cell.need.gpuMillis);
   const isBound = own?.canRestart === false;
   const isInUse = state.executions.slots.some(
     (each) => each.host === last.host && (devicesOf(each) & (own?.devices ?? 0)) !== 0,

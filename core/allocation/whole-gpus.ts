@@ -1,53 +1,61 @@
 import {
   awaitedGpus,
-  gpusFor,
   gpusToResume,
   isMovable,
   isSmallGpu,
-  suits,
-  takenGpus,
-} from '../gpus/choice.ts';
-import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
+  processHasEnoughGpus,
+  unavailableProcessGpus,
+  wholeGpuCount,
+} from '../gpus/gpu-choice.ts';
+import { awaitsOwnGpu, lastProcessIfReusable } from '../gpus/own-gpu.ts';
 import { newProcess } from '../gpus/processes.ts';
-import { admitsMigration, couldHold } from '../hosts/admission.ts';
-import { canBeginMove } from '../kernels/moves.ts';
+import { admitsMigration, couldHoldReplica } from '../hosts/admission.ts';
+import { canBeginMove } from '../kernels/migrations.ts';
 import type { Execution } from '../state/execution.ts';
-import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import {
+  deviceBitsOf,
+  deviceIdsInBits,
+  hasCudaStarted,
+  processInContainer,
+  type TrackedProcess,
+} from '../state/gpu.ts';
 import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import {
   type Allocations,
   countBits,
   devicesAreFree,
-  devicesServe,
+  devicesCanHold,
   type Host,
 } from '../state/host.ts';
-import { isReservedAgainst } from '../state/ledger.ts';
-import { type Plan, WAIT, type Wait } from '../state/plan.ts';
+import { CELL_WAITS, type CellPlan, type CellWait } from '../state/plan.ts';
+import { isReservedAgainst } from '../state/resource-ledger.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
-import { isAvailable } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { type Candidate, mayMigrate } from './candidates.ts';
-import { awaitsPinned, canLead, chooseExecutor } from './election.ts';
-import { survey, wayOut } from './evict.ts';
-import { displaced } from './host-view.ts';
+import { isReplicaAvailable } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { mayMigrate, type PlacementCandidate } from './candidates.ts';
+import { awaitsPinnedReplica, canReplicaRunCell, chooseExecutor } from './election.ts';
+import { computeEvictionCosts, evictionMethod } from './evict.ts';
+import { parkedToEndOnHost } from './host-view.ts';
 
 /** Plans for a cell that gets its GPUs to itself. */
 
-export function planWholeGpus(state: State, cell: Execution): Plan | Wait {
+export function planWholeGpus(state: SchedulerState, cell: Execution): CellPlan | CellWait {
   if (cell.state === 'suspended')
-    return planWholeGpusAt(state, cell, wholeCandidates(state, cell)[0]!) ?? WAIT.ownGpusTaken;
+    return (
+      planWholeGpusAt(state, cell, wholeGpuCandidates(state, cell)[0]!) ?? CELL_WAITS.ownGpusTaken
+    );
   const session = state.sessions[cell.session]!;
-  const home = homeOf(state, session, cell);
-  if (!home && awaitsLastExecutor(state, cell)) return WAIT.ownGpus;
+  const home = lastProcessIfReusable(state, session, cell);
+  if (!home && awaitsLastExecutor(state, cell)) return CELL_WAITS.ownGpus;
   const replica = home ? session.lastReplica : chooseExecutor(state, session, cell);
-  if (replica === -1) return WAIT.noGpus;
+  if (replica === -1) return CELL_WAITS.noGpus;
   const { host: id, container } = session.replicas[replica]!;
   const host = state.hosts[id]!;
   return wholePlan(host, replica, home?.devices ?? chooseGpus(state, host, container, cell));
 }
 
 /** The plan to run the cell on a host that has idle GPUs, but no replica of its kernel yet. */
-export function planMigration(state: State, cell: Execution, host: Host): Plan {
+export function planMigration(state: SchedulerState, cell: Execution, host: Host): CellPlan {
   return wholePlan(host, -1, chooseGpus(state, host, -1, cell));
 }
 
@@ -55,7 +63,7 @@ export function planMigration(state: State, cell: Execution, host: Host): Plan {
  * Chooses GPUs again for a cell whose GPUs were allocated before its replica migrated. Returns
  * undefined if a busy or stuck process occupies the best GPUs.
  */
-export function planAfterMigration(state: State, cell: Execution): Plan | undefined {
+export function planAfterMigration(state: SchedulerState, cell: Execution): CellPlan | undefined {
   const host = state.hosts[cell.host]!;
   if (!state.keepsGpus || cell.devices === 0) return wholePlan(host, cell.replica, cell.devices);
   const trial = { ...host, freeDevices: host.freeDevices | cell.devices };
@@ -68,64 +76,71 @@ export function planAfterMigration(state: State, cell: Execution): Plan | undefi
 }
 
 /** Whether the cell still waits for the process that ran its kernel's previous cell. */
-export function awaitsLastExecutor(state: State, cell: Execution): boolean {
+export function awaitsLastExecutor(state: SchedulerState, cell: Execution): boolean {
   const session = state.sessions[cell.session]!;
-  return awaitsOwnGpu(state, session, cell) || awaitsPinned(state, session, cell);
+  return awaitsOwnGpu(state, session, cell) || awaitsPinnedReplica(state, session, cell);
 }
 
 /**
  * The places where the cell could run without losing a value. A process that is bound to GPUs has
  * two: its own GPUs, and others after a restart. A suspended cell has only the GPUs that it had.
  */
-export function wholeCandidates(state: State, cell: Execution): Candidate[] {
+export function wholeGpuCandidates(state: SchedulerState, cell: Execution): PlacementCandidate[] {
   const session = state.sessions[cell.session]!;
-  const place = (replica: number, host: Host, container: number): Candidate => {
-    const proc = processIn(host, container) ?? newProcess(container, session.id);
+  const place = (replica: number, host: Host, container: number): PlacementCandidate => {
+    const proc = processInContainer(host, container) ?? newProcess(container, session.id);
     return { replica, host, gpu: -1, proc, isMove: false };
   };
   if (cell.state === 'suspended')
     return [place(cell.replica, state.hosts[cell.ranOn]!, cell.container)];
-  const candidates: Candidate[] = [];
+  const candidates: PlacementCandidate[] = [];
   for (const [index, { host: id, container }] of session.replicas.entries()) {
-    if (!isAvailable(session, index, cell.yielded)) continue;
+    if (!isReplicaAvailable(session, index, cell.yielded)) continue;
     const home = place(index, state.hosts[id]!, container);
-    const isBound = boundGpus(state, cell, home) !== 0;
+    const isBound = requiredGpuBits(state, cell, home) !== 0;
     const isTied = session.pinned || (isBound && !home.proc.canRestart);
-    if (isTied && index === session.lastReplica && isOpen(home.host)) return [home];
+    if (isTied && index === session.lastReplica && isHostUpAndResponsive(home.host)) return [home];
     candidates.push(home);
     if (isBound && home.proc.canRestart) candidates.push({ ...home, isMove: true });
   }
   if (!mayMigrate(state, session) || !canBeginMove(state, session)) return candidates;
   for (const host of state.up.map((id) => state.hosts[id]!))
-    if (couldHold(state, host, session)) candidates.push(place(-1, host, -1));
+    if (couldHoldReplica(state, host, session)) candidates.push(place(-1, host, -1));
   return candidates;
 }
 
-export function isOpen({ state, isSuspect }: Host): boolean {
+export function isHostUpAndResponsive({ state, isSuspect }: Host): boolean {
   return state === 'up' && !isSuspect;
 }
 
 /** The specific GPUs that the cell needs on the candidate's host, as a bit set; 0 for any. */
-export function boundGpus(state: State, cell: Execution, { proc, isMove }: Candidate): number {
+export function requiredGpuBits(
+  state: SchedulerState,
+  cell: Execution,
+  { proc, isMove }: PlacementCandidate,
+): number {
   if (cell.state === 'suspended') return gpusToResume(state, cell);
   const { gpuMillis } = cell.need;
   const isBound =
-    !isMove && suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
+    !isMove &&
+    processHasEnoughGpus(proc, gpuMillis) &&
+    hasCudaStarted(proc) &&
+    !isMovable(state, proc, gpuMillis);
   return isBound ? proc.devices : 0;
 }
 
 export function planWholeGpusAt(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  candidate: Candidate,
-): Plan | undefined {
+  candidate: PlacementCandidate,
+): CellPlan | undefined {
   const { host, replica, proc, isMove } = candidate;
   const session = state.sessions[cell.session]!;
   const isSuspended = cell.state === 'suspended';
   let isAdmitted: boolean;
   if (isSuspended) isAdmitted = !isReservedAgainst(state, host, cell.need, cell);
   else if (replica === -1) isAdmitted = admitsMigration(state, host, session, cell);
-  else isAdmitted = canLead(state, session, replica, cell, host);
+  else isAdmitted = canReplicaRunCell(state, session, replica, cell, host);
   if (!isAdmitted) return undefined;
   const devices = isSuspended
     ? cell.turn!.pause!.devices
@@ -137,24 +152,24 @@ export function planWholeGpusAt(
 
 /** Whether the host has free capacity for the cell on the GPUs `devices`; 0 stands for any. */
 export function wholeGpusFit(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
-  candidate: Candidate,
+  candidate: PlacementCandidate,
   devices: number,
 ): boolean {
   const { need } = cell;
   const { host, proc } = candidate;
-  const free = freeCapacity(host, gpusHeldFor(host, proc));
+  const free = freeCapacity(host, gpusHeldByProcess(host, proc));
   if (!fitsIn(need, free.idle)) return false;
-  if (devices === 0) return devicesServe(free, need.gpuMillis);
-  const bound = boundGpus(state, cell, candidate);
+  if (devices === 0) return devicesCanHold(free, need.gpuMillis);
+  const bound = requiredGpuBits(state, cell, candidate);
   if (bound !== 0 && (devices & ~bound) !== 0) return false;
   // A parked process returns to all its GPUs, even if the cell asks for fewer.
   const further = cell.state === 'suspended' || proc.state === 'parked' ? bound & ~devices : 0;
   return devicesAreFree(free, need.gpuMillis, devices) && (further & ~free.freeDevices) === 0;
 }
 
-function wholePlan({ id: host }: Host, replica: number, devices: number, isMove = false): Plan {
+function wholePlan({ id: host }: Host, replica: number, devices: number, isMove = false): CellPlan {
   return { kind: 'plan', host, replica, devices, isMove, claim: undefined, isOverflow: false };
 }
 
@@ -169,7 +184,7 @@ function freeCapacity(host: Host, held: number): Allocations {
 }
 
 /** The GPUs that count as allocated because of this process, alone or with others. */
-export function gpusHeldFor(host: Host, own: TrackedProcess | undefined): number {
+export function gpusHeldByProcess(host: Host, own: TrackedProcess | undefined): number {
   return own === undefined || own.held === 0 ? 0 : own.held | (host.heldDevices & own.devices);
 }
 
@@ -177,15 +192,15 @@ export function gpusHeldFor(host: Host, own: TrackedProcess | undefined): number
  * Chooses the devices for a cell in this container, as a bit set: those of its process, else empty
  * ones, else those whose processes have been idle longest. Returns 0 to let `allocateOn` choose.
  */
-export function chooseGpus(state: State, host: Host, container: number, cell: Execution) {
+export function chooseGpus(state: SchedulerState, host: Host, container: number, cell: Execution) {
   const { gpuMillis } = cell.need;
   if (!state.keepsGpus || gpuMillis === 0) return 0;
   const allowed = allowedGpus(state, host, cell);
-  const own = processIn(host, container);
-  const { freeDevices } = freeCapacity(host, gpusHeldFor(host, own));
-  const count = gpusFor(gpuMillis);
-  if (suits(own, gpuMillis) && takenGpus(host, own, gpuMillis) === 0) {
-    const gpus = bitsOf(own.cards, count);
+  const own = processInContainer(host, container);
+  const { freeDevices } = freeCapacity(host, gpusHeldByProcess(host, own));
+  const count = wholeGpuCount(gpuMillis);
+  if (processHasEnoughGpus(own, gpuMillis) && unavailableProcessGpus(host, own, gpuMillis) === 0) {
+    const gpus = deviceBitsOf(own.cards, count);
     const isHeld =
       ((own.state === 'parked' ? own.devices : gpus) & host.heldDevices & ~freeDevices) !== 0;
     if (!isHeld && (gpus & ~allowed) === 0) return gpus;
@@ -197,11 +212,17 @@ export function chooseGpus(state: State, host: Host, container: number, cell: Ex
   )
     return 0;
   if (countBits(freeDevices) === count) return freeDevices;
-  const { effort, turn } = survey(host.spec.gpuMillis / 1000, host.processes, (proc) => {
-    if (proc === own || !hasCuda(proc)) return 'stays';
-    return proc.isBusy ? undefined : wayOut(proc, displaced(state, host, proc) !== undefined);
-  });
-  const free = devicesIn(freeDevices & allowed);
+  const { effort, turn } = computeEvictionCosts(
+    host.spec.gpuMillis / 1000,
+    host.processes,
+    (proc) => {
+      if (proc === own || !hasCudaStarted(proc)) return 'stays';
+      return proc.isBusy
+        ? undefined
+        : evictionMethod(proc, parkedToEndOnHost(state, host, proc) !== undefined);
+    },
+  );
+  const free = deviceIdsInBits(freeDevices & allowed);
   const awaited = state.takesTurns ? awaitedGpus(state, host) : 0;
   const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
   const isSmall = (gpu: number): number => Number(isSmallGpu(host, gpu));
@@ -213,5 +234,5 @@ export function chooseGpus(state: State, host: Host, container: number, cell: Ex
       turn[a]! - turn[b]! ||
       a - b,
   );
-  return bitsOf(free, count);
+  return deviceBitsOf(free, count);
 }

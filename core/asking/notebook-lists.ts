@@ -1,18 +1,18 @@
-import type { IdleGroup } from '../policies/idle-groups.ts';
+import type { IdleNotebookGroup } from '../policies/idle-groups.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { NotebookWindow } from './windows.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { LazyNotebookView } from './lazy-views.ts';
 
-interface Group extends IdleGroup {
+interface Group extends IdleNotebookGroup {
   readonly idleSinceMs: number[];
-  readonly notebooks: NotebookWindow[];
+  readonly notebooks: LazyNotebookView[];
 }
 
 /**
  * An open notebook and its group of similar idle notebooks. `group` is undefined while it is busy.
  */
 interface Entry {
-  readonly notebook: NotebookWindow;
+  readonly notebook: LazyNotebookView;
   group: Group | undefined;
   idleSinceMs: number;
 }
@@ -24,13 +24,13 @@ interface Entry {
  */
 class NotebookLists {
   /** the open notebooks, by session number */
-  readonly open: NotebookWindow[] = [];
+  readonly open: LazyNotebookView[] = [];
   readonly idleGroups: Group[] = [];
   private readonly entries = new Map<number, Entry>();
 
-  update(state: State, session: Session): void {
+  update(state: SchedulerState, session: Session): void {
     const { id } = session;
-    const entry = this.entries.get(id) ?? this.addOpen(new NotebookWindow(state, session));
+    const entry = this.entries.get(id) ?? this.addOpen(new LazyNotebookView(state, session));
     if (entry.group !== undefined) this.leaveGroup(entry, entry.group);
     if (session.state === 'closed') {
       this.entries.delete(id);
@@ -38,7 +38,7 @@ class NotebookLists {
     } else if (session.active === -1) this.joinGroup(entry);
   }
 
-  private addOpen(notebook: NotebookWindow): Entry {
+  private addOpen(notebook: LazyNotebookView): Entry {
     const entry = { notebook, group: undefined, idleSinceMs: -1 };
     this.entries.set(notebook.session, entry);
     const before = this.open.findLastIndex(({ session }) => session < notebook.session);
@@ -91,10 +91,10 @@ function positionIn({ idleSinceMs, notebooks }: Group, entry: Entry): number {
   return low;
 }
 
-const LISTS = new WeakMap<State, NotebookLists>();
+const LISTS = new WeakMap<SchedulerState, NotebookLists>();
 
 /** Brings the scheduler's lists of notebooks up to date. Every call returns the same lists. */
-export function notebookLists(state: State): Pick<NotebookLists, 'open' | 'idleGroups'> {
+export function notebookLists(state: SchedulerState): Pick<NotebookLists, 'open' | 'idleGroups'> {
   let lists = LISTS.get(state);
   if (lists === undefined) {
     lists = new NotebookLists();

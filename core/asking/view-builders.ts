@@ -1,5 +1,5 @@
 import type { Config, HostType } from '../config/options.ts';
-import type { IdleGroup, IndexedView } from '../policies/idle-groups.ts';
+import type { IdleNotebookGroup, ViewWithIdleGroups } from '../policies/idle-groups.ts';
 import { POLICIES } from '../policies/index.ts';
 import type {
   ClusterView,
@@ -9,9 +9,9 @@ import type {
   PolicyOptions,
 } from '../policies/views.ts';
 import type { Session } from '../state/session.ts';
-import { type State, viewOf } from '../state/state.ts';
+import { executionViewOf, type SchedulerState } from '../state/state.ts';
+import { LazyNotebookView, lazyHostViews } from './lazy-views.ts';
 import { notebookLists } from './notebook-lists.ts';
-import { hostWindows, NotebookWindow } from './windows.ts';
 
 /** Builds the views that a policy sees. */
 
@@ -20,7 +20,7 @@ type Reader = (...values: never[]) => unknown;
 
 /**
  * The hook functions of the built-in policies. They only read a view during the call, so they get
- * live views of the scheduler's state (windows.ts). A user's hook may spread, keep or change a
+ * live views of the scheduler's state (lazy-views.ts). A user's hook may spread, keep or change a
  * view, so it gets copies.
  */
 const BUILT_IN = new Set<unknown>(
@@ -33,18 +33,18 @@ const BUILT_IN = new Set<unknown>(
  * A policy's view of the cluster. The lists of cells, hosts and notebooks are built when the policy
  * first reads them, so the view is valid during one call of the policy only.
  */
-class Cluster implements IndexedView {
+class Cluster implements ViewWithIdleGroups {
   readonly nowMs: number;
   readonly config: Config;
   readonly options: PolicyOptions;
-  readonly #state: State;
+  readonly #state: SchedulerState;
   readonly #reader: Reader;
   #running: ExecutionView[] | undefined;
   #waiting: ExecutionView[] | undefined;
   #hosts: HostView[] | undefined;
   #notebooks: readonly NotebookView[] | undefined;
 
-  constructor(state: State, reader: Reader) {
+  constructor(state: SchedulerState, reader: Reader) {
     this.#reader = reader;
     this.#state = state;
     this.nowMs = state.now;
@@ -56,11 +56,13 @@ class Cluster implements IndexedView {
     return (this.#running ??= this.#state.executions.slots
       .filter((execution) => execution.state === 'running')
       .sort((a, b) => a.id - b.id)
-      .map((execution) => viewOf(execution, this.nowMs)));
+      .map((execution) => executionViewOf(execution, this.nowMs)));
   }
 
   get waiting() {
-    return (this.#waiting ??= this.#state.queue.inOrder().map((execution) => viewOf(execution)));
+    return (this.#waiting ??= this.#state.queue
+      .inOrder()
+      .map((execution) => executionViewOf(execution)));
   }
 
   get gpuMillis() {
@@ -83,13 +85,13 @@ class Cluster implements IndexedView {
     return (this.#notebooks ??= notebookLists(this.#state).open.map(copyNotebook));
   }
 
-  get idleGroups(): readonly IdleGroup[] {
+  get idleGroups(): readonly IdleNotebookGroup[] {
     return notebookLists(this.#state).idleGroups;
   }
 }
 
 /** The view for one call. A user's function gets a plain object, which it may spread or wrap. */
-export function clusterView(state: State, reader: Reader): ClusterView {
+export function clusterView(state: SchedulerState, reader: Reader): ClusterView {
   const cluster = new Cluster(state, reader);
   if (BUILT_IN.has(reader)) return cluster;
   const view = { ...cluster };
@@ -115,7 +117,7 @@ const LAZY_MEMBERS = [
  * The view for `onTimer`. Policies written for earlier releases may spread or keep the view, so the
  * members that existed then are computed at once and made enumerable.
  */
-export function timerView(state: State): ClusterView {
+export function clusterViewForTimer(state: SchedulerState): ClusterView {
   const view = clusterView(state, state.policy.onTimer!);
   if (state.policy.whileIdle === true) return view;
   for (const name of ['running', 'waiting', 'gpuMillis', 'idleGpuMillis'] as const)
@@ -123,15 +125,23 @@ export function timerView(state: State): ClusterView {
   return view;
 }
 
-export function hostViews(state: State, ids: readonly number[], reader: Reader): HostView[] {
-  const windows = hostWindows(state, ids);
+export function hostViews(
+  state: SchedulerState,
+  ids: readonly number[],
+  reader: Reader,
+): HostView[] {
+  const windows = lazyHostViews(state, ids);
   if (BUILT_IN.has(reader)) return windows;
   const types = state.hostTypes.map((type) => ({ ...type }));
   return windows.map((host) => copyHost(host, types[state.hosts[host.id]!.type]!));
 }
 
-export function notebookView(state: State, session: Session, reader: Reader): NotebookView {
-  const notebook = new NotebookWindow(state, session);
+export function notebookView(
+  state: SchedulerState,
+  session: Session,
+  reader: Reader,
+): NotebookView {
+  const notebook = new LazyNotebookView(state, session);
   return BUILT_IN.has(reader) ? notebook : copyNotebook(notebook);
 }
 

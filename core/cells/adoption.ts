@@ -3,27 +3,27 @@ import type { ExecutionAdopted, ReplicaAdopted, SessionAdopted } from '../events
 import { newProcess } from '../gpus/processes.ts';
 import { placeContainer, stopContainer } from '../hosts/containers.ts';
 import {
-  claim,
-  leaveHost,
-  markActive,
+  assignReplicaToHost,
+  markActiveCell,
   missingReplicas,
   openKernel,
+  removeReplicaFromHost,
   stopAwaitingHosts,
 } from '../kernels/kernel.ts';
-import { armReclamation } from '../kernels/reclamation.ts';
+import { armIdleTimeout } from '../kernels/reclamation.ts';
+import { isInService } from '../state/adoption-capacity.ts';
 import { newContainer } from '../state/container.ts';
-import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
-import { devicesIn, processIn } from '../state/gpu.ts';
-import { canShare, devicesAreFree, devicesServe, type Host } from '../state/host.ts';
-import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
-import { markHost, markKernel } from '../state/marks.ts';
-import { fitsIn, ZERO } from '../state/resources.ts';
-import { isInService } from '../state/room-to-adopt.ts';
+import { markHostDirty, markKernelDirty } from '../state/dirty-marks.ts';
+import { allocateExecution, CELL_STEP_INDEX, type Execution } from '../state/execution.ts';
+import { deviceIdsInBits, processInContainer } from '../state/gpu.ts';
+import { canShare, devicesAreFree, devicesCanHold, type Host } from '../state/host.ts';
+import { allocate, allocateShared, holdDevices } from '../state/resource-ledger.ts';
+import { fitsIn, ZERO_RESOURCES } from '../state/resources.ts';
 import { newSession, type Session } from '../state/session.ts';
-import { newTurn } from '../state/share.ts';
-import { addSession, type State } from '../state/state.ts';
+import { addSession, type SchedulerState } from '../state/state.ts';
+import { newFairShareState } from '../state/user-share.ts';
 import { beginRun } from './run.ts';
-import { awaitTurn, giveBack } from './suspension.ts';
+import { queueSuspendedCell, releaseSuspendedGpus } from './suspension.ts';
 
 /**
  * Takes over the kernels and running cells of a previous scheduler, as after a gateway restart.
@@ -37,7 +37,7 @@ import { awaitTurn, giveBack } from './suspension.ts';
 const ADOPTION_MS = 1_000;
 
 /** Takes over an existing kernel and its replicas from a previous scheduler. */
-export function adoptSession(state: State, event: SessionAdopted): void {
+export function adoptSession(state: SchedulerState, event: SessionAdopted): void {
   const { session: id, need, gpuType, replicas } = event;
   const count = event.replicaCount ?? (state.policy.replicated ? state.config.replicas : 1);
   requireThat(state.sessions[id] === undefined, `session ${id} is adopted, but known`);
@@ -58,12 +58,12 @@ export function adoptSession(state: State, event: SessionAdopted): void {
   });
   session.lastReplica = event.lastReplica;
   session.lastContainer = session.replicas[event.lastReplica]?.container ?? -1;
-  if (replicas.length < count) markKernel(state, id);
-  armReclamation(state, session);
+  if (replicas.length < count) markKernelDirty(state, id);
+  armIdleTimeout(state, session);
 }
 
 /** Takes back a replica whose host was lost and has returned. */
-export function adoptReturned(state: State, event: ReplicaAdopted): void {
+export function adoptReturnedReplica(state: SchedulerState, event: ReplicaAdopted): void {
   const { session: id, replica: index, host, container } = event;
   const session = state.sessions[id]!;
   requireThat(session?.state === 'open', `a replica of session ${id} is adopted, without it`);
@@ -73,7 +73,7 @@ export function adoptReturned(state: State, event: ReplicaAdopted): void {
   const replica = session.replicas[index]!;
   const replacement = state.containers.get(replica.container);
   if (replacement !== undefined) {
-    leaveHost(state, session, replica);
+    removeReplicaFromHost(state, session, replica);
     stopContainer(state, replacement);
   }
   stopAwaitingHosts(state, session);
@@ -84,12 +84,12 @@ export function adoptReturned(state: State, event: ReplicaAdopted): void {
     session.lastReplica = index;
     session.lastContainer = container;
   }
-  markKernel(state, id);
-  markActive(state, session);
+  markKernelDirty(state, id);
+  markActiveCell(state, session);
 }
 
 function adoptReplica(
-  state: State,
+  state: SchedulerState,
   session: Session,
   known: SessionAdopted['replicas'][number],
   index: number,
@@ -103,7 +103,7 @@ function adoptReplica(
   state.containers.set(container.id, container);
   state.nextContainer = Math.max(state.nextContainer, container.id + 1);
   const replica = session.replicas[index]!;
-  claim(state, session, replica, host);
+  assignReplicaToHost(state, session, replica, host);
   replica.container = container.id;
   replica.state = known.state;
   placeContainer(state, host, container);
@@ -112,7 +112,7 @@ function adoptReplica(
 /**
  * Takes over a running or suspended cell from a previous scheduler, without restarting the cell.
  */
-export function adoptExecution(state: State, event: ExecutionAdopted): void {
+export function adoptExecution(state: SchedulerState, event: ExecutionAdopted): void {
   const session = state.sessions[event.session];
   const ownsKernel = state.keepsKernels;
   const place = ownsKernel ? session?.replicas[event.replica] : event;
@@ -127,21 +127,22 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   const allocates = !state.reserves;
   if (allocates && host!.heldDevices !== 0) {
     // The adopted cell is already running, so its allocation must succeed: release the GPUs that
-    // are booked for processes without a lease. `holdGpus` books them again later.
+    // are booked for processes without a lease. `bookStuckGpus` books them again later.
     holdDevices(state, host!, 0);
-    markHost(state, host!.id);
+    markHostDirty(state, host!.id);
   }
   const isSuspended = event.isSuspended === true;
   requireThat(!isSuspended || (allocates && ownsKernel), 'this policy cannot resume a cell');
   const mayShare = state.sharesGpus && event.isShared === true;
-  const sharedGpu = mayShare ? devicesIn(event.devices)[0] : undefined;
+  const sharedGpu = mayShare ? deviceIdsInBits(event.devices)[0] : undefined;
   if (sharedGpu !== undefined && !isSuspended) {
     requireThat(canShare(host!, sharedGpu), `host ${host!.id}: an adopted cell's device is taken`);
   } else if (allocates && !isSuspended) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);
     const fits =
-      fitsIn(need, host!.idle) && (!state.config.deviceIds || devicesServe(host!, need.gpuMillis));
+      fitsIn(need, host!.idle) &&
+      (!state.config.deviceIds || devicesCanHold(host!, need.gpuMillis));
     requireThat(fits, `host ${host!.id} cannot hold the adopted cell ${event.cell}`);
   }
   const execution = allocateExecution(state.executions);
@@ -155,20 +156,20 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.attempt = event.attempt;
   // How the cell spent its time under the previous scheduler is unknown, so report all of that time
   // as the step `gateway`.
-  execution.steps[STEP.gateway] = event.at - event.submittedAt;
-  execution.step = STEP.queue;
+  execution.steps[CELL_STEP_INDEX.gateway] = event.at - event.submittedAt;
+  execution.step = CELL_STEP_INDEX.queue;
   execution.stepSince = event.at;
   session!.active = execution.slot;
   state.changedSessions?.add(session!);
   state.contenders?.add(session!, execution);
   if (state.takesTurns || isSuspended)
-    execution.turn = newTurn(event.background === true, event.isJob);
+    execution.turn = newFairShareState(event.background === true, event.isJob);
   if (isSuspended) {
     adoptSuspended(state, execution, event, container);
     return;
   }
   if (sharedGpu !== undefined) {
-    const proc = processIn(host!, container) ?? newProcess(container, event.session);
+    const proc = processInContainer(host!, container) ?? newProcess(container, event.session);
     const claim = state.memory.claimOf(state, execution, host!, sharedGpu, proc);
     allocateShared(state, execution, host!, sharedGpu, claim);
   } else if (allocates) allocate(state, execution, host!, event.devices);
@@ -181,16 +182,21 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
  * Takes over a cell that a previous scheduler had suspended, by recording a run and suspending that
  * run at once. The run's `execute` effect has no GPUs.
  */
-function adoptSuspended(state: State, execution: Execution, event: ExecutionAdopted, id: number) {
+function adoptSuspended(
+  state: SchedulerState,
+  execution: Execution,
+  event: ExecutionAdopted,
+  id: number,
+) {
   const container = state.containers.get(id)!;
   const { need } = execution;
   const host = state.hosts[container.host]!;
-  execution.need = ZERO;
+  execution.need = ZERO_RESOURCES;
   allocate(state, execution, host);
   beginRun(state, state.sessions[event.session]!, execution, event.replica, container);
-  giveBack(state, execution);
+  releaseSuspendedGpus(state, execution);
   execution.need = need;
-  awaitTurn(state, execution, event.devices, 'suspended');
+  queueSuspendedCell(state, execution, event.devices, 'suspended');
   // Keep this cell suspended for now: a restarted scheduler may not yet know of another cell that
   // is running on the same GPUs.
   const at = state.now + ADOPTION_MS;
@@ -202,7 +208,7 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
  * Registers the container of a cell that is taken over from a previous scheduler. Used only under
  * policies that give each cell its own container.
  */
-function adoptContainer(state: State, id: number, host: Host, execution: Execution): void {
+function adoptContainer(state: SchedulerState, id: number, host: Host, execution: Execution): void {
   const container = newContainer(id, host.id, 'execution');
   container.session = execution.session;
   container.execution = execution.slot;

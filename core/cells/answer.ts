@@ -1,16 +1,16 @@
 import { closeSession } from '../kernels/kernel.ts';
-import { armReclamation } from '../kernels/reclamation.ts';
-import type { Reason } from '../reasons.ts';
-import { type Execution, enterStep, freeExecution, STEP } from '../state/execution.ts';
-import { markCell, markSharedGpus } from '../state/marks.ts';
+import { armIdleTimeout } from '../kernels/reclamation.ts';
+import type { DelayReason } from '../reasons.ts';
+import { markCellDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep, freeExecution } from '../state/execution.ts';
 import type { Session } from '../state/session.ts';
-import { fact, type State } from '../state/state.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
 
 /**
  * Reasons for a cell's delay, least significant first. If several apply to a cell, it reports the
  * one that comes last here.
  */
-const REASON_WEIGHT: readonly Reason[] = [
+const REASON_WEIGHT: readonly DelayReason[] = [
   'immediate',
   'executor-reused',
   'prewarmed',
@@ -31,15 +31,15 @@ const REASON_WEIGHT: readonly Reason[] = [
   'restarted',
 ];
 
-export function noteReason(execution: Execution, reason: Reason): void {
+export function recordDelayReason(execution: Execution, reason: DelayReason): void {
   if (REASON_WEIGHT.indexOf(reason) > REASON_WEIGHT.indexOf(execution.reason)) {
     execution.reason = reason;
   }
 }
 
 /** Replies to an execution, and advances its kernel to the next queued cell. */
-export function answer(
-  state: State,
+export function answerExecution(
+  state: SchedulerState,
   execution: Execution,
   status: 'completed' | 'aborted' | 'rejected',
 ): void {
@@ -55,7 +55,7 @@ export function answer(
   if (session.active === execution.slot) activateNext(state, session);
 }
 
-function activateNext(state: State, session: Session): void {
+function activateNext(state: SchedulerState, session: Session): void {
   session.lastActiveAt = state.now;
   state.contenders?.remove(session, state.executions.slots[session.active]!);
   session.active = session.queue.shift() ?? -1;
@@ -65,34 +65,42 @@ function activateNext(state: State, session: Session): void {
     next.state = 'new';
     state.contenders?.add(session, next);
     next.idleMs = next.submittedAt - state.now;
-    markCell(state, session.active);
+    markCellDirty(state, session.active);
   } else if (session.state === 'closing') {
     closeSession(state, session);
   } else {
-    armReclamation(state, session);
+    armIdleTimeout(state, session);
     const host = session.replicas[session.lastReplica]?.host ?? -1;
-    if (state.sharesGpus && host !== -1) markSharedGpus(state, host);
+    if (state.sharesGpus && host !== -1) markSharedGpusDirty(state, host);
   }
 }
 
-export function reject(state: State, execution: Execution, reason: Reason): void {
-  enterStep(execution, STEP.queue, state.now);
+export function rejectExecution(
+  state: SchedulerState,
+  execution: Execution,
+  reason: DelayReason,
+): void {
+  enterStep(execution, CELL_STEP_INDEX.queue, state.now);
   execution.reason = reason;
   execution.immediate = false;
   const gpus = execution.need.gpuMillis;
-  fact(state, 'reject', -1, execution.session, execution.cell, gpus, reason);
-  answer(state, execution, 'rejected');
+  emitFact(state, 'reject', -1, execution.session, execution.cell, gpus, reason);
+  answerExecution(state, execution, 'rejected');
 }
 
 /** Schedules the cell again after a failed attempt, or rejects it after `maxAttempts` attempts. */
-export function retry(state: State, execution: Execution, mayReject = true): void {
+export function retryExecution(
+  state: SchedulerState,
+  execution: Execution,
+  mayReject = true,
+): void {
   execution.attempt++;
   execution.immediate = false;
   execution.container = -1;
   if (mayReject && execution.attempt > state.config.maxAttempts) {
-    reject(state, execution, 'rejected-attempts');
+    rejectExecution(state, execution, 'rejected-attempts');
     return;
   }
   execution.state = 'new';
-  markCell(state, execution.slot);
+  markCellDirty(state, execution.slot);
 }

@@ -1,21 +1,21 @@
-import { provisionType } from '../hosts/demand.ts';
+import {
+  fewestHostsForExecution,
+  fullHostGpuOffer,
+  gangHostsOfType,
+  type HostGpuOffer,
+  idleGpuOffer,
+  packGangOntoHosts,
+} from '../hosts/gang-packing.ts';
+import { provisionType } from '../hosts/provisioning.ts';
 import {
   endExecutionReservations,
-  maxReserved,
+  executionsWithReservations,
+  maxReservedHosts,
   reserveForExecution,
-  reserversOf,
 } from '../hosts/reservations.ts';
-import {
-  fewestHostsOf,
-  hostsWanted,
-  idleRoom,
-  pack,
-  type Room,
-  wholeRoom,
-} from '../hosts/spread.ts';
-import { type Execution, enterStep, STEP } from '../state/execution.ts';
-import { fact, type State } from '../state/state.ts';
-import { noteReason } from './answer.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
+import { recordDelayReason } from './answer.ts';
 
 /**
  * A gang is a job that spans several hosts. This file provisions hosts for waiting gangs, and
@@ -23,7 +23,7 @@ import { noteReason } from './answer.ts';
  */
 
 /** Requests the hosts that waiting gangs (multi-host jobs) still need, oldest gang first. */
-export function askForGangHosts(state: State): void {
+export function askForGangHosts(state: SchedulerState): void {
   const { gangs } = state.queue;
   if (gangs.length === 0 || state.config.scaling === 'none') return;
   /** Ids of the hosts that this loop has already assigned to earlier gangs. */
@@ -33,8 +33,8 @@ export function askForGangHosts(state: State): void {
     const taken = roomWithNewHosts(state, gang, claimed);
     for (const { host } of taken ?? []) claimed.add(host.id);
     const isComing = taken?.some(({ host }) => host.state === 'pending') ?? false;
-    if (isComing) noteReason(gang, 'scaled-out');
-    const step = isComing ? STEP.provisioning : STEP.queue;
+    if (isComing) recordDelayReason(gang, 'scaled-out');
+    const step = isComing ? CELL_STEP_INDEX.provisioning : CELL_STEP_INDEX.queue;
     if (gang.step !== step && !gang.started) enterStep(gang, step, state.now);
     // The cluster cannot grow enough for this multi-host job. Stop, so that later jobs do not take
     // the hosts that may still be added.
@@ -43,22 +43,22 @@ export function askForGangHosts(state: State): void {
 }
 
 function roomWithNewHosts(
-  state: State,
+  state: SchedulerState,
   gang: Execution,
   claimed: ReadonlySet<number>,
-): Room[] | undefined {
+): HostGpuOffer[] | undefined {
   const rooms = [...state.up, ...state.pending]
     .filter((id) => !claimed.has(id))
-    .map((id) => idleRoom(state, gang, state.hosts[id]!));
-  let taken = pack(state, gang, rooms);
-  const plan = fewestHostsOf(state, gang)!;
+    .map((id) => idleGpuOffer(state, gang, state.hosts[id]!));
+  let taken = packGangOntoHosts(state, gang, rooms);
+  const plan = fewestHostsForExecution(state, gang)!;
   for (const type of plan) {
     if (taken !== undefined) break;
-    if (state.hostsOfType[type]! >= hostsWanted(plan, type)) continue;
+    if (state.hostsOfType[type]! >= gangHostsOfType(plan, type)) continue;
     const host = provisionType(state, type);
     if (host === undefined) continue;
-    rooms.push(idleRoom(state, gang, host));
-    taken = pack(state, gang, rooms);
+    rooms.push(idleGpuOffer(state, gang, host));
+    taken = packGangOntoHosts(state, gang, rooms);
   }
   return taken;
 }
@@ -68,9 +68,9 @@ function roomWithNewHosts(
  * need would wait for each other for ever. So a multi-host job keeps reservations only if it is the
  * oldest waiting execution, and then all other executions lose theirs.
  */
-export function withdrawRivalReservations(state: State, oldest: Execution): void {
+export function withdrawRivalReservations(state: SchedulerState, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;
-  const rivals = oldest.parts === undefined ? state.queue.gangs : reserversOf(state);
+  const rivals = oldest.parts === undefined ? state.queue.gangs : executionsWithReservations(state);
   for (const rival of rivals) if (rival !== oldest) endExecutionReservations(state, rival);
 }
 
@@ -79,26 +79,26 @@ export function withdrawRivalReservations(state: State, oldest: Execution): void
  * the least busy. If the present hosts cannot hold the job, reserves none, since they would idle in
  * vain.
  */
-export function reserveForGang(state: State, gang: Execution): void {
-  const max = maxReserved(state, gang);
+export function reserveForGang(state: SchedulerState, gang: Execution): void {
+  const max = maxReservedHosts(state, gang);
   if (max === 0) return;
   const candidates = state.up
-    .map((id) => wholeRoom(gang, state.hosts[id]!))
+    .map((id) => fullHostGpuOffer(gang, state.hosts[id]!))
     .filter(({ gpus }) => gpus > 0);
-  if (pack(state, gang, candidates) === undefined) {
+  if (packGangOntoHosts(state, gang, candidates) === undefined) {
     endExecutionReservations(state, gang);
     return;
   }
   const kept = candidates.filter(({ host }) => host.reservedFor === gang.id);
-  const busyOf = ({ host }: Room): number => host.allocated.gpuMillis;
+  const busyOf = ({ host }: HostGpuOffer): number => host.allocated.gpuMillis;
   const others = candidates
     .filter(({ host }) => host.reservedFor === -1)
     .sort((a, b) => b.gpus - a.gpus || busyOf(a) - busyOf(b) || a.host.id - b.host.id);
   for (const room of others) {
-    const needed = pack(state, gang, kept)?.length ?? Number.POSITIVE_INFINITY;
+    const needed = packGangOntoHosts(state, gang, kept)?.length ?? Number.POSITIVE_INFINITY;
     if (kept.length >= needed + max - 1) return;
     kept.push(room);
     reserveForExecution(state, room.host, gang);
-    fact(state, 'keep', room.host.id, gang.session, gang.cell, room.gpus * 1000, '');
+    emitFact(state, 'keep', room.host.id, gang.session, gang.cell, room.gpus * 1000, '');
   }
 }

@@ -1,13 +1,13 @@
-import { delaysStart, protectedStart } from '../hosts/backfill.ts';
+import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
-import { obtainContainer } from '../hosts/pool.ts';
-import { idleRoom, pack, shareOf } from '../hosts/spread.ts';
-import { type Execution, enterStep, STEP } from '../state/execution.ts';
-import { allocateParts } from '../state/ledger.ts';
+import { gangResourceShare, idleGpuOffer, packGangOntoHosts } from '../hosts/gang-packing.ts';
+import { obtainContainer } from '../hosts/prewarm-pool.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
+import { allocateGangParts } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { type Served, tooLong, type WaitClass } from '../state/wait-queue.ts';
-import { noteReason } from './answer.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { rejectBackfill, type StartAttemptResult, type WaitClass } from '../state/wait-queue.ts';
+import { recordDelayReason } from './answer.ts';
 import { beginRun } from './run.ts';
 
 /**
@@ -20,22 +20,22 @@ const ATTEMPTS_PER_PART = 1 << 16;
  * Tries once to give a multi-host job (a gang) its GPUs, with a container on each host. The job
  * gets all its GPUs or none, so it never holds some while it waits for others.
  */
-export function serveGang(
-  state: State,
+export function tryStartGang(
+  state: SchedulerState,
   session: Session,
   gang: Execution,
   group: WaitClass | null,
-): Served {
-  const rooms = state.up.map((id) => idleRoom(state, gang, state.hosts[id]!));
-  const taken = pack(state, gang, rooms);
+): StartAttemptResult {
+  const rooms = state.up.map((id) => idleGpuOffer(state, gang, state.hosts[id]!));
+  const taken = packGangOntoHosts(state, gang, rooms);
   if (taken === undefined) return session.avoided.length > 0 ? 'blocked-self' : 'blocked-class';
   const parts = taken.map(({ host, gpus }) => {
-    const need = shareOf(gang.need, gpus);
+    const need = gangResourceShare(gang.need, gpus);
     return { host: host.id, need, container: -1, devices: 0, sharedDevice: -1 };
   });
-  if (delaysStart(state, protectedStart(state, gang), gang, parts))
-    return session.avoided.length > 0 ? 'blocked-self' : tooLong(gang, group);
-  allocateParts(state, gang, parts);
+  if (delaysStart(state, backfillProtectedStart(state, gang), gang, parts))
+    return session.avoided.length > 0 ? 'blocked-self' : rejectBackfill(gang, group);
+  allocateGangParts(state, gang, parts);
   let isStarting = false;
   for (const [index, part] of parts.entries()) {
     const host = state.hosts[part.host]!;
@@ -51,13 +51,13 @@ export function serveGang(
     const attempt = gang.attempt + gang.suspensions + index * ATTEMPTS_PER_PART;
     startContainer(state, container, start, gang.cell, attempt);
     if (start === 'cold' || state.policy.container !== 'pool') gang.immediate = false;
-    noteReason(gang, start === 'cold' ? 'cold-start' : 'prewarmed');
+    recordDelayReason(gang, start === 'cold' ? 'cold-start' : 'prewarmed');
   }
   gang.container = parts[0]!.container;
   gang.replica = 0;
   if (isStarting) {
     gang.state = 'container-wait';
-    enterStep(gang, STEP.container_start, state.now);
+    enterStep(gang, CELL_STEP_INDEX.container_start, state.now);
   } else {
     beginRun(state, session, gang, 0, state.containers.get(gang.container)!);
   }

@@ -1,37 +1,42 @@
 import type { DeviceExcluded } from '../events.ts';
-import { gpusToResume } from '../gpus/choice.ts';
+import { gpusToResume } from '../gpus/gpu-choice.ts';
 import { endProcess } from '../gpus/processes.ts';
-import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
-import { hasBetterHosts } from '../hosts/failing.ts';
-import { hostFailed, hostGone } from '../hosts/lifecycle.ts';
-import { poolContainerLost } from '../hosts/pool.ts';
+import { forgetContainer, stopOtherGangContainers } from '../hosts/containers.ts';
+import { handleHostFailed, recordHostLoss } from '../hosts/lifecycle.ts';
+import { handlePoolContainerLost } from '../hosts/prewarm-pool.ts';
+import { shouldAvoidFailingHost } from '../hosts/start-failures.ts';
 import { activeCell } from '../kernels/kernel.ts';
-import { migrationOf, moveFailed } from '../kernels/moves.ts';
-import { replicaLost, startFailed } from '../kernels/replicas.ts';
+import { handleMigrationFailed, migrationOf } from '../kernels/migrations.ts';
+import { handleReplicaLost, handleStartFailed } from '../kernels/replicas.ts';
 import type { Container } from '../state/container.ts';
-import { isUnderWay, partsOf, usesContainer } from '../state/execution.ts';
-import { excludeDevice, type Host, type Lease, restoreDevice } from '../state/host.ts';
-import { holdDevices, release, setMissing } from '../state/ledger.ts';
-import { markClaims, markFleet, markHost, markPool } from '../state/marks.ts';
+import {
+  markClaimsDirty,
+  markFleetDirty,
+  markHostDirty,
+  markPoolDirty,
+} from '../state/dirty-marks.ts';
+import { hostAllocationsOf, isUnderWay, usesContainer } from '../state/execution.ts';
+import { type DeviceLease, excludeDevice, type Host, restoreDevice } from '../state/host.ts';
+import { holdDevices, releaseExecution, setDeviceMissing } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { noteReason, retry } from './answer.ts';
-import { runAgain } from './run.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { recordDelayReason, retryExecution } from './answer.ts';
+import { abortAndRetryRun } from './run.ts';
 
 /** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 
 /** Handles the loss of a host, and of every container that ran on the host. */
-export function hostLost(state: State, id: number): void {
+export function handleLossOfHost(state: SchedulerState, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'gone') return;
   if (host.state === 'pending') {
-    hostFailed(state, id);
+    handleHostFailed(state, id);
     return;
   }
-  hostGone(state, host);
+  recordHostLoss(state, host);
   for (const placed of [...host.containers]) {
     const container = state.containers.get(placed);
-    if (container !== undefined) containerLost(state, container, false);
+    if (container !== undefined) handleContainerLost(state, container, false);
   }
 }
 
@@ -39,17 +44,21 @@ export function hostLost(state: State, id: number): void {
  * Handles the loss of a container. `failed` means that the container never started, in which case
  * its session avoids that host for a while.
  */
-export function containerLost(state: State, container: Container, failed: boolean): void {
+export function handleContainerLost(
+  state: SchedulerState,
+  container: Container,
+  failed: boolean,
+): void {
   if (container.role === 'pool') {
-    poolContainerLost(state, container);
+    handlePoolContainerLost(state, container);
     return;
   }
   const session = state.sessions[container.session]!;
-  if (failed) startFailed(state, session, container.host);
+  if (failed) handleStartFailed(state, session, container.host);
   forgetContainer(state, container);
   if (container.role === 'execution') {
     loseExecution(state, session, container);
-    markPool(state, container.host);
+    markPoolDirty(state, container.host);
     return;
   }
   const migration = migrationOf(session, container.id);
@@ -57,37 +66,40 @@ export function containerLost(state: State, container: Container, failed: boolea
     loseReplica(state, session, container);
     return;
   }
-  const execution = moveFailed(state, session, migration);
+  const execution = handleMigrationFailed(state, session, migration);
   if (execution === null) return;
-  release(state, execution);
+  releaseExecution(state, execution);
   // The cell has only probed a failing host, and can go on waiting for a healthy one.
-  retry(state, execution, !hasBetterHosts(state.hosts[container.host]!, session));
+  retryExecution(state, execution, !shouldAvoidFailingHost(state.hosts[container.host]!, session));
 }
 
-function loseReplica(state: State, session: Session, container: Container): void {
+function loseReplica(state: SchedulerState, session: Session, container: Container): void {
   const replica = session.replicas.find((each) => each.container === container.id);
   if (replica === undefined) return;
-  replicaLost(state, session, replica);
+  handleReplicaLost(state, session, replica);
   const active = activeCell(state, session);
-  if (active?.container === container.id && isUnderWay(active)) runAgain(state, active);
+  if (active?.container === container.id && isUnderWay(active)) abortAndRetryRun(state, active);
 }
 
 /** Handles the loss of a container that was started for a single execution. */
-function loseExecution(state: State, session: Session, container: Container): void {
+function loseExecution(state: SchedulerState, session: Session, container: Container): void {
   const execution = activeCell(state, session);
   if (!execution || !usesContainer(execution, container.id)) return;
-  if (execution.host !== -1) stopOtherParts(state, execution, container.id);
+  if (execution.host !== -1) stopOtherGangContainers(state, execution, container.id);
   if (isUnderWay(execution)) {
-    runAgain(state, execution);
+    abortAndRetryRun(state, execution);
   } else if (execution.state === 'container-wait') {
-    release(state, execution);
-    noteReason(execution, 'restarted');
-    retry(state, execution);
+    releaseExecution(state, execution);
+    recordDelayReason(execution, 'restarted');
+    retryExecution(state, execution);
   }
 }
 
 /** Takes a device out of use, and aborts the work that uses it. */
-export function deviceExcluded(state: State, { host: id, device, reason }: DeviceExcluded): void {
+export function handleDeviceExcluded(
+  state: SchedulerState,
+  { host: id, device, reason }: DeviceExcluded,
+): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'pending' || host.state === 'gone') return;
   const bit = 1 << device;
@@ -98,20 +110,20 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   // A suspended cell can resume only on its original GPUs, so abort the runs that need this device.
   for (const each of state.executions.slots)
     if (each.state === 'suspended' && each.ranOn === id && (gpusToResume(state, each) & bit) !== 0)
-      runAgain(state, each);
+      abortAndRetryRun(state, each);
   for (const proc of host.processes) {
     if ((proc.devices & bit) === 0) continue;
     endProcess(proc);
-    markHost(state, id);
+    markHostDirty(state, id);
   }
   // Exclude the device first, so that the leases ended below do not return it to the free set.
   excludeDevice(host, device);
-  setMissing(state, host, device, reason === 'operator');
+  setDeviceMissing(state, host, device, reason === 'operator');
   state.index.touch(host);
   // With one GPU less, the hosts reserved for a waiting multi-host job may no longer suffice.
   if (state.queue.gangs.length > 0) {
-    markClaims(state);
-    markFleet(state);
+    markClaimsDirty(state);
+    markFleetDirty(state);
   }
   for (const placed of [...host.containers]) {
     const container = state.containers.get(placed);
@@ -119,7 +131,7 @@ export function deviceExcluded(state: State, { host: id, device, reason }: Devic
   }
 }
 
-function holdsDevice(lease: Lease, device: number): boolean {
+function holdsDevice(lease: DeviceLease, device: number): boolean {
   return (lease.devices & (1 << device)) !== 0 || lease.sharedDevice === device;
 }
 
@@ -128,28 +140,28 @@ function holdsDevice(lease: Lease, device: number): boolean {
  * aborted and the replica stays. A container that holds the device for its lifetime, or was started
  * to use it, is stopped.
  */
-function endUseOf(state: State, host: Host, container: Container, device: number): void {
+function endUseOf(state: SchedulerState, host: Host, container: Container, device: number): void {
   const session = state.sessions[container.session]!;
   const active = activeCell(state, session);
-  const parts = !active || active.host === -1 ? [] : partsOf(active);
+  const parts = !active || active.host === -1 ? [] : hostAllocationsOf(active);
   const isLeased = parts.some((part) => part.host === host.id && holdsDevice(part, device));
   const replica = session.replicas.find((candidate) => candidate.container === container.id);
   const stays = replica !== undefined && !holdsDevice(replica, device);
   if (stays && isLeased && isUnderWay(active!) && active!.container === container.id) {
-    runAgain(state, active!);
+    abortAndRetryRun(state, active!);
   }
   if (stays || (replica === undefined && !isLeased)) return;
   state.effects.push({ kind: 'stop-container', container: container.id, host: host.id });
-  containerLost(state, container, false);
+  handleContainerLost(state, container, false);
 }
 
-export function deviceRestored(state: State, id: number, device: number): void {
+export function handleDeviceRestored(state: SchedulerState, id: number, device: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state === 'gone') return;
   if ((host.excludedDevices & (1 << device)) === 0) return;
   restoreDevice(host, device);
-  setMissing(state, host, device, false);
+  setDeviceMissing(state, host, device, false);
   state.index.touch(host);
-  markClaims(state);
-  markHost(state, host.id);
+  markClaimsDirty(state);
+  markHostDirty(state, host.id);
 }

@@ -1,6 +1,6 @@
 import { chooseExecutor } from '../allocation/election.ts';
-import { reactToError } from '../allocation/plain.ts';
-import { notifyOutcome } from '../asking/choices.ts';
+import { reactToOutOfMemory } from '../allocation/plain-sharing-offers.ts';
+import { notifyPolicyOfOutcome } from '../asking/policy-hooks.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -9,18 +9,18 @@ import type {
   ExecutionYielded,
   MemoryExhausted,
 } from '../events.ts';
-import { noteProcess, restartLastExecutor } from '../gpus/processes.ts';
-import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
-import { observeEnd } from '../sharing/reports.ts';
-import { isDueElseWake } from '../sharing/review.ts';
-import { type Execution, STEP, stoodStillMs } from '../state/execution.ts';
-import { markCell } from '../state/marks.ts';
+import { recordCudaStarted, restartLastExecutor } from '../gpus/processes.ts';
+import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
+import { learnFromCellEnd } from '../sharing/reports.ts';
+import { checkDueOrScheduleReview } from '../sharing/review.ts';
+import { markCellDirty } from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, type Execution, totalSuspendedMs } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';
-import { fact, type State } from '../state/state.ts';
-import { answer, noteReason, retry } from './answer.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
+import { answerExecution, recordDelayReason, retryExecution } from './answer.ts';
 import { explainSlowdown } from './explain.ts';
-import { endRun, loseRun, returnContainers } from './run.ts';
-import { awaitGpusInRun } from './suspension.ts';
+import { discardRun, endRun, returnContainers } from './run.ts';
+import { queueRunningCellForGpus } from './suspension.ts';
 
 const RETRY_AFTER_YIELD_MS = 1_000;
 
@@ -33,7 +33,7 @@ const RETRY_AFTER_YIELD_MS = 1_000;
  * The execution that an outcome event refers to. Null if the event's ticket (the id of one run) is
  * not that of the execution's current run.
  */
-function current(state: State, slot: number, ticket: number): Execution | null {
+function current(state: SchedulerState, slot: number, ticket: number): Execution | null {
   const execution = state.executions.slots[slot];
   return ticket !== 0 && execution?.ticket === ticket ? execution : null;
 }
@@ -45,34 +45,34 @@ function current(state: State, slot: number, ticket: number): Execution | null {
 function chargeRun(execution: Execution, event: ExecutionReleased | ExecutionSuspended): void {
   const { steps } = execution;
   if (execution.started) {
-    steps[STEP.suspended]! += event.stateReadMs + event.electionMs + event.deviceLoadMs;
+    steps[CELL_STEP_INDEX.suspended]! += event.stateReadMs + event.electionMs + event.deviceLoadMs;
   } else {
-    steps[STEP.state_read]! += event.stateReadMs;
-    steps[STEP.election]! += event.electionMs;
-    steps[STEP.device_load]! += event.deviceLoadMs;
+    steps[CELL_STEP_INDEX.state_read]! += event.stateReadMs;
+    steps[CELL_STEP_INDEX.election]! += event.electionMs;
+    steps[CELL_STEP_INDEX.device_load]! += event.deviceLoadMs;
   }
-  steps[STEP.run]! += event.runMs;
+  steps[CELL_STEP_INDEX.run]! += event.runMs;
 }
 
 /** Handles the end of a cell's code: frees its GPUs, and records which replica ran the cell. */
-export function released(state: State, event: ExecutionReleased): void {
+export function handleExecutionReleased(state: SchedulerState, event: ExecutionReleased): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   const session = state.sessions[execution.session]!;
   chargeRun(execution, event);
   if (execution.turn !== undefined) {
-    const stoodMs = Math.min(event.runMs, stoodStillMs(execution, state.now));
-    execution.steps[STEP.run]! -= stoodMs;
-    execution.steps[STEP.suspended]! += stoodMs;
+    const stoodMs = Math.min(event.runMs, totalSuspendedMs(execution, state.now));
+    execution.steps[CELL_STEP_INDEX.run]! -= stoodMs;
+    execution.steps[CELL_STEP_INDEX.suspended]! += stoodMs;
   }
   execution.slowedMs = event.slowedMs ?? 0;
   explainSlowdown(state, execution);
-  execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
-  execution.steps[STEP.state_commit]! += event.stateCommitMs;
+  execution.steps[CELL_STEP_INDEX.device_unload]! += event.deviceUnloadMs;
+  execution.steps[CELL_STEP_INDEX.state_commit]! += event.stateCommitMs;
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
-  if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
-  if (state.sharesGpus && execution.need.gpuMillis > 0) observeEnd(state, execution, event);
+  if (event.keeps !== undefined) recordCudaStarted(state, host, execution.container, event.keeps);
+  if (state.sharesGpus && execution.need.gpuMillis > 0) learnFromCellEnd(state, execution, event);
   if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
@@ -81,7 +81,11 @@ export function released(state: State, event: ExecutionReleased): void {
   returnContainers(state, execution);
 }
 
-function countGpuWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {
+function countGpuWork(
+  { totals }: SchedulerState,
+  execution: Execution,
+  { cards }: ExecutionReleased,
+) {
   if (execution.awaitedOwnCard) totals.ownCardWaits++;
   if (cards === undefined) return;
   const { process: how, parkings, reserveParkings = 0, restarts } = cards;
@@ -91,35 +95,38 @@ function countGpuWork({ totals }: State, execution: Execution, { cards }: Execut
 }
 
 /** Completes a cell whose reply has been sent, which frees the kernel for its next cell. */
-export function replied(state: State, event: ExecutionReplied): void {
+export function handleExecutionReplied(state: SchedulerState, event: ExecutionReplied): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
-  execution.steps[STEP.state_commit]! += event.stateCommitMs;
-  execution.steps[STEP.reply]! += event.replyMs;
-  notifyOutcome(state, execution);
-  answer(state, execution, 'completed');
+  execution.steps[CELL_STEP_INDEX.state_commit]! += event.stateCommitMs;
+  execution.steps[CELL_STEP_INDEX.reply]! += event.replyMs;
+  notifyPolicyOfOutcome(state, execution);
+  answerExecution(state, execution, 'completed');
 }
 
 /**
  * Handles a run that ended without a result and must not be retried: answers the cell as aborted.
  */
-export function failed(state: State, event: ExecutionFailed): void {
+export function handleExecutionFailed(state: SchedulerState, event: ExecutionFailed): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   if (execution.state === 'replying') {
     // The cell's GPUs are already released and only the reply was lost. Count the run time as lost.
-    execution.steps[STEP.lost]! += execution.steps[STEP.run]!;
-    execution.steps[STEP.run] = 0;
+    execution.steps[CELL_STEP_INDEX.lost]! += execution.steps[CELL_STEP_INDEX.run]!;
+    execution.steps[CELL_STEP_INDEX.run] = 0;
   } else {
-    loseRun(state, execution);
+    discardRun(state, execution);
     returnContainers(state, execution);
   }
   execution.reason = 'aborted-executor-lost';
-  answer(state, execution, 'aborted');
+  answerExecution(state, execution, 'aborted');
 }
 
 /** Handles a cell that ran out of memory on a shared GPU. */
-export function exhausted(state: State, { session: id, repeat }: MemoryExhausted): void {
+export function handleMemoryExhausted(
+  state: SchedulerState,
+  { session: id, repeat }: MemoryExhausted,
+): void {
   const session = state.sessions[id];
   if (session === undefined) return;
   state.totals.oomErrors++;
@@ -127,28 +134,28 @@ export function exhausted(state: State, { session: id, repeat }: MemoryExhausted
   const execution = repeat && current(state, repeat.execution, repeat.ticket);
   if (!execution) return;
   const isPlain = state.config.gpuSharing === 'plain';
-  loseRun(state, execution);
-  if (isPlain) reactToError(state, execution, repeat.neededMb);
+  discardRun(state, execution);
+  if (isPlain) reactToOutOfMemory(state, execution, repeat.neededMb);
   const { sharing } = execution;
   if (sharing !== undefined) sharing.repeat = 'lacked-memory';
-  noteReason(execution, 'out-of-memory');
-  retry(state, execution, !isPlain);
+  recordDelayReason(execution, 'out-of-memory');
+  retryExecution(state, execution, !isPlain);
 }
 
 /**
  * Handles a replica that was chosen for a cell but could not get the GPUs. Tries another replica,
  * or starts a new attempt.
  */
-export function yielded(state: State, event: ExecutionYielded): void {
+export function handleExecutionYielded(state: SchedulerState, event: ExecutionYielded): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   const session = state.sessions[execution.session]!;
   const { need, devices } = (state.policy.dynamicRequests && event.needs) || {};
   if (need !== undefined && devices !== undefined) {
-    awaitGpusInRun(state, execution, need, devices);
+    queueRunningCellForGpus(state, execution, need, devices);
     return;
   }
-  execution.steps[execution.started ? STEP.suspended : STEP.election]! +=
+  execution.steps[execution.started ? CELL_STEP_INDEX.suspended : CELL_STEP_INDEX.election]! +=
     state.now - execution.executedAt;
   execution.stepSince = state.now;
   const host = endRun(state, session, execution);
@@ -160,7 +167,7 @@ export function yielded(state: State, event: ExecutionYielded): void {
     session.lastGpuMillis = need.gpuMillis;
     execution.container = -1;
     execution.state = 'new';
-    markCell(state, execution.slot);
+    markCellDirty(state, execution.slot);
     return;
   }
   execution.immediate = false;
@@ -168,39 +175,39 @@ export function yielded(state: State, event: ExecutionYielded): void {
   // Under policies with a container for each cell, stop the container that could not run this cell,
   // because it would be of no use to the next cell either.
   const container = state.containers.get(execution.container);
-  stopOtherParts(state, execution, execution.container);
+  stopOtherGangContainers(state, execution, execution.container);
   if (!state.keepsKernels && container !== undefined) stopContainer(state, container);
-  fact(state, 'refuse', host.id, session.id, execution.cell, 0, 'yielded');
+  emitFact(state, 'refuse', host.id, session.id, execution.cell, 0, 'yielded');
   if (state.keepsKernels && chooseExecutor(state, session, execution) !== -1) {
     execution.state = 'new';
-    markCell(state, execution.slot);
+    markCellDirty(state, execution.slot);
   } else {
     // The neighbour that was in the way may have gone just before this answer arrived, and then no
     // event would wake the cell. Look only once, because each further refusal costs an attempt.
     if (state.sharesGpus && execution.attempt === 1)
-      isDueElseWake(state, host, state.now + RETRY_AFTER_YIELD_MS);
+      checkDueOrScheduleReview(state, host, state.now + RETRY_AFTER_YIELD_MS);
     // No other replica can run the cell, so this attempt has failed.
-    retry(state, execution);
+    retryExecution(state, execution);
   }
 }
 
 /** The policy has suspended the cell and taken its GPUs. The remaining work is scheduled again. */
-export function suspended(state: State, event: ExecutionSuspended): void {
+export function handleExecutionSuspended(state: SchedulerState, event: ExecutionSuspended): void {
   const execution = current(state, event.execution, event.ticket);
   if (execution === null) return;
   const session = state.sessions[execution.session]!;
   chargeRun(execution, event);
-  execution.steps[STEP.suspended]! += event.suspendMs;
+  execution.steps[CELL_STEP_INDEX.suspended]! += event.suspendMs;
   execution.started = true;
   execution.servedMs += event.runMs;
-  execution.step = STEP.suspended;
+  execution.step = CELL_STEP_INDEX.suspended;
   execution.stepSince = state.now;
   execution.ticket = 0;
   execution.suspensions++;
   const host = endRun(state, session, execution);
   returnContainers(state, execution);
-  noteReason(execution, 'suspended');
-  fact(state, 'suspend', host.id, session.id, execution.cell, execution.need.gpuMillis, '');
+  recordDelayReason(execution, 'suspended');
+  emitFact(state, 'suspend', host.id, session.id, execution.cell, execution.need.gpuMillis, '');
   execution.state = 'new';
-  markCell(state, execution.slot);
+  markCellDirty(state, execution.slot);
 }

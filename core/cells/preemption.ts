@@ -1,19 +1,19 @@
-import { isPlaceOf } from '../allocation/candidates.ts';
-import { candidatesFor, hasCapacity } from '../allocation/plan.ts';
+import { candidateMatchesPlan } from '../allocation/candidates.ts';
+import { placementCandidates, planStillFits } from '../allocation/plan.ts';
 import { findPreemption, type Preemption } from '../allocation/preempt.ts';
 import { VictimFilter } from '../allocation/victim-filter.ts';
-import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
-import { maxMbOf } from '../fair-share/time-slices.ts';
+import { haveSameUser, mustJobWaitBehindUser } from '../fair-share/jobs.ts';
+import { maxSuspendableMb } from '../fair-share/time-slices.ts';
 import { SHORT_CELL_MS } from '../gpus/booking.ts';
-import { sharesGpu } from '../gpus/choice.ts';
-import { type Execution, isDeferred } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { sharesGpu } from '../gpus/gpu-choice.ts';
+import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
+import { processInContainer } from '../state/gpu.ts';
 import { remainingVictims, setNomination } from '../state/nominations.ts';
 import type { Nomination } from '../state/plan.ts';
-import { URGENCY } from '../state/share.ts';
-import { fact, mayPreempt, type State } from '../state/state.ts';
-import { startAsPlanned } from './serve.ts';
-import { suspend } from './suspension.ts';
+import { emitFact, mayPreempt, type SchedulerState } from '../state/state.ts';
+import { URGENCY } from '../state/user-share.ts';
+import { requestSuspension } from './suspension.ts';
+import { startAsPlanned } from './try-start.ts';
 import { stopWaiting } from './waiting.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
@@ -25,7 +25,7 @@ const SHORT_QUEUE = 3;
  * Preemption under fair sharing. In queue order, each waiting cell is nominated for the GPUs that
  * it can have soonest, and suspends the cells in its way once they have had their time slices.
  */
-export function preemptCells(state: State): void {
+export function preemptCells(state: SchedulerState): void {
   if (state.queue.size === 0 || !mayPreempt(state)) return;
   const claimants = state.queue.front(MAX_CLAIMANTS);
   const filter = new VictimFilter(state);
@@ -34,12 +34,12 @@ export function preemptCells(state: State): void {
   for (const cell of claimants) {
     if (cell.nomination?.isDue) continue;
     const shares = sharesGpu(state, cell);
-    if (cell.isOverQuota || isDeferred(cell) || !(shares || filter.mayPreempt(cell))) {
+    if (cell.isOverQuota || isDeferredByPolicy(cell) || !(shares || filter.mayPreempt(cell))) {
       setNomination(state, cell, undefined);
       continue;
     }
     if (shares && canAwaitTimer(state, cell)) continue;
-    const places = candidatesFor(state, cell);
+    const places = placementCandidates(state, cell);
     const isWhole = places[0]?.gpu === -1;
     const consent = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
     const found = findPreemption(state, cell, places, consent);
@@ -58,27 +58,28 @@ export function preemptCells(state: State): void {
 }
 
 function nominateCell(
-  state: State,
+  state: SchedulerState,
   cell: Execution,
   { plan, victims, gpus, isDue }: Preemption,
 ): void {
   if (plan.claim === undefined && cell.nomination?.plan.host !== plan.host)
-    fact(state, 'keep', plan.host, cell.session, cell.cell, cell.need.gpuMillis, '');
+    emitFact(state, 'keep', plan.host, cell.session, cell.cell, cell.need.gpuMillis, '');
   setNomination(state, cell, { plan, victims: victims.map(({ ticket }) => ticket), gpus, isDue });
   for (const victim of isDue ? victims : [])
-    if (victim.state === 'running') suspend(state, victim, maxMbOf(state, victim, cell));
+    if (victim.state === 'running')
+      requestSuspension(state, victim, maxSuspendableMb(state, victim, cell));
 }
 
 /**
  * Starts each cell whose victims have left, by its stored plan and whatever its rank is by now.
  * Withdraws a nomination that a fault, a refusal or a process's growth has made useless.
  */
-export function startNominees(state: State): void {
+export function startNominatedCells(state: SchedulerState): void {
   for (const cell of state.nominees.filter(({ nomination }) => nomination!.isDue)) {
     const { plan } = cell.nomination!;
-    const place = candidatesFor(state, cell).find((each) => isPlaceOf(plan, each));
+    const place = placementCandidates(state, cell).find((each) => candidateMatchesPlan(plan, each));
     const victims = remainingVictims(state, cell.nomination!);
-    if (place !== undefined && victims.length === 0 && hasCapacity(state, cell, place, plan)) {
+    if (place !== undefined && victims.length === 0 && planStillFits(state, cell, place, plan)) {
       startAsPlanned(state, cell, plan);
       stopWaiting(state, cell);
     } else if (
@@ -94,9 +95,12 @@ export function startNominees(state: State): void {
  * Whether an idle neighbour on the reserved GPUs has just begun a cell without GPUs. Its process
  * cannot be parked at once, but such a cell usually ends soon.
  */
-function awaitsShortCell({ now, hosts, runs }: State, { plan, gpus }: Nomination): boolean {
+function awaitsShortCell(
+  { now, hosts, runs }: SchedulerState,
+  { plan, gpus }: Nomination,
+): boolean {
   return runs!.on(plan.host).some(({ need, container, executedAt }) => {
-    const held = processIn(hosts[plan.host]!, container)?.held ?? 0;
+    const held = processInContainer(hosts[plan.host]!, container)?.held ?? 0;
     return need.gpuMillis === 0 && (held & gpus) !== 0 && now - executedAt < SHORT_CELL_MS;
   });
 }
@@ -106,18 +110,27 @@ function awaitsShortCell({ now, hosts, runs }: State, { plan, gpus }: Nomination
  * seconds. Time slices end without an event anyway, and a long queue then costs little per event.
  */
 function canAwaitTimer(
-  { turnTimerArmed, now, queue }: State,
+  { turnTimerArmed, now, queue }: SchedulerState,
   { turn, waitingSince }: Execution,
 ): boolean {
   const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
   return turnTimerArmed && queue.size > SHORT_QUEUE && waitingSince !== now && !hasUserActed;
 }
 
-function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {
+function hasWaitedTooLong(
+  { now, config }: SchedulerState,
+  { turn, waitingSince }: Execution,
+): boolean {
   return turn!.urgency <= URGENCY.starved || now - waitingSince >= config.timeSliceMs;
 }
 
 /** Whether a reservation in advance would put this job ahead of its user's earlier work. */
-function wouldOvertake(state: State, cell: Execution, waiting: readonly Execution[]): boolean {
-  return isJobInLine(cell) && waiting.find((each) => haveSameUser(state, each, cell)) !== cell;
+function wouldOvertake(
+  state: SchedulerState,
+  cell: Execution,
+  waiting: readonly Execution[],
+): boolean {
+  return (
+    mustJobWaitBehindUser(cell) && waiting.find((each) => haveSameUser(state, each, cell)) !== cell
+  );
 }

@@ -1,10 +1,10 @@
-import type { SessionLimited } from '../events.ts';
-import { type Execution, enterStep, STEP } from '../state/execution.ts';
-import { markCell, markHost } from '../state/marks.ts';
-import { isUsable } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import type { GpuQuotaChanged } from '../events.ts';
+import { markCellDirty, markHostDirty } from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
+import { canKernelRunCell } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
 import { bySubmission } from '../state/wait-queue.ts';
-import { noteReason } from './answer.ts';
+import { recordDelayReason } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
 
 /**
@@ -12,7 +12,10 @@ import { stopWaiting } from './waiting.ts';
  * the queue, so it reserves no host, suspends no other cell and causes no scale-out.
  */
 
-export function setQuota(state: State, { session: id, user, gpuMillis }: SessionLimited): void {
+export function setQuota(
+  state: SchedulerState,
+  { session: id, user, gpuMillis }: GpuQuotaChanged,
+): void {
   const session = state.sessions[id];
   if (session === undefined) return;
   session.quota = { user, gpuMillis };
@@ -23,7 +26,7 @@ export function setQuota(state: State, { session: id, user, gpuMillis }: Session
  * Determines which cells would exceed their user's GPU quota. Such cells leave the GPU wait queue,
  * and cells that are within the quota again are retried.
  */
-export function applyQuotas(state: State): void {
+export function applyQuotas(state: SchedulerState): void {
   const takenByUser = new Map<number, number>();
   const asking: Execution[] = [];
   for (const execution of state.executions.slots) {
@@ -32,7 +35,8 @@ export function applyQuotas(state: State): void {
     const { quota, active } = session;
     if (quota === undefined || active !== execution.slot) continue;
     const { host, need } = execution;
-    const canRun = !state.keepsKernels || isUsable(session) || execution.state === 'suspended';
+    const canRun =
+      !state.keepsKernels || canKernelRunCell(session) || execution.state === 'suspended';
     if (host !== -1)
       takenByUser.set(quota.user, (takenByUser.get(quota.user) ?? 0) + need.gpuMillis);
     else if (canRun && quota.gpuMillis > 0 && need.gpuMillis > 0) asking.push(execution);
@@ -60,19 +64,19 @@ function byQuotaOrder(a: Execution, b: Execution): number {
   return rank(a) - rank(b) || bySubmission(a, b);
 }
 
-function setOverQuota(state: State, execution: Execution, isOver: boolean): void {
+function setOverQuota(state: SchedulerState, execution: Execution, isOver: boolean): void {
   if (isOver === (execution.isOverQuota === true)) return;
   execution.isOverQuota = isOver;
-  if (execution.state !== 'suspended') markCell(state, execution.slot);
-  else if (!isOver) markHost(state, execution.ranOn);
+  if (execution.state !== 'suspended') markCellDirty(state, execution.slot);
+  else if (!isOver) markHostDirty(state, execution.ranOn);
   if (isOver && execution.state === 'gpu-wait') awaitQuota(state, execution);
 }
 
 /** Holds a cell outside the GPU queue until `applyQuotas` finds room for it in its user's quota. */
-export function awaitQuota(state: State, execution: Execution): void {
+export function awaitQuota(state: SchedulerState, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   execution.state = 'quota-wait';
   execution.immediate = false;
-  noteReason(execution, 'waited-for-quota');
-  enterStep(execution, STEP.queue, state.now);
+  recordDelayReason(execution, 'waited-for-quota');
+  enterStep(execution, CELL_STEP_INDEX.queue, state.now);
 }

@@ -1,19 +1,25 @@
 import { takeGpus } from '../allocation/commit.ts';
-import { leaveGpus } from '../gpus/costs.ts';
+import { recordProcessRunEnd } from '../gpus/costs.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
-import { noteHeld, returnToPool } from '../hosts/pool.ts';
+import { recordContainerHoldTime, returnToPool } from '../hosts/prewarm-pool.ts';
 import type { Container } from '../state/container.ts';
-import { type Execution, enterStep, partsOf, STEP, stoodStillMs } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { markHostDirty } from '../state/dirty-marks.ts';
+import {
+  CELL_STEP_INDEX,
+  type Execution,
+  enterStep,
+  hostAllocationsOf,
+  totalSuspendedMs,
+} from '../state/execution.ts';
+import { processInContainer } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
-import { release, unbind } from '../state/ledger.ts';
-import { markHost } from '../state/marks.ts';
+import { releaseExecution, unbindGpusFromCell } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import { newTurn } from '../state/share.ts';
-import type { State } from '../state/state.ts';
-import { answer, noteReason, retry } from './answer.ts';
-import { rateOf, updateRates } from './rates.ts';
-import { beginTurn, endTurn } from './suspension.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { newFairShareState } from '../state/user-share.ts';
+import { answerExecution, recordDelayReason, retryExecution } from './answer.ts';
+import { executionSpeed, updateExecutionSpeeds } from './execution-speed.ts';
+import { beginTimeSlice, endTimeSlice } from './suspension.ts';
 import { stopWaiting } from './waiting.ts';
 
 /**
@@ -25,7 +31,7 @@ import { stopWaiting } from './waiting.ts';
  * already have its GPUs and a started container.
  */
 export function beginRun(
-  state: State,
+  state: SchedulerState,
   session: Session,
   execution: Execution,
   replica: number,
@@ -33,7 +39,7 @@ export function beginRun(
 ): void {
   const { policy, now, executions } = state;
   const host = state.hosts[execution.host]!;
-  enterStep(execution, STEP.queue, now);
+  enterStep(execution, CELL_STEP_INDEX.queue, now);
   execution.state = 'running';
   execution.ticket = executions.nextTicket++;
   execution.executedAt = now;
@@ -43,34 +49,36 @@ export function beginRun(
   execution.replica = replica;
   execution.container = container.id;
   execution.reused = session.lastContainer === container.id;
-  if (execution.reused) noteReason(execution, 'executor-reused');
-  for (const part of partsOf(execution)) {
+  if (execution.reused) recordDelayReason(execution, 'executor-reused');
+  for (const part of hostAllocationsOf(execution)) {
     state.hosts[part.host]!.running++;
     state.hosts[part.host]!.executions++;
   }
-  execution.rate = rateOf(state, execution);
+  execution.rate = executionSpeed(state, execution);
   state.totals.running++;
   state.totals.runningGpuMillis += execution.need.gpuMillis;
   if (policy.replicated) state.totals.standbyReplicas--;
-  beginTurn(state, execution);
+  beginTimeSlice(state, execution);
   pushExecute(state, session, execution, container);
   session.deviceLoaded = true;
   session.lastActiveAt = now;
-  if (policy.rate !== undefined) updateRates(state, hostsOf(execution), execution);
+  if (policy.rate !== undefined) updateExecutionSpeeds(state, hostsOf(execution), execution);
 }
 
 function hostsOf(execution: Execution): number[] {
-  return partsOf(execution).map(({ host }) => host);
+  return hostAllocationsOf(execution).map(({ host }) => host);
 }
 
 function pushExecute(
-  state: State,
+  state: SchedulerState,
   session: Session,
   execution: Execution,
   container: Container,
 ): void {
   const { policy } = state;
-  const lease = state.reserves ? session.replicas[execution.replica]! : partsOf(execution)[0]!;
+  const lease = state.reserves
+    ? session.replicas[execution.replica]!
+    : hostAllocationsOf(execution)[0]!;
   // The container still holds the kernel's variables if it ran the session's previous cell and has
   // served no other session since.
   const isWarm = container.lastSession === session.id && session.lastContainer === container.id;
@@ -105,50 +113,50 @@ function pushExecute(
  * Ends a cell's run: frees its resources, unless the session reserves them, and updates the counts
  * of running cells. Returns the host on which the cell ran.
  */
-export function endRun(state: State, session: Session, execution: Execution): Host {
+export function endRun(state: SchedulerState, session: Session, execution: Execution): Host {
   const host = state.hosts[execution.ranOn]!;
   state.runs?.remove(execution);
-  const proc = processIn(host, execution.container);
-  if (proc !== undefined) leaveGpus(state, proc, execution);
+  const proc = processInContainer(host, execution.container);
+  if (proc !== undefined) recordProcessRunEnd(state, proc, execution);
   if (state.policy.replicated) state.totals.standbyReplicas++;
   session.lastActiveAt = state.now;
   if (execution.turn !== undefined) leaveFairShare(state, execution);
   if (execution.state === 'suspended') return host;
   const rated = state.policy.rate === undefined ? undefined : hostsOf(execution);
-  for (const part of partsOf(execution)) state.hosts[part.host]!.running--;
+  for (const part of hostAllocationsOf(execution)) state.hosts[part.host]!.running--;
   state.totals.running--;
   state.totals.runningGpuMillis -= execution.need.gpuMillis;
   if (state.reserves) {
-    unbind(state, execution, host.id);
+    unbindGpusFromCell(state, execution, host.id);
     execution.host = -1;
   } else {
-    release(state, execution);
+    releaseExecution(state, execution);
   }
-  if (rated !== undefined) updateRates(state, rated, execution);
+  if (rated !== undefined) updateExecutionSpeeds(state, rated, execution);
   return host;
 }
 
 /** Ends the cell's fair-share accounting and resets it, so that a rerun starts afresh. */
-function leaveFairShare(state: State, execution: Execution): void {
+function leaveFairShare(state: SchedulerState, execution: Execution): void {
   if (execution.state === 'suspended') {
     stopWaiting(state, execution);
-    markHost(state, execution.ranOn);
-  } else endTurn(state, execution);
-  execution.turn = newTurn(execution.turn!.isBackground, execution.turn!.isJob);
+    markHostDirty(state, execution.ranOn);
+  } else endTimeSlice(state, execution);
+  execution.turn = newFairShareState(execution.turn!.isBackground, execution.turn!.isJob);
 }
 
 /** After a run, stops the execution's containers or returns them to the pool. Replicas stay. */
-export function returnContainers(state: State, execution: Execution): void {
-  for (const { container: id } of partsOf(execution)) {
+export function returnContainers(state: SchedulerState, execution: Execution): void {
+  for (const { container: id } of hostAllocationsOf(execution)) {
     const container = state.containers.get(id);
     if (container !== undefined) returnContainer(state, container, execution);
   }
 }
 
-function returnContainer(state: State, container: Container, execution: Execution): void {
+function returnContainer(state: SchedulerState, container: Container, execution: Execution): void {
   const host = state.hosts[container.host]!;
   container.lastSession = execution.session;
-  noteHeld(state, state.now - execution.executedAt);
+  recordContainerHoldTime(state, state.now - execution.executedAt);
   if (state.keepsKernels) return;
   if (state.policy.container === 'execution' || host.state !== 'up') {
     stopContainer(state, container);
@@ -159,18 +167,18 @@ function returnContainer(state: State, container: Container, execution: Executio
 }
 
 /** Ends a run that has no result: releases its GPUs and counts all its time as lost. */
-export function loseRun(state: State, execution: Execution): void {
+export function discardRun(state: SchedulerState, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   execution.ticket = 0;
   const { steps } = execution;
-  const lostMs = state.now - execution.executedAt + steps[STEP.run]!;
-  steps[STEP.lost]! += lostMs;
-  steps[STEP.run] = 0;
+  const lostMs = state.now - execution.executedAt + steps[CELL_STEP_INDEX.run]!;
+  steps[CELL_STEP_INDEX.lost]! += lostMs;
+  steps[CELL_STEP_INDEX.run] = 0;
   execution.stepSince = state.now;
   execution.started = false;
   execution.servedMs = 0;
   state.totals.lostGpuMs +=
-    (lostMs - stoodStillMs(execution, state.now)) * execution.need.gpuMillis;
+    (lostMs - totalSuspendedMs(execution, state.now)) * execution.need.gpuMillis;
   endRun(state, session, execution);
   execution.yielded = 0;
 }
@@ -179,14 +187,14 @@ export function loseRun(state: State, execution: Execution): void {
  * Aborts a run whose process or GPU was lost. With the option `retryAborted` the cell runs again
  * from its start; otherwise the cell is answered with an error.
  */
-export function runAgain(state: State, execution: Execution): void {
+export function abortAndRetryRun(state: SchedulerState, execution: Execution): void {
   state.effects.push({ kind: 'abort', execution: execution.slot, ticket: execution.ticket });
-  loseRun(state, execution);
+  discardRun(state, execution);
   if (state.config.retryAborted) {
-    noteReason(execution, 'restarted');
-    retry(state, execution);
+    recordDelayReason(execution, 'restarted');
+    retryExecution(state, execution);
   } else {
     execution.reason = 'aborted-executor-lost';
-    answer(state, execution, 'aborted');
+    answerExecution(state, execution, 'aborted');
   }
 }

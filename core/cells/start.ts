@@ -1,36 +1,41 @@
-import { candidatesOfCell } from '../allocation/candidates.ts';
-import { commit } from '../allocation/commit.ts';
+import { gpuCandidatesForCell } from '../allocation/candidates.ts';
+import { commitPlan } from '../allocation/commit.ts';
 import { planAfterMigration } from '../allocation/whole-gpus.ts';
-import { sharesGpu } from '../gpus/choice.ts';
-import { holdGpus } from '../gpus/stuck.ts';
+import { sharesGpu } from '../gpus/gpu-choice.ts';
+import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
 import { couldEverFit } from '../hosts/admission.ts';
-import { reserversOf } from '../hosts/reservations.ts';
-import { fewestHostsOf } from '../hosts/spread.ts';
-import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
+import { fewestHostsForExecution } from '../hosts/gang-packing.ts';
+import { executionsWithReservations } from '../hosts/reservations.ts';
+import { hasTooManyFailedStarts, kernelWaitStep, openKernel } from '../kernels/kernel.ts';
 import { rebookCells } from '../sharing/review.ts';
-import { type Execution, enterStep, isDeferred } from '../state/execution.ts';
+import {
+  markCellDirty,
+  markKernelDirty,
+  markSharedGpusDirty,
+  takeDirtyMarks,
+} from '../state/dirty-marks.ts';
+import { type Execution, enterStep, isDeferredByPolicy } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { release } from '../state/ledger.ts';
-import { markCell, markKernel, markSharedGpus, takeMarks } from '../state/marks.ts';
-import { mustStay } from '../state/must-stay.ts';
+import { mustStayOnReplica } from '../state/must-stay.ts';
+import { releaseExecution } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
-import { isUsable, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import { canKernelRunCell, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
-import { noteReason, reject, retry } from './answer.ts';
-import { isClosedToClass } from './closed-classes.ts';
+import { recordDelayReason, rejectExecution, retryExecution } from './answer.ts';
+import { isWaitClassBlocked } from './blocked-wait-classes.ts';
 import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
-import { startNominees } from './preemption.ts';
+import { startNominatedCells } from './preemption.ts';
 import { awaitQuota } from './quota.ts';
-import { stillWaits } from './retries.ts';
+import { stillWaitsForMemory } from './retries.ts';
 import { beginRun } from './run.ts';
-import { serve } from './serve.ts';
+import { tryStartExecution } from './try-start.ts';
 import {
-  countOnHostsAgain,
   dropUselessReservation,
   keepWaiting,
   mustQueue,
+  reassignBootingHosts,
   reserveForOldest,
   startWaiting,
   stopWaiting,
@@ -40,19 +45,19 @@ import {
  * Starts the cells that event handlers flagged in `state.marks` and, if GPUs were freed, the queued
  * cells. Both kinds are tried in one queue order, so that neither overtakes the other.
  */
-export function startCells(state: State): void {
+export function startCells(state: SchedulerState): void {
   const { marks } = state;
   const { hosts, cells } = marks;
   for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
-    holdGpus(state, state.hosts[hosts[at]!]!);
+    bookStuckGpus(state, state.hosts[hosts[at]!]!);
     if (state.sharesGpus) {
-      markSharedGpus(state, hosts[at]!);
+      markSharedGpusDirty(state, hosts[at]!);
       rebookCells(state, state.hosts[hosts[at]!]!);
     }
     if (!state.takesTurns) dropUselessReservation(state, state.hosts[hosts[at]!]!);
   }
   if (state.crowds.size > 0) state.crowds.clear();
-  if (state.nominees.length > 0) startNominees(state);
+  if (state.nominees.length > 0) startNominatedCells(state);
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
@@ -63,12 +68,12 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.freedGpus = 0;
   marks.moves = false;
-  if (hasRoom && state.reservations > 0) serveOutOfTurn(state, reserversOf(state));
+  if (hasRoom && state.reservations > 0) serveOutOfTurn(state, executionsWithReservations(state));
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only, freed);
   } else if (cells.length > 1) {
-    const executions = takeMarks(cells).map((slot) => state.executions.slots[slot]!);
+    const executions = takeDirtyMarks(cells).map((slot) => state.executions.slots[slot]!);
     const pending = executions.filter((each) => each.state !== 'done').sort(state.queue.compare);
     for (const execution of pending) startNext(state, execution, hasRoom, only, freed);
   }
@@ -81,28 +86,29 @@ export function startCells(state: State): void {
   if (marks.fleet) {
     marks.fleet = false;
     askForGangHosts(state);
-    countOnHostsAgain(state);
+    reassignBootingHosts(state);
   }
 }
 
 /** Serves these waiting cells, whatever their place in the queue. */
-function serveOutOfTurn(state: State, cells: readonly Execution[]): void {
-  for (const cell of cells) if (serve(state, cell, null) === 'served') stopWaiting(state, cell);
+function serveOutOfTurn(state: SchedulerState, cells: readonly Execution[]): void {
+  for (const cell of cells)
+    if (tryStartExecution(state, cell, null) === 'served') stopWaiting(state, cell);
 }
 
 /**
  * Whether the cell is suspended on a draining host, or its kernel must stay there. The queue
  * considers only hosts that are up, and a drain cannot finish until these cells have.
  */
-function needsDrainingHost(state: State, cell: Execution): boolean {
+function needsDrainingHost(state: SchedulerState, cell: Execution): boolean {
   if (cell.state === 'suspended') return state.draining.includes(cell.ranOn);
   const session = state.sessions[cell.session]!;
   const host = session.replicas[session.lastReplica]?.host ?? -1;
-  return mustStay(state, session) && state.draining.includes(host);
+  return mustStayOnReplica(state, session) && state.draining.includes(host);
 }
 
 function startNext(
-  state: State,
+  state: SchedulerState,
   execution: Execution,
   hasRoom: boolean,
   only: Host | null,
@@ -113,7 +119,7 @@ function startNext(
 }
 
 /** Starts the execution if possible, or else updates what the execution is waiting for. */
-function examine(state: State, execution: Execution): void {
+function examine(state: SchedulerState, execution: Execution): void {
   const session = state.sessions[execution.session]!;
   const { state: at } = execution;
   if (at === 'container-wait') {
@@ -126,35 +132,35 @@ function examine(state: State, execution: Execution): void {
 }
 
 /** Starts the cell if the new container or migrated replica that it waits for is ready. */
-function runWhenReady(state: State, session: Session, execution: Execution): void {
+function runWhenReady(state: SchedulerState, session: Session, execution: Execution): void {
   const container = state.containers.get(execution.container);
   if (container?.state !== 'ready') return;
   if (execution.parts?.some((part) => state.containers.get(part.container)!.state !== 'ready'))
     return;
-  if (state.keepsKernels && !isUsable(session)) {
+  if (state.keepsKernels && !canKernelRunCell(session)) {
     // The kernel became unusable while the cell waited, as by losing its majority of replicas. Give
     // back the GPUs and retry the cell.
-    release(state, execution);
-    retry(state, execution);
+    releaseExecution(state, execution);
+    retryExecution(state, execution);
     return;
   }
   const plan = sharesGpu(state, execution) ? undefined : planAfterMigration(state, execution);
   if (plan !== undefined) {
-    commit(state, execution, plan);
+    commitPlan(state, execution, plan);
     beginRun(state, session, execution, execution.replica, container);
   } else {
     // The GPUs that were set aside during the migration are occupied, or the cell will share one.
-    release(state, execution);
-    holdGpus(state, state.hosts[container.host]!);
+    releaseExecution(state, execution);
+    bookStuckGpus(state, state.hosts[container.host]!);
     if (execution.sharing !== undefined) execution.yielded = 0;
     execution.container = -1;
     execution.state = 'new';
-    markCell(state, execution.slot);
+    markCellDirty(state, execution.slot);
   }
 }
 
 /** Rejects all cells of a session whose kernel could not be started. */
-function refuseAll(state: State, session: Session): void {
+function refuseAll(state: SchedulerState, session: Session): void {
   const reason = session.refused;
   session.refused = '';
   if (reason === '') return;
@@ -162,27 +168,27 @@ function refuseAll(state: State, session: Session): void {
   for (const slot of waiting) {
     const execution = state.executions.slots[slot]!;
     if (execution.state === 'gpu-wait') stopWaiting(state, execution);
-    reject(state, execution, reason);
+    rejectExecution(state, execution, reason);
   }
 }
 
 /** Whether the kernel can run cells now. If not, opens or repairs it and makes the cell wait. */
-function kernelServes(state: State, session: Session, execution: Execution): boolean {
+function kernelServes(state: SchedulerState, session: Session, execution: Execution): boolean {
   if (execution.state === 'new') {
     const { need, gpuType } = execution;
     if (!couldEverFit(state, session.need, gpuType) || !couldEverFit(state, need, gpuType)) {
-      reject(state, execution, 'rejected-too-large');
+      rejectExecution(state, execution, 'rejected-too-large');
       return false;
     }
     if (session.kernel === 'idle') {
       openKernel(state, session);
-    } else if (isFailing(state, session)) {
+    } else if (hasTooManyFailedStarts(state, session)) {
       // A new cell resets the count of failed starts, so that the kernel is tried again.
       session.failedStarts = 0;
-      markKernel(state, session.id);
+      markKernelDirty(state, session.id);
     }
   }
-  if (isUsable(session)) return true;
+  if (canKernelRunCell(session)) return true;
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   if (session.waitingSince !== -1) {
     state.placementQueue.setOverLimit(session, execution.isOverLimit);
@@ -190,16 +196,16 @@ function kernelServes(state: State, session: Session, execution: Execution): boo
   }
   execution.state = 'kernel-wait';
   execution.immediate = false;
-  noteReason(execution, 'kernel-starting');
-  enterStep(execution, waitStep(state, session), state.now);
+  recordDelayReason(execution, 'kernel-starting');
+  enterStep(execution, kernelWaitStep(state, session), state.now);
   return false;
 }
 
-function startOrWait(state: State, execution: Execution): void {
+function startOrWait(state: SchedulerState, execution: Execution): void {
   const waits = execution.state === 'gpu-wait';
   if (!state.keepsKernels && !couldEverFit(state, execution.need, execution.gpuType)) {
-    if (!state.spreads || fewestHostsOf(state, execution) === undefined) {
-      reject(state, execution, 'rejected-too-large');
+    if (!state.spreads || fewestHostsForExecution(state, execution) === undefined) {
+      rejectExecution(state, execution, 'rejected-too-large');
       return;
     }
     execution.parts ??= [];
@@ -208,9 +214,10 @@ function startOrWait(state: State, execution: Execution): void {
     awaitQuota(state, execution);
     return;
   }
-  // Record why hosts refuse the cell before calling `serve`, which may move a replica.
+  // Record why hosts refuse the cell before calling `tryStartExecution`, which may move a replica.
   if (state.explain !== null) explainRefusals(state, execution);
-  const isServed = !mustQueue(state, execution) && serve(state, execution, null) === 'served';
+  const isServed =
+    !mustQueue(state, execution) && tryStartExecution(state, execution, null) === 'served';
   if (isServed && waits) stopWaiting(state, execution);
   else if (!isServed && !waits) startWaiting(state, execution);
   else if (!isServed && state.keepsGpus) keepWaiting(state, execution);
@@ -221,7 +228,7 @@ function startOrWait(state: State, execution: Execution): void {
  * only cells ahead of that execution are tried.
  */
 function serveQueue(
-  state: State,
+  state: SchedulerState,
   host: Host | null,
   freed: number,
   before: Execution | null,
@@ -233,16 +240,21 @@ function serveQueue(
       if (
         !state.config.strictOrder &&
         host !== null &&
-        (isOutOfReach(state, execution, host) || stillWaits(state, execution, host, freed))
+        (isOutOfReach(state, execution, host) || stillWaitsForMemory(state, execution, host, freed))
       )
         return 'blocked-self';
-      const outcome = serve(state, execution, state.config.strictOrder ? null : host, group);
+      const outcome = tryStartExecution(
+        state,
+        execution,
+        state.config.strictOrder ? null : host,
+        group,
+      );
       if (outcome === 'served') stopWaiting(state, execution);
       return outcome;
     },
     state.config.strictOrder,
     before,
-    (group) => isClosedToClass(state, group, host),
+    (group) => isWaitClassBlocked(state, group, host),
   );
 }
 
@@ -250,18 +262,18 @@ function serveQueue(
  * Whether a change on `host` cannot help the waiting cell, because its kernel has no replica there
  * and cannot migrate there.
  */
-function isOutOfReach(state: State, execution: Execution, host: Host): boolean {
+function isOutOfReach(state: SchedulerState, execution: Execution, host: Host): boolean {
   if (!state.sharesGpus) return false;
   if (state.sessions[execution.session]!.replicas.some((each) => each.host === host.id))
     return false;
-  if (isDeferred(execution)) return true;
+  if (isDeferredByPolicy(execution)) return true;
   if (!state.policy.migrates || execution.need.gpuMillis > host.idle.gpuMillis) return true;
   // A cell migrates at most once, as long as its kernel has a GPU to share.
   if (execution.migrations === 0 || !sharesGpu(state, execution)) return false;
-  return candidatesOfCell(state, execution).length > 0;
+  return gpuCandidatesForCell(state, execution).length > 0;
 }
 
-function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null): boolean {
+function mayServe(state: SchedulerState, { need, isGang }: WaitClass, host: Host | null): boolean {
   const { provisionedGpuMillis, allocatedGpuMillis } = state.totals;
   if (isGang) return need.gpuMillis <= provisionedGpuMillis - allocatedGpuMillis;
   if (state.sharesGpus && need.gpuMillis <= 1000) return true;

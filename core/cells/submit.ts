@@ -1,24 +1,24 @@
 import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
-import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
-import { noteArrival } from '../hosts/pool.ts';
+import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
+import { recordCellArrival } from '../hosts/prewarm-pool.ts';
+import { markCellDirty, markClaimsDirty } from '../state/dirty-marks.ts';
 import {
   allocateExecution,
+  CELL_STEP_INDEX,
   type Execution,
   enterStep,
   isUnderWay,
-  STEP,
 } from '../state/execution.ts';
-import { release } from '../state/ledger.ts';
-import { markCell, markClaims } from '../state/marks.ts';
+import { releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import { newTurn } from '../state/share.ts';
-import { removeFrom, type State } from '../state/state.ts';
-import { answer, noteReason, reject } from './answer.ts';
+import { removeFrom, type SchedulerState } from '../state/state.ts';
+import { newFairShareState } from '../state/user-share.ts';
+import { answerExecution, recordDelayReason, rejectExecution } from './answer.ts';
 import { stopWaiting } from './waiting.ts';
 
 /** Handles a client's request to run a cell. If the kernel is busy, the cell queues behind it. */
-export function submit(state: State, event: CellSubmitted): void {
+export function submitCell(state: SchedulerState, event: CellSubmitted): void {
   const session = state.sessions[event.session];
   if (session === undefined || session.state === 'closed') {
     throw new NbosError('event-invalid', `cell of session ${event.session}, which is not open`);
@@ -35,43 +35,43 @@ export function submit(state: State, event: CellSubmitted): void {
   const isWhole = event.wholeGpus || execution.moves;
   if (state.sharesGpus && !isWhole)
     execution.sharing = { repeat: event.repeat, sweep: event.sweep, leavesGpu: event.leavesGpu };
-  if (state.takesTurns) execution.turn = newTurn(event.background === true, event.isJob);
-  execution.steps[STEP.gateway] = event.at - event.submittedAt;
-  execution.step = STEP.queue;
+  if (state.takesTurns) execution.turn = newFairShareState(event.background === true, event.isJob);
+  execution.steps[CELL_STEP_INDEX.gateway] = event.at - event.submittedAt;
+  execution.step = CELL_STEP_INDEX.queue;
   execution.stepSince = event.at;
   execution.idleMs = event.at - session.lastActiveAt;
   session.lastGpuMillis = execution.need.gpuMillis;
   session.lastActiveAt = event.at;
-  noteArrival(state);
+  recordCellArrival(state);
   if (session.active === -1) {
     session.active = execution.slot;
     state.changedSessions?.add(session);
     state.contenders?.add(session, execution);
-    markCell(state, execution.slot);
+    markCellDirty(state, execution.slot);
   } else if (session.queue.length >= state.config.kernelQueueLimit) {
-    reject(state, execution, 'rejected-kernel-queue-full');
+    rejectExecution(state, execution, 'rejected-kernel-queue-full');
   } else {
     execution.state = 'kernel-wait';
     execution.immediate = false;
-    noteReason(execution, 'kernel-busy');
+    recordDelayReason(execution, 'kernel-busy');
     session.queue.push(execution.slot);
   }
 }
 
 /** Answers a waiting cell with `aborted`; one that runs, or is not known, is left alone. */
-export function cancel(state: State, sessionId: number, cell: number): void {
+export function cancelWaitingCell(state: SchedulerState, sessionId: number, cell: number): void {
   const session = state.sessions[sessionId];
   const execution = session && waitingCell(state, session, cell);
   if (session === undefined || execution === undefined) return;
   if (session.active === execution.slot) withdraw(state, session, execution);
   else removeFrom(session.queue, execution.slot);
-  enterStep(execution, STEP.queue, state.now);
+  enterStep(execution, CELL_STEP_INDEX.queue, state.now);
   execution.reason = 'aborted-cancelled';
   execution.immediate = false;
-  answer(state, execution, 'aborted');
+  answerExecution(state, execution, 'aborted');
 }
 
-function waitingCell(state: State, session: Session, cell: number): Execution | undefined {
+function waitingCell(state: SchedulerState, session: Session, cell: number): Execution | undefined {
   const { slots } = state.executions;
   const slot = [session.active, ...session.queue].find((each) => slots[each]?.cell === cell);
   const execution = slots[slot ?? -1];
@@ -80,13 +80,13 @@ function waitingCell(state: State, session: Session, cell: number): Execution | 
 }
 
 /** Releases the resources taken for a cell that has not started. A migration still completes. */
-function withdraw(state: State, session: Session, execution: Execution): void {
+function withdraw(state: SchedulerState, session: Session, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
   // Jobs that would have delayed this one may now start.
-  if (state.policy.backfills) markClaims(state);
+  if (state.policy.backfills) markClaimsDirty(state);
   if (execution.state !== 'container-wait') return;
-  stopOtherParts(state, execution, execution.container);
-  release(state, execution);
+  stopOtherGangContainers(state, execution, execution.container);
+  releaseExecution(state, execution);
   const migration = session.migrations.find((each) => each.execution === execution.slot);
   const container = state.containers.get(execution.container);
   if (migration !== undefined) migration.execution = -1;

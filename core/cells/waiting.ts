@@ -1,31 +1,31 @@
-import { sharesGpu } from '../gpus/choice.ts';
+import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
-import { heldGpus, stuckGpus } from '../gpus/stuck.ts';
-import { couldHold, holdsReplica } from '../hosts/admission.ts';
-import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
+import { countOthersStuckGpus, countOwnStuckGpus } from '../gpus/stuck-gpus.ts';
+import { couldHoldReplica, holdsReplica } from '../hosts/admission.ts';
+import { endNomination, mayProvision, nominateBootingHost } from '../hosts/provisioning.ts';
 import {
   endExecutionReservations,
-  maxReserved,
+  maxReservedHosts,
   reserveForExecution,
 } from '../hosts/reservations.ts';
-import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { markFleetDirty } from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import { isOfGpuType } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
-import { reserverOf } from '../state/ledger.ts';
-import { markFleet } from '../state/marks.ts';
 import { setNomination } from '../state/nominations.ts';
+import { reservingExecution } from '../state/resource-ledger.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
-import { fact, type State } from '../state/state.ts';
-import { noteReason, reject } from './answer.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
+import { recordDelayReason, rejectExecution } from './answer.ts';
 import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
-import { shortageOf } from './shortage.ts';
+import { shortageReason } from './shortage.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
 /** Puts an execution in the GPU queue, and requests a new host that could run the execution. */
-export function startWaiting(state: State, execution: Execution): void {
+export function startWaiting(state: SchedulerState, execution: Execution): void {
   if (state.queue.size >= state.config.queueLimit) {
-    reject(state, execution, 'rejected-queue-full');
+    rejectExecution(state, execution, 'rejected-queue-full');
     return;
   }
   execution.state = 'gpu-wait';
@@ -35,7 +35,10 @@ export function startWaiting(state: State, execution: Execution): void {
   state.queue.add(execution);
   const session = state.sessions[execution.session]!;
   const gpuMs = ownGpuWaitMs(state, session, execution);
-  noteReason(execution, gpuMs > 0 ? 'waited-for-own-card' : shortageOf(state, execution));
+  recordDelayReason(
+    execution,
+    gpuMs > 0 ? 'waited-for-own-card' : shortageReason(state, execution),
+  );
   if (gpuMs > 0) {
     execution.awaitedOwnCard = true;
     const at = state.now + gpuMs;
@@ -47,9 +50,9 @@ export function startWaiting(state: State, execution: Execution): void {
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
   if (execution.parts === undefined) countOnHosts(state, execution);
-  else markFleet(state);
+  else markFleetDirty(state);
   const gpus = execution.need.gpuMillis;
-  fact(state, 'wait', -1, execution.session, execution.cell, gpus, execution.reason);
+  emitFact(state, 'wait', -1, execution.session, execution.cell, gpus, execution.reason);
 }
 
 /**
@@ -57,7 +60,7 @@ export function startWaiting(state: State, execution: Execution): void {
  * process already uses, sets a timer for the end of that wait. If that wait is over, looks for a
  * new host.
  */
-export function keepWaiting(state: State, execution: Execution): void {
+export function keepWaiting(state: SchedulerState, execution: Execution): void {
   const at =
     execution.waitingSince + ownGpuWaitMs(state, state.sessions[execution.session]!, execution);
   if (at > state.now) {
@@ -70,7 +73,7 @@ export function keepWaiting(state: State, execution: Execution): void {
  * Tries to assign a waiting cell to a booting host, requesting one if needed. The cell's wait is
  * then reported as provisioning time if the cluster grows for it, or else as queue time.
  */
-function countOnHosts(state: State, execution: Execution): void {
+function countOnHosts(state: SchedulerState, execution: Execution): void {
   if (execution.state === 'suspended') return;
   const session = state.sessions[execution.session]!;
   // A new host is of no use to a cell whose kernel cannot migrate, or that waits for the specific
@@ -79,7 +82,7 @@ function countOnHosts(state: State, execution: Execution): void {
     (state.keepsKernels && !state.policy.migrates) || awaitsOwnGpu(state, session, execution);
   // The kernel moves to the new host with its cell, and may be larger than the cell.
   if (!staysOnHost && execution.turn?.isBackground !== true)
-    nominate(
+    nominateBootingHost(
       state,
       execution,
       state.keepsKernels ? maxOf(session.need, execution.need) : execution.need,
@@ -87,13 +90,13 @@ function countOnHosts(state: State, execution: Execution): void {
   // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
   // agent has joined yet.
   const scalesOut = execution.nominated !== -1 && !state.config.fixed;
-  if (scalesOut) noteReason(execution, 'scaled-out');
-  const step = scalesOut ? STEP.provisioning : STEP.queue;
+  if (scalesOut) recordDelayReason(execution, 'scaled-out');
+  const step = scalesOut ? CELL_STEP_INDEX.provisioning : CELL_STEP_INDEX.queue;
   if (execution.step !== step && !execution.started) enterStep(execution, step, state.now);
 }
 
 /** Removes an execution from the GPU wait queue, and cancels its reservations of hosts. */
-export function stopWaiting(state: State, execution: Execution): void {
+export function stopWaiting(state: SchedulerState, execution: Execution): void {
   state.queue.remove(execution);
   execution.waitingSince = -1;
   execution.firstSince = -1;
@@ -101,23 +104,23 @@ export function stopWaiting(state: State, execution: Execution): void {
   endExecutionReservations(state, execution);
   if (execution.nomination !== undefined) setNomination(state, execution, undefined);
   // A multi-host job has left the queue, so let the next such job request hosts.
-  if (execution.parts !== undefined) markFleet(state);
+  if (execution.parts !== undefined) markFleetDirty(state);
 }
 
 /**
  * With `strictOrder`, whether the head of the queue comes before this execution. A cell may pass on
  * GPUs that its process cannot leave, because the head may wait for that notebook to finish.
  */
-export function mustQueue(state: State, execution: Execution): boolean {
+export function mustQueue(state: SchedulerState, execution: Execution): boolean {
   if (!state.config.strictOrder) return false;
   const head = state.queue.first();
   if (head === undefined || state.queue.compare(head, execution) >= 0) return false;
-  const held = heldGpus(state, state.sessions[execution.session]!);
+  const held = countOwnStuckGpus(state, state.sessions[execution.session]!);
   return held === 0 || 1000 * held < execution.need.gpuMillis;
 }
 
 /** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
-export function reserveForOldest(state: State, hosts: readonly number[]): void {
+export function reserveForOldest(state: SchedulerState, hosts: readonly number[]): void {
   const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
   // Holding back other cells would not free the memory that a shared cell waits for.
   if (oldest === undefined || sharesGpu(state, oldest)) return;
@@ -126,13 +129,13 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
     reserveForGang(state, oldest);
     return;
   }
-  const max = maxReserved(state, oldest);
+  const max = maxReservedHosts(state, oldest);
   for (const id of hosts) {
     const host = state.hosts[id]!;
     if (oldest.reserved.length >= max) return;
     if (host.state !== 'up' || host.reservedFor !== -1 || !couldSuit(state, host, oldest)) continue;
     reserveForExecution(state, host, oldest);
-    fact(state, 'keep', id, oldest.session, oldest.cell, oldest.need.gpuMillis, '');
+    emitFact(state, 'keep', id, oldest.session, oldest.cell, oldest.need.gpuMillis, '');
   }
 }
 
@@ -140,19 +143,19 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
  * Cancels the host's reservation for a waiting cell if the host can no longer serve that cell,
  * because processes that can be neither parked nor restarted occupy its GPUs.
  */
-export function dropUselessReservation(state: State, host: Host): void {
+export function dropUselessReservation(state: SchedulerState, host: Host): void {
   if (host.reservedFor === -1 || host.heldDevices === 0) return;
-  const execution = reserverOf(state, host);
+  const execution = reservingExecution(state, host);
   if (!couldSuit(state, host, execution)) endExecutionReservations(state, execution);
 }
 
 /** Whether the host could serve the execution once enough of it is idle. */
-function couldSuit(state: State, host: Host, execution: Execution): boolean {
+function couldSuit(state: SchedulerState, host: Host, execution: Execution): boolean {
   if (!fitsIn(execution.need, host.spec)) return false;
   if (!isOfGpuType(state, host, execution)) return false;
   if (!state.keepsKernels) return true;
   const session = state.sessions[execution.session]!;
-  const stuck = stuckGpus(host, session.id);
+  const stuck = countOthersStuckGpus(host, session.id);
   if (stuck > 0) {
     const own = host.processes.find((proc) => proc.session === session.id);
     const isShutOut =
@@ -160,11 +163,11 @@ function couldSuit(state: State, host: Host, execution: Execution): boolean {
     if (isShutOut || execution.need.gpuMillis > host.spec.gpuMillis - 1000 * stuck) return false;
   }
   if (holdsReplica(session, host.id)) return true;
-  return state.policy.migrates && couldHold(state, host, session);
+  return state.policy.migrates && couldHoldReplica(state, host, session);
 }
 
 /** Assigns a starting host to each waiting execution that has none yet, in queue order. */
-export function countOnHostsAgain(state: State): void {
+export function reassignBootingHosts(state: SchedulerState): void {
   if (state.queue.size === 0 || state.config.scaling === 'none') return;
   if (state.pending.length === 0 && !mayProvision(state)) return;
   for (const execution of state.queue.inOrder()) {

@@ -26,7 +26,7 @@ export function resolveConfig(...layers: readonly PartialConfig[]): Config {
 }
 
 /** Values for newer options that reproduce the behaviour of versions without those options. */
-export const BEFORE_THESE_OPTIONS: PartialConfig = {
+export const LEGACY_OPTION_VALUES: PartialConfig = {
   gpuMemory: 'reloaded',
   idleBufferHosts: 0,
   modelSizesFrom: 'options',
@@ -37,7 +37,7 @@ export const BEFORE_THESE_OPTIONS: PartialConfig = {
 
 /** The complete configuration of a recorded run, which an earlier version may have written. */
 export function recordedConfig(stored: PartialConfig): Config {
-  return resolveConfig(BEFORE_THESE_OPTIONS, stored);
+  return resolveConfig(LEGACY_OPTION_VALUES, stored);
 }
 
 /** The configured host types or, if there are none, one default type with `gpusPerHost` GPUs. */

@@ -8,7 +8,7 @@ const UNIT_MS: Record<string, number> = {
   d: 86_400_000,
 };
 
-export const DURATION_FORM = 'a duration such as 250ms, 30s, 5min, 17.5h or 30d';
+export const DURATION_FORMAT_HINT = 'a duration such as 250ms, 30s, 5min, 17.5h or 30d';
 
 /**
  * Parses a duration such as `17.5h`, `5min`, `30s`, `250ms` or `30d` into ms; undefined if invalid.
@@ -24,10 +24,10 @@ export function parseDuration(text: string): number | undefined {
  * Parses a duration such as `30s` into ms. If the text is invalid, throws a `usage` error that
  * names the command-line option `option`.
  */
-export function durationOf(option: string, text: string): number {
+export function parseDurationOption(option: string, text: string): number {
   const ms = parseDuration(text);
   if (ms !== undefined) return ms;
-  throw new NbosError('usage', `${option}: expected ${DURATION_FORM}, found "${text}"`);
+  throw new NbosError('usage', `${option}: expected ${DURATION_FORMAT_HINT}, found "${text}"`);
 }
 
 /** Milliseconds for people, two units at most: `17 h 30 min`, `4.2 s`, `250 ms`. */

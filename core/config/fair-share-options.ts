@@ -1,10 +1,10 @@
-import { inGroup } from './option.ts';
+import { defineOptionGroup } from './option.ts';
 
 /**
  * Options for fair sharing of a full cluster. They apply while users take turns: under the policies
  * `fair` and `shared`, or with `queueOrder=fair`.
  */
-export const FAIR_SHARE_OPTIONS = inGroup('turns', {
+export const FAIR_SHARE_OPTIONS = defineOptionGroup('turns', {
   timeSliceMs: {
     default: 60_000,
     max: 2_592_000_000,

@@ -1,10 +1,10 @@
-import { inGroup } from './option.ts';
+import { defineOptionGroup } from './option.ts';
 
 /**
  * What idle kernels keep on their GPUs, and what it takes to free a GPU. No default here was
  * measured on a real GPU; `nbos doctor --gpu` prints the values of a real host.
  */
-export const GPU_OPTIONS = inGroup('cards', {
+export const GPU_OPTIONS = defineOptionGroup('cards', {
   gpuMemory: {
     default: 'kept',
     choices: ['kept', 'reloaded'],

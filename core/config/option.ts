@@ -65,7 +65,7 @@ export interface StructureOption<T> extends Described {
 }
 
 /** The definition of one configuration option: its type, default, valid values and description. */
-export type Option =
+export type OptionDefinition =
   | NumberOption
   | BooleanOption
   | ChoiceOption<string>
@@ -73,8 +73,8 @@ export type Option =
   | StructureOption<unknown>;
 
 /**
- * The short form in which an option is declared; `inGroup` completes it. By default, a number is an
- * integer from 0 to 1,000,000,000 and has no unit.
+ * The short form in which an option is declared; `defineOptionGroup` completes it. By default, a
+ * number is an integer from 0 to 1,000,000,000 and has no unit.
  */
 interface Written {
   readonly default: unknown;
@@ -104,7 +104,7 @@ type OptionOf<W extends Written> = W extends {
         : NameOption;
 
 /** Maps the type of an option's definition to the type of that option's value in `Config`. */
-export type ValueOf<O> = O extends { readonly type: 'choice'; readonly default: infer C }
+export type OptionValueOf<O> = O extends { readonly type: 'choice'; readonly default: infer C }
   ? C
   : O extends NumberOption
     ? number
@@ -117,7 +117,7 @@ export type ValueOf<O> = O extends { readonly type: 'choice'; readonly default: 
           : never;
 
 /** Expands the short declarations of one group's options by filling in type, unit and bounds. */
-export function inGroup<const W extends Readonly<Record<string, Written>>>(
+export function defineOptionGroup<const W extends Readonly<Record<string, Written>>>(
   group: OptionGroup,
   written: W,
 ): { readonly [K in keyof W]: OptionOf<W[K]> } {
@@ -128,7 +128,7 @@ export function inGroup<const W extends Readonly<Record<string, Written>>>(
   return Object.fromEntries(complete);
 }
 
-function completed(group: OptionGroup, written: Written): Option {
+function completed(group: OptionGroup, written: Written): OptionDefinition {
   const { default: value, unit = '', source, meaning } = written;
   const described = { group, unit, source, meaning };
   if (written.choices !== undefined) {

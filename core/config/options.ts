@@ -1,6 +1,6 @@
 import { FAIR_SHARE_OPTIONS } from './fair-share-options.ts';
 import { GPU_OPTIONS } from './gpu-options.ts';
-import { inGroup, type ValueOf } from './option.ts';
+import { defineOptionGroup, type OptionValueOf } from './option.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -71,9 +71,9 @@ export interface ScheduledFault {
  * A latency distribution, given as pairs of a percentile and its latency in ms. The logarithm of
  * the latency is interpolated linearly between the pairs.
  */
-export type Quantiles = readonly (readonly [percent: number, ms: number])[];
+export type LatencyQuantiles = readonly (readonly [percent: number, ms: number])[];
 /** Maps the name of a model or data set to its size in MB. */
-export type Sizes = Readonly<Record<string, number>>;
+export type SizesMbByName = Readonly<Record<string, number>>;
 
 /**
  * Every option of NotebookOS, in the order in which they are shown. A policy may bring defaults of
@@ -81,7 +81,7 @@ export type Sizes = Readonly<Record<string, number>>;
  * 1,000,000,000 unless the option says otherwise.
  */
 export const OPTIONS = {
-  ...inGroup('cluster', {
+  ...defineOptionGroup('cluster', {
     hosts: {
       default: 32,
       min: 1,
@@ -122,7 +122,7 @@ export const OPTIONS = {
       meaning: 'allocate individual devices (at most 31 a host); off: GPUs are one sum per host',
     },
   }),
-  ...inGroup('policy', {
+  ...defineOptionGroup('policy', {
     replicas: {
       default: 1,
       min: 1,
@@ -149,7 +149,7 @@ export const OPTIONS = {
       meaning: 'seed of all random numbers',
     },
   }),
-  ...inGroup('scaling', {
+  ...defineOptionGroup('scaling', {
     scaling: {
       default: 'on-demand',
       choices: ['predictive', 'on-demand', 'none'],
@@ -233,7 +233,7 @@ export const OPTIONS = {
       meaning: 'a host with more standby replicas is not released',
     },
   }),
-  ...inGroup('subscription', {
+  ...defineOptionGroup('subscription', {
     maxSubscriptionRatio: {
       default: 7,
       fraction: true,
@@ -251,7 +251,7 @@ export const OPTIONS = {
         'length of the moving average of demanded / busy GPUs; 0: the limit is always its cap',
     },
   }),
-  ...inGroup('execution', {
+  ...defineOptionGroup('execution', {
     queueLimit: {
       default: 100_000,
       min: 1,
@@ -348,7 +348,7 @@ export const OPTIONS = {
   }),
   ...GPU_OPTIONS,
   ...FAIR_SHARE_OPTIONS,
-  ...inGroup('prewarm', {
+  ...defineOptionGroup('prewarm', {
     prewarmPool: {
       default: 'none',
       choices: ['none', 'minimum', 'fixed', 'littles-law'],
@@ -387,7 +387,7 @@ export const OPTIONS = {
       meaning: 'littles-law: window over which arrivals and holding times are estimated',
     },
   }),
-  ...inGroup('reclamation', {
+  ...defineOptionGroup('reclamation', {
     reclamation: {
       default: 'none',
       choices: ['none', 'adobe', 'colab', 'custom'],
@@ -416,7 +416,7 @@ export const OPTIONS = {
         'for rerun_gpu_hours: a cell that ran longer saved its result, and need not run again',
     },
   }),
-  ...inGroup('latency', {
+  ...defineOptionGroup('latency', {
     latencySeed: {
       default: -1,
       min: -1,
@@ -446,7 +446,7 @@ export const OPTIONS = {
         [95, 66.7],
         [99, 268],
         [100, 400],
-      ] as Quantiles,
+      ] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'summary',
@@ -454,14 +454,14 @@ export const OPTIONS = {
         'one Raft commit (p90, p95, p99 from the paper, the rest guessed); 0 for one replica',
     },
     stateCommitMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: "the commit of a cell's state before its reply; as raftCommitMs when empty",
     },
     executorChangeMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
@@ -469,70 +469,70 @@ export const OPTIONS = {
         'commit by which another replica than the last becomes executor, and takes in its state; when empty: raftCommitMs. In a pool: the start in a container that the session had left for another',
     },
     soloStartMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'start of a cell of a kernel with one replica or none; when empty: at once',
     },
     soloCommitMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: "commit of such a cell's state before its reply; when empty: at once",
     },
     requestHopMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'request hop; when empty: uniform from gatewayMinMs to gatewayMaxMs',
     },
     replyHopMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'reply hop; when empty: as the request hop, drawn anew',
     },
     migrationMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'moving a replica, without its state; when empty: migrationCommits of raftCommitMs',
     },
     stateReadMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'reading large state; when empty: by its size and storeReadMbPerS',
     },
     stateWriteMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'writing large state; when empty: by its size and storeWriteMbPerS',
     },
     coldStartMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'cold container start; when empty: log-normal as coldStartMedianMs says',
     },
     poolStartMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
       meaning: 'cold start of a container for the pool; when empty: as any other cold start',
     },
     prewarmedStartMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
@@ -540,7 +540,7 @@ export const OPTIONS = {
         'prewarmed container start; when empty: uniform from prewarmedMinMs to prewarmedMaxMs',
     },
     renewalMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
@@ -548,7 +548,7 @@ export const OPTIONS = {
         'time to reset a pool container that another session used; until then it starts cold; when empty: at once',
     },
     openingStartMs: {
-      default: [] as Quantiles,
+      default: [] as LatencyQuantiles,
       type: 'quantiles',
       unit: 'ms',
       source: 'guess',
@@ -687,7 +687,7 @@ export const OPTIONS = {
         BERT: 420,
         'GPT-2': 548,
         'Deep Speech 2': 155,
-      } as Sizes,
+      } as SizesMbByName,
       type: 'sizes',
       unit: 'MB',
       source: 'guess',
@@ -707,14 +707,14 @@ export const OPTIONS = {
         CoLA: 1,
         IMDb: 84,
         LibriSpeech: 6_300,
-      } as Sizes,
+      } as SizesMbByName,
       type: 'sizes',
       unit: 'MB',
       source: 'guess',
       meaning: 'size of each data set, downloaded at the first placement on a host',
     },
   }),
-  ...inGroup('faults', {
+  ...defineOptionGroup('faults', {
     faults: {
       default: [] as readonly ScheduledFault[],
       type: 'faults',
@@ -789,7 +789,7 @@ export const OPTIONS = {
       meaning: 'share of elections in which the chosen replica yields',
     },
   }),
-  ...inGroup('money', {
+  ...defineOptionGroup('money', {
     hostPricePerHour: {
       default: 24.48,
       fraction: true,
@@ -810,7 +810,7 @@ export const OPTIONS = {
       meaning: "standby replica-hour / the provider's cost of a GPU-hour",
     },
   }),
-  ...inGroup('replay', {
+  ...defineOptionGroup('replay', {
     loop: {
       default: 'closed',
       choices: ['closed', 'open'],
@@ -840,7 +840,7 @@ export const OPTIONS = {
         'a cell bigger than any host: spread it if the policy can, else refuse the trace (error) or drop it (spread); drop it; or clip it to the largest host',
     },
   }),
-  ...inGroup('output', {
+  ...defineOptionGroup('output', {
     timelineMs: {
       default: 60_000,
       min: 1,
@@ -863,6 +863,6 @@ export const OPTIONS = {
 export type OptionName = keyof typeof OPTIONS;
 
 /** A complete configuration: one value for every option. */
-export type Config = { readonly [K in OptionName]: ValueOf<(typeof OPTIONS)[K]> };
+export type Config = { readonly [K in OptionName]: OptionValueOf<(typeof OPTIONS)[K]> };
 /** Values for some of the options, which `resolveConfig` applies over the defaults. */
 export type PartialConfig = Partial<Config>;

@@ -1,19 +1,19 @@
 import type { Execution } from '../state/execution.ts';
-import { URGENCY, userOf } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { fairShareUserOf, URGENCY } from '../state/user-share.ts';
 import { bySubmission } from '../state/wait-queue.ts';
 
 /** The order within one user's work: notebook cells first, then jobs by submission. */
 
-export function haveSameUser({ sessions }: State, a: Execution, b: Execution): boolean {
-  return userOf(sessions[a.session]!) === userOf(sessions[b.session]!);
+export function haveSameUser({ sessions }: SchedulerState, a: Execution, b: Execution): boolean {
+  return fairShareUserOf(sessions[a.session]!) === fairShareUserOf(sessions[b.session]!);
 }
 
 /**
  * Whether the execution is a job that must wait behind its user's cells and earlier jobs. An
  * interrupted job is exempt, because it needs GPUs in order to stop.
  */
-export function isJobInLine({ turn }: Execution): boolean {
+export function mustJobWaitBehindUser({ turn }: Execution): boolean {
   return turn!.isJob === true && turn!.interrupt !== 'waits' && turn!.interrupt !== 'waits-again';
 }
 
@@ -21,16 +21,19 @@ export function isJobInLine({ turn }: Execution): boolean {
  * Lowers each waiting job's urgency, so that the job cannot overtake its user's waiting notebook
  * cells and earlier jobs.
  */
-export function rankJobs(state: State, active: readonly Execution[]): void {
+export function rankJobs(state: SchedulerState, active: readonly Execution[]): void {
   const waiting = active
     .filter(({ host, state: at, need }) => host === -1 && at !== 'replying' && need.gpuMillis > 0)
     .filter(({ turn }) => turn!.urgency !== URGENCY.background)
-    .sort((a, b) => Number(isJobInLine(a)) - Number(isJobInLine(b)) || bySubmission(a, b));
+    .sort(
+      (a, b) =>
+        Number(mustJobWaitBehindUser(a)) - Number(mustJobWaitBehindUser(b)) || bySubmission(a, b),
+    );
   const weakestByUser = new Map<number, number>();
   for (const execution of waiting) {
-    const user = userOf(state.sessions[execution.session]!);
+    const user = fairShareUserOf(state.sessions[execution.session]!);
     const weakest = Math.max(weakestByUser.get(user) ?? 0, execution.turn!.urgency);
     weakestByUser.set(user, weakest);
-    if (isJobInLine(execution)) execution.turn!.urgency = weakest;
+    if (mustJobWaitBehindUser(execution)) execution.turn!.urgency = weakest;
   }
 }

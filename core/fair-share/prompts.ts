@@ -1,11 +1,11 @@
-import type { CellPrompted } from '../events.ts';
-import type { State } from '../state/state.ts';
+import type { CellAwaitingInput } from '../events.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /**
  * Records that a cell begins or ceases to wait for input from its user. While it waits, the cell
  * may be suspended for any other cell.
  */
-export function setPrompt(state: State, { session, on }: CellPrompted): void {
+export function setAwaitingInput(state: SchedulerState, { session, on }: CellAwaitingInput): void {
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
   const turn = execution?.turn;
   if (execution === undefined || turn === undefined || on === (turn.prompt === 'open')) return;

@@ -1,9 +1,16 @@
 import { NbosError } from '../errors.ts';
-import type { UserShared } from '../events.ts';
-import { type Execution, isLeasedLate, servedMs } from '../state/execution.ts';
-import { markHost } from '../state/marks.ts';
-import { type Share, shareOf, shareToChange, URGENCY, usageNow, userOf } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import type { UserShareChanged } from '../events.ts';
+import { markHostDirty } from '../state/dirty-marks.ts';
+import { activeRunMs, type Execution, gotGpusMidRun } from '../state/execution.ts';
+import type { SchedulerState } from '../state/state.ts';
+import {
+  currentUsageAverage,
+  currentUserShare,
+  fairShareUserOf,
+  refreshUserShare,
+  URGENCY,
+  type UserShare,
+} from '../state/user-share.ts';
 import { rankJobs } from './jobs.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
@@ -27,38 +34,38 @@ const RANKINGS_PER_SLICE = 8;
 const MIN_PERIOD_MS = 100;
 export const MAX_RANKING_PERIOD_MS = 5_000;
 
-export function setShare(state: State, event: UserShared): void {
+export function setUserShare(state: SchedulerState, event: UserShareChanged): void {
   const { user, weight, priority, latelyGpuMillis } = event;
   if (!(weight > 0 && Number.isFinite(weight) && Number.isFinite(priority)))
     throw new NbosError('event-invalid', `user ${user} has weight ${weight}, priority ${priority}`);
   if (!state.takesTurns) return;
   state.contenders!.changeWeight(user, weight);
-  const share = Object.assign(shareToChange(state, user), { weight, priority });
+  const share = Object.assign(refreshUserShare(state, user), { weight, priority });
   share.lately = latelyGpuMillis ?? share.lately;
 }
 
-export function shareOfCell(state: State, { session }: Execution): Readonly<Share> {
-  return shareOf(state, userOf(state.sessions[session]!));
+export function shareOfCell(state: SchedulerState, { session }: Execution): Readonly<UserShare> {
+  return currentUserShare(state, fairShareUserOf(state.sessions[session]!));
 }
 
 /** The recent usage of the cell's user, divided by the user's weight. */
-export function standingOf(state: State, execution: Execution): number {
-  const share = state.shares.get(userOf(state.sessions[execution.session]!));
-  return share === undefined ? 0 : usageNow(state, share) / share.weight;
+export function weightedUsageOf(state: SchedulerState, execution: Execution): number {
+  const share = state.shares.get(fairShareUserOf(state.sessions[execution.session]!));
+  return share === undefined ? 0 : currentUsageAverage(state, share) / share.weight;
 }
 
-export function priorityOf({ shares, sessions }: State, { session }: Execution): number {
-  return shares.get(userOf(sessions[session]!))?.priority ?? 0;
+export function priorityOf({ shares, sessions }: SchedulerState, { session }: Execution): number {
+  return shares.get(fairShareUserOf(sessions[session]!))?.priority ?? 0;
 }
 
-export function weightOf({ shares, sessions }: State, { session }: Execution): number {
-  return shares.get(userOf(sessions[session]!))?.weight ?? 1;
+export function weightOf({ shares, sessions }: SchedulerState, { session }: Execution): number {
+  return shares.get(fairShareUserOf(sessions[session]!))?.weight ?? 1;
 }
 
 /**
  * Recomputes the fair-share sort keys of the cells that are not running, and sorts the wait queue.
  */
-export function rankCells(state: State): void {
+export function rankCells(state: SchedulerState): void {
   if (state.queue.size + state.marks.cells.length === 0) return;
   const { contenders, totals } = state;
   const active = contenders!.notRunning;
@@ -85,11 +92,11 @@ export function rankCells(state: State): void {
 }
 
 /** The number of each user's suspended cells, without jobs and background cells. */
-function suspendedByUser({ contenders, sessions }: State): Map<number, number> {
+function suspendedByUser({ contenders, sessions }: SchedulerState): Map<number, number> {
   const counts = new Map<number, number>();
   for (const { state, turn, session } of contenders!.notRunning) {
     if (state !== 'suspended' || turn!.isBackground || turn!.isJob) continue;
-    const user = userOf(sessions[session]!);
+    const user = fairShareUserOf(sessions[session]!);
     counts.set(user, (counts.get(user) ?? 0) + 1);
   }
   return counts;
@@ -99,7 +106,11 @@ function suspendedByUser({ contenders, sessions }: State): Map<number, number> {
  * The `URGENCY` level of a waiting cell. `hasCredit` says whether its user may still jump the
  * queue; that allowance is per user, so opening more notebooks does not raise it.
  */
-function urgencyOf({ config, now }: State, execution: Execution, hasCredit: boolean): number {
+function urgencyOf(
+  { config, now }: SchedulerState,
+  execution: Execution,
+  hasCredit: boolean,
+): number {
   const { turn, waitingSince, state: at } = execution;
   if (turn!.interrupt === 'waits') return URGENCY.interrupted;
   if (turn!.interrupt === 'waits-again' && hasCredit) return URGENCY.starved;
@@ -109,8 +120,8 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
   if (hasStarved && config.starvationMs > 0) return URGENCY.starved;
   const hadItsTurn =
     turn!.awaitedMb === undefined
-      ? at === 'suspended' && turn!.prompt !== 'answered' && !isLeasedLate(execution)
-      : servedMs({ now }, execution) >= config.timeSliceMs;
+      ? at === 'suspended' && turn!.prompt !== 'answered' && !gotGpusMidRun(execution)
+      : activeRunMs({ now }, execution) >= config.timeSliceMs;
   return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
 }
 
@@ -118,7 +129,7 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
  * Sets a timer to rank the queue again while cells wait for running ones, because usage averages
  * change and time slices end without any event.
  */
-export function armTurnTimer(state: State): void {
+export function armRankingTimer(state: SchedulerState): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;
   const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_RANKING_PERIOD_MS;
@@ -127,8 +138,8 @@ export function armTurnTimer(state: State): void {
 }
 
 /** A cell may now outrank one that has reserved idle GPUs, so those hosts are tried again. */
-export function turnTimerFired(state: State): void {
+export function handleRankingTimer(state: SchedulerState): void {
   state.turnTimerArmed = false;
   for (const { nomination } of state.nominees)
-    markHost(state, nomination!.plan.host, nomination!.gpus);
+    markHostDirty(state, nomination!.plan.host, nomination!.gpus);
 }

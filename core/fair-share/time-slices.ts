@@ -1,13 +1,13 @@
-import { gpusFor } from '../gpus/choice.ts';
-import { returningMb, roomToSuspendMb } from '../gpus/parking.ts';
+import { wholeGpuCount } from '../gpus/gpu-choice.ts';
+import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking.ts';
 import { isOffGpu } from '../gpus/processes.ts';
-import { type Execution, servedMs } from '../state/execution.ts';
-import { isOnGpu, processIn } from '../state/gpu.ts';
-import type { Objection } from '../state/plan.ts';
-import { URGENCY } from '../state/share.ts';
-import type { State } from '../state/state.ts';
-import { haveSameUser, isJobInLine } from './jobs.ts';
-import { priorityOf, standingOf, weightOf } from './ranks.ts';
+import { activeRunMs, type Execution } from '../state/execution.ts';
+import { isOnGpu, processInContainer } from '../state/gpu.ts';
+import type { PreemptionObjection } from '../state/plan.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { URGENCY } from '../state/user-share.ts';
+import { haveSameUser, mustJobWaitBehindUser } from './jobs.ts';
+import { priorityOf, weightedUsageOf, weightOf } from './ranks.ts';
 
 /** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
 
@@ -18,16 +18,16 @@ const TURN_SLICES = 10;
  * When a running cell may be suspended for a waiting cell. `later` means that the waiting cell has
  * precedence but must wait, usually until the running cell's time slice ends.
  */
-export type Verdict = 'now' | 'later' | 'never';
+export type PreemptionVerdict = 'now' | 'later' | 'never';
 
 /** A cell waits this many time slices for a host that is starting, before it suspends others. */
 const SCALE_OUT_SLICES = 10;
 
 /** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
-export type Consent = Exclude<Verdict, 'never'>;
+export type WeakestUsefulVerdict = Exclude<PreemptionVerdict, 'never'>;
 
 /** Whether the objection ends by itself, so that the waiting cell may reserve GPUs in advance. */
-function isPassing(objection: Objection): boolean {
+function isPassing(objection: PreemptionObjection): boolean {
   return objection === 'under-way' || objection === 'time-slice' || objection === 'slow-to-park';
 }
 
@@ -36,10 +36,10 @@ function isPassing(objection: Objection): boolean {
  * slice alone.
  */
 function objectionInTurn(
-  state: State,
+  state: SchedulerState,
   victim: Execution,
   claimant: Execution,
-): Objection | undefined {
+): PreemptionObjection | undefined {
   const { now, config } = state;
   const own = victim.turn!;
   const other = claimant.turn!;
@@ -57,13 +57,13 @@ function objectionInTurn(
   if (givesWay || other.urgency === URGENCY.interrupted) return undefined;
   // A new or starving cell may preempt a cell that has run one time slice in total. Other waiting
   // cells must let it run a whole slice since it last resumed.
-  const ranMs = other.urgency > URGENCY.fresh ? now - since : servedMs(state, victim);
+  const ranMs = other.urgency > URGENCY.fresh ? now - since : activeRunMs(state, victim);
   if (ranMs < config.timeSliceMs) return 'time-slice';
   return own.usedMb <= worthMb(state, victim) ? undefined : 'slow-to-park';
 }
 
 /** Whether the host has the memory to hold the victim's GPU state during a suspension. */
-function hasRoom(state: State, victim: Execution, claimant: Execution): boolean {
+function hasRoom(state: SchedulerState, victim: Execution, claimant: Execution): boolean {
   return victim.state === 'suspending' || victim.turn!.usedMb < roomMb(state, victim, claimant);
 }
 
@@ -71,28 +71,28 @@ function hasRoom(state: State, victim: Execution, claimant: Execution): boolean 
  * Why the waiting cell `claimant` does not outrank the running cell `victim`; undefined if it does.
  */
 function objectionByRank(
-  state: State,
+  state: SchedulerState,
   claimant: Execution,
   victim: Execution,
-): Objection | undefined {
+): PreemptionObjection | undefined {
   const { urgency, priority, standing, isBackground } = claimant.turn!;
   const isOwn = haveSameUser(state, claimant, victim);
-  if (isOwn && isJobInLine(claimant)) return 'own-work';
+  if (isOwn && mustJobWaitBehindUser(claimant)) return 'own-work';
   if (urgency <= URGENCY.starved) return undefined;
   if (isBackground && !victim.turn!.isBackground) return 'background';
   if (isOwn && victim.turn!.isJob && !claimant.turn!.isJob) return undefined;
   const victimPriority = priorityOf(state, victim);
   if (priority !== victimPriority) return priority > victimPriority ? undefined : 'priority';
   if (urgency === URGENCY.fresh) return undefined;
-  const victimStanding = standingOf(state, victim);
-  if (standingAfterTurn(state, claimant) < victimStanding) return undefined;
+  const victimStanding = weightedUsageOf(state, victim);
+  if (weightedUsageAfterSlice(state, claimant) < victimStanding) return undefined;
   if (isOwn) return 'own-work';
   if (standing <= victimStanding) return 'equal-use';
   return weightOf(state, claimant) === weightOf(state, victim) ? 'more-use' : 'more-of-share';
 }
 
 /** The standing of the waiting cell's user after the cell has had a turn. */
-export function standingAfterTurn(state: State, claimant: Execution): number {
+export function weightedUsageAfterSlice(state: SchedulerState, claimant: Execution): number {
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
   return claimant.turn!.standing + turnGpuMillis / weightOf(state, claimant);
@@ -102,7 +102,7 @@ export function standingAfterTurn(state: State, claimant: Execution): number {
  * Whether the cell may be suspended before its time slice ends: it is a background cell, or it
  * waits for input from its user.
  */
-export function givesWayAtOnce({ turn }: Execution): boolean {
+export function isPreemptibleAtOnce({ turn }: Execution): boolean {
   return turn!.isBackground || turn!.prompt === 'open';
 }
 
@@ -110,9 +110,9 @@ export function givesWayAtOnce({ turn }: Execution): boolean {
  * The most GPU memory that the running cell may have for another suspension to be worthwhile. Its
  * total time for parking and restoring must stay within `suspendShare` of its run time.
  */
-function worthMb(state: State, victim: Execution): number {
+function worthMb(state: SchedulerState, victim: Execution): number {
   const { suspendShare, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
-  const leftMs = suspendShare * servedMs(state, victim) - victim.turn!.overheadMs;
+  const leftMs = suspendShare * activeRunMs(state, victim) - victim.turn!.overheadMs;
   return Math.floor((leftMs - parkMs - unparkMs) / (1 / parkGbPerS + 1 / unparkGbPerS));
 }
 
@@ -121,14 +121,14 @@ function worthMb(state: State, victim: Execution): number {
  * the waiting cell `claimant` is itself suspended, its memory counts as free, because it is about
  * to resume.
  */
-function roomMb(state: State, victim: Execution, claimant: Execution): number {
+function roomMb(state: SchedulerState, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
-  const contextsMb = gpusFor(victim.need.gpuMillis) * state.config.gpuContextMb;
+  const contextsMb = wholeGpuCount(victim.need.gpuMillis) * state.config.gpuContextMb;
   // Return at least 1 MB, so that a cell of unknown size is still offered for suspension: only its
   // host knows whether the cell uses any GPU memory.
   return Math.max(
     1,
-    Math.floor(roomToSuspendMb(state, host) + returningMb(host, claimant) - contextsMb),
+    Math.floor(hostMbForSuspension(state, host) + mbFreedOnResume(host, claimant) - contextsMb),
   );
 }
 
@@ -136,8 +136,12 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
  * The most GPU memory that the running cell `victim` may use and still be suspended. The host
  * applies this limit, because only the host knows the cell's current memory use.
  */
-export function maxMbOf(state: State, victim: Execution, claimant: Execution): number {
-  const isDue = givesWayAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;
+export function maxSuspendableMb(
+  state: SchedulerState,
+  victim: Execution,
+  claimant: Execution,
+): number {
+  const isDue = isPreemptibleAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;
   return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));
 }
 
@@ -145,7 +149,10 @@ export function maxMbOf(state: State, victim: Execution, claimant: Execution): n
  * Whether the cell should wait for the host that is starting for it. Running cells cannot change
  * hosts, so after a suspension two long cells would take turns while the new host stands idle.
  */
-function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Execution): boolean {
+function awaitsNewHost(
+  { config, now }: SchedulerState,
+  { nominated, waitingSince }: Execution,
+): boolean {
   const isComing = nominated !== -1 && !config.fixed;
   return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
 }
@@ -155,10 +162,10 @@ function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Exec
  * if there is no such reason.
  */
 function objectionOfClaimant(
-  state: State,
+  state: SchedulerState,
   victim: Execution,
   claimant: Execution,
-): Objection | undefined {
+): PreemptionObjection | undefined {
   const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
   if (isIdleShell || victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved)
     return undefined;
@@ -166,36 +173,36 @@ function objectionOfClaimant(
   // suspended, so a cell that it preempts would wait until it ends.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
-  const own = host && processIn(host, lastContainer);
+  const own = host && processInContainer(host, lastContainer);
   const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
   if (isUnparkable && !claimant.turn!.isLoading) return 'own-unparkable';
-  return !givesWayAtOnce(victim) && awaitsNewHost(state, claimant) ? 'new-host' : undefined;
+  return !isPreemptibleAtOnce(victim) && awaitsNewHost(state, claimant) ? 'new-host' : undefined;
 }
 
 /**
  * Why the running cell `victim` may not be suspended now for the waiting cell `claimant`. Undefined
  * if it may be suspended.
  */
-export function objectionTo(
-  state: State,
+export function preemptionObjection(
+  state: SchedulerState,
   victim: Execution,
   claimant: Execution,
-): Objection | undefined {
+): PreemptionObjection | undefined {
   const inTurn = objectionInTurn(state, victim, claimant);
   if (inTurn !== undefined && !isPassing(inTurn)) return inTurn;
   if (!hasRoom(state, victim, claimant)) return 'no-ram';
   return objectionOfClaimant(state, victim, claimant) ?? inTurn;
 }
 
-export function verdictFor(
-  state: State,
+export function preemptionVerdictFor(
+  state: SchedulerState,
   victim: Execution,
   claimant: Execution,
-  min: Consent,
-): Verdict {
+  min: WeakestUsefulVerdict,
+): PreemptionVerdict {
   // Fast path: most victims are within their time slice, so skip the check of the host's memory.
   if (min === 'now' && objectionInTurn(state, victim, claimant) !== undefined) return 'never';
-  const objection = objectionTo(state, victim, claimant);
+  const objection = preemptionObjection(state, victim, claimant);
   if (objection === undefined) return 'now';
   // A cell that has waited beyond `starvationMs` may reserve the GPUs of a cell that cannot be
   // suspended, and wait there until that cell ends.

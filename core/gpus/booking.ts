@@ -13,19 +13,19 @@ const MARGIN_SHARE = 0.05;
 /** With less free memory than this, a process cannot start CUDA and do anything with it. */
 const MIN_CONTEXT_MB = 256;
 /** The GPU memory that a typical CUDA context needs. */
-export const CONTEXT_ROOM_MB = 512;
+export const CUDA_CONTEXT_MB = 512;
 /**
  * The driver allocates up to this much GPU memory without asking the agent for room, for example
  * when a CUDA kernel is first launched.
  */
-export const RESERVE_MB = CONTEXT_ROOM_MB;
+export const DRIVER_RESERVE_MB = CUDA_CONTEXT_MB;
 /** A GPU refuses allocations while its driver still shows up to this much as free. */
 export const UNUSABLE_MB = 128;
 /** A failed allocation waits for neighbours' cells until they have run for this long. */
 export const SHORT_CELL_MS = 10_000;
 
 /** The memory that a process needs to start CUDA on the GPU. */
-export function contextMbOf({ contextMb = 0 }: Pick<GpuMemory, 'contextMb'>): number {
+export function cudaContextMbOf({ contextMb = 0 }: Pick<GpuMemory, 'contextMb'>): number {
   return Math.max(MIN_CONTEXT_MB, contextMb);
 }
 
@@ -39,14 +39,14 @@ export function promisedMb({ needMb, forMs = Infinity }: MemoryClaim, ageMs: num
 }
 
 /** A running process books what it holds with a margin, or what it is promised if that is more. */
-export function bookingOf(claim: MemoryClaim, ageMs: number, heldMb: number): MemoryClaim {
+export function memoryBookingOf(claim: MemoryClaim, ageMs: number, heldMb: number): MemoryClaim {
   // In this order of fields, V8 does not share the hidden class with claims of Infinity, which
   // would slow a simulated class by a sixth.
   return { spareMb: 0, needMb: Math.max(promisedMb(claim, ageMs), withMarginMb(heldMb)) };
 }
 
 /** Whether the process has memory on the GPU, or a running cell that may put some there. */
-export function occupies(proc: GpuProcess, gpu: number): boolean {
+export function occupiesGpu(proc: GpuProcess, gpu: number): boolean {
   return (isOnGpu(proc) || proc.claim !== undefined) && proc.cards.includes(gpu);
 }
 
@@ -59,8 +59,13 @@ export function occupiedMb({ keptMb, cards, claim }: GpuProcess): number {
  * The GPU's memory that the process `own` can use without taking any from other processes. A host
  * caps a shared cell at this amount. It is negative if the promises exceed the GPU's size.
  */
-export function roomMb({ gpus, processes }: GpuOccupancy, gpu: number, own?: GpuProcess): number {
+export function availableGpuMb(
+  { gpus, processes }: GpuOccupancy,
+  gpu: number,
+  own?: GpuProcess,
+): number {
   let mb = gpus[gpu]!.memoryMb - gpus[gpu]!.outsideMb;
-  for (const other of processes) if (other !== own && occupies(other, gpu)) mb -= occupiedMb(other);
+  for (const other of processes)
+    if (other !== own && occupiesGpu(other, gpu)) mb -= occupiedMb(other);
   return mb;
 }

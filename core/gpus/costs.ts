@@ -1,7 +1,7 @@
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import { hasCudaStarted, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 import { usedMbOf } from './processes.ts';
 
 /** The scheduler's estimates of the time that it takes to get a process off its GPU and back. */
@@ -17,7 +17,11 @@ const RUN_WEIGHT = 3;
 const SAVE_OVERLAP = 10;
 
 /** Records the end of a run in the process, and predicts when its host saves the result. */
-export function leaveGpus(state: State, proc: TrackedProcess, execution: Execution): void {
+export function recordProcessRunEnd(
+  state: SchedulerState,
+  proc: TrackedProcess,
+  execution: Execution,
+): void {
   proc.isBusy = false;
   if (execution.need.gpuMillis === 0) return;
   const { now, config } = state;
@@ -29,7 +33,7 @@ export function leaveGpus(state: State, proc: TrackedProcess, execution: Executi
   proc.savingAt = isPutOff ? now + config.saveIdleMs : now;
 }
 
-export function saveMs(state: State, proc: TrackedProcess): number {
+export function saveMs(state: SchedulerState, proc: TrackedProcess): number {
   return (1000 * usedMbOf(state, proc)) / state.config.storeWriteMbPerS;
 }
 
@@ -37,7 +41,12 @@ export function saveMs(state: State, proc: TrackedProcess): number {
  * Estimated time from `at` until the process's state is saved, and another process can load it.
  * @param savers the number of processes that write to the same disk
  */
-export function untilSavedMs(state: State, proc: TrackedProcess, at: number, savers = 1): number {
+export function untilSavedMs(
+  state: SchedulerState,
+  proc: TrackedProcess,
+  at: number,
+  savers = 1,
+): number {
   const { savingAt = -1 } = proc;
   if (savingAt === -1) return 0;
   return Math.max(0, Math.round(savers * saveMs(state, proc) - Math.max(0, at - savingAt)));
@@ -47,7 +56,11 @@ export function untilSavedMs(state: State, proc: TrackedProcess, at: number, sav
  * The GPUs, in thousandths, that the host's recently used models will soon need again.
  * @param runWeight 0 also counts the models of long cells, for a choice that costs no host
  */
-export function warmGpuMillis(state: State, { processes }: Host, runWeight = RUN_WEIGHT): number {
+export function warmGpuMillis(
+  state: SchedulerState,
+  { processes }: Host,
+  runWeight = RUN_WEIGHT,
+): number {
   const { config, now } = state;
   if (processes.length === 0) return 0;
   const msPerMb = Math.round(WARM_SWAPS / config.parkGbPerS + WARM_SWAPS / config.unparkGbPerS);
@@ -63,37 +76,42 @@ export function warmGpuMillis(state: State, { processes }: Host, runWeight = RUN
 }
 
 /** Parking the process and restoring it. */
-export function swapMs(state: State, proc: TrackedProcess): number {
+export function parkAndRestoreMs(state: SchedulerState, proc: TrackedProcess): number {
   const { parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
   const usedMb = usedMbOf(state, proc);
   return parkMs + unparkMs + usedMb / parkGbPerS + usedMb / unparkGbPerS;
 }
 
-export function loadEstimateMs({ config }: State, usedMb: number): number {
+export function loadEstimateMs({ config }: SchedulerState, usedMb: number): number {
   const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
   return config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
 }
 
 /** Replacing a saved process by one that loads its state. */
-export function moveMs(state: State, proc: TrackedProcess): number {
+export function moveMs(state: SchedulerState, proc: TrackedProcess): number {
   const { processEndMs, rebuildMs } = state.config;
   return processEndMs + rebuildMs + loadEstimateMs(state, usedMbOf(state, proc));
 }
 
 /** Saving the process, ending it, and loading its state again. */
-export function reloadMs(state: State, proc: TrackedProcess): number {
+export function reloadMs(state: SchedulerState, proc: TrackedProcess): number {
   return saveMs(state, proc) + moveMs(state, proc);
 }
 
 /** The time from `at` until the process is saved, while its neighbours write to the same disk. */
-export function unsavedMs(state: State, host: Host, proc: TrackedProcess, at: number): number {
+export function contendedSaveMs(
+  state: SchedulerState,
+  host: Host,
+  proc: TrackedProcess,
+  at: number,
+): number {
   // Each neighbour may have one save in progress and another one due.
-  return untilSavedMs(state, proc, at, Math.max(1, 2 * saversOn(state, host) - 1));
+  return untilSavedMs(state, proc, at, Math.max(1, 2 * countSavingProcesses(state, host) - 1));
 }
 
 /** The number of the host's processes that are probably being saved, or soon will be. */
-export function saversOn(state: State, { processes }: Host): number {
+export function countSavingProcesses(state: SchedulerState, { processes }: Host): number {
   return processes.filter(
-    (each) => hasCuda(each) && untilSavedMs(state, each, state.now, SAVE_OVERLAP) > 0,
+    (each) => hasCudaStarted(each) && untilSavedMs(state, each, state.now, SAVE_OVERLAP) > 0,
   ).length;
 }

@@ -1,14 +1,20 @@
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { hasCudaStarted, isOnGpu, processInContainer, type TrackedProcess } from '../state/gpu.ts';
 import { allowedGpus, hasAllowedGpus } from '../state/gpu-types.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
-import { canAllocate } from '../state/ledger.ts';
-import { mustStay } from '../state/must-stay.ts';
+import { mustStayOnReplica } from '../state/must-stay.ts';
+import { canAllocate } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
-import type { Replica, Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { gpusFor, isMovable, sharesGpu, suits, takenGpus } from './choice.ts';
-import { loadEstimateMs, saveMs, swapMs, untilSavedMs } from './costs.ts';
+import type { KernelReplicaSlot, Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { loadEstimateMs, parkAndRestoreMs, saveMs, untilSavedMs } from './costs.ts';
+import {
+  isMovable,
+  processHasEnoughGpus,
+  sharesGpu,
+  unavailableProcessGpus,
+  wholeGpuCount,
+} from './gpu-choice.ts';
 import { usedMbOf } from './processes.ts';
 
 /**
@@ -18,18 +24,18 @@ import { usedMbOf } from './processes.ts';
 
 /** Whether the replica's host has room for the cell, counting the GPUs held for the replica. */
 export function hasRoomFor(
-  state: State,
-  replica: Replica,
+  state: SchedulerState,
+  replica: KernelReplicaSlot,
   execution: Execution,
   host = state.hosts[replica.host]!,
 ): boolean {
   const { need } = execution;
   const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
-  const proc = host.heldDevices === 0 ? undefined : processIn(host, replica.container);
+  const proc = host.heldDevices === 0 ? undefined : processInContainer(host, replica.container);
   if (!hasAllowedGpus(state, host, execution, host.freeDevices | (proc?.held ?? 0))) return false;
   if (proc === undefined || proc.held === 0)
     return canAllocate(state, host, need, execution, isOpen);
-  const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(proc.held));
+  const lacking = Math.max(0, wholeGpuCount(need.gpuMillis) - countBits(proc.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
   if (lacking > 0) return canAllocate(state, host, rest, execution, isOpen);
   // Ignore reservations: the cell that reserved the host may be waiting for this kernel to finish.
@@ -40,11 +46,17 @@ export function hasRoomFor(
  * Whether the replica is on a draining host and holds variables that cannot move. Such a replica
  * may still run cells, so that its user can save those variables.
  */
-export function blocksDrain(state: State, execution: Execution, replica: Replica): boolean {
+export function blocksDrain(
+  state: SchedulerState,
+  execution: Execution,
+  replica: KernelReplicaSlot,
+): boolean {
   const session = state.sessions[execution.session]!;
   const isDraining = state.hosts[replica.host]!.state === 'draining';
   return (
-    isDraining && mustStay(state, session) && session.replicas[session.lastReplica] === replica
+    isDraining &&
+    mustStayOnReplica(state, session) &&
+    session.replicas[session.lastReplica] === replica
   );
 }
 
@@ -53,14 +65,18 @@ export function blocksDrain(state: State, execution: Execution, replica: Replica
  * cell can have exactly the same GPUs. The full search for a replica and GPUs would give the same
  * result.
  */
-export function homeOf(state: State, session: Session, execution: Execution) {
+export function lastProcessIfReusable(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+) {
   const { lastReplica, replicas, migrations } = session;
   if (!state.keepsGpus || lastReplica === -1 || state.policy.executor !== undefined) return;
   const replica = replicas[lastReplica]!;
   if (replica.state !== 'ready' || migrations.length > 0) return;
   if (execution.moves || execution.yielded !== 0) return;
   const host = state.hosts[replica.host]!;
-  const proc = processIn(host, replica.container);
+  const proc = processInContainer(host, replica.container);
   const { need } = execution;
   if (proc === undefined || need.gpuMillis === 0) return;
   const isFree =
@@ -73,30 +89,44 @@ export function homeOf(state: State, session: Session, execution: Execution) {
  * Returns the replica's process if GPUs that the process is bound to, and needs for a cell of this
  * size, are in use by others. Otherwise returns undefined.
  */
-export function shutOut(
-  state: State,
-  replica: Replica,
+export function processBlockedFromItsGpus(
+  state: SchedulerState,
+  replica: KernelReplicaSlot,
   gpuMillis: number,
   host = state.hosts[replica.host]!,
 ) {
-  const proc = processIn(host, replica.container);
-  if (!suits(proc, gpuMillis) || !hasCuda(proc) || isMovable(state, proc, gpuMillis)) return;
+  const proc = processInContainer(host, replica.container);
+  if (
+    !processHasEnoughGpus(proc, gpuMillis) ||
+    !hasCudaStarted(proc) ||
+    isMovable(state, proc, gpuMillis)
+  )
+    return;
   const taken =
-    takenGpus(host, proc, gpuMillis) | (proc.held === 0 ? host.heldDevices & proc.devices : 0);
+    unavailableProcessGpus(host, proc, gpuMillis) |
+    (proc.held === 0 ? host.heldDevices & proc.devices : 0);
   return taken === 0 ? undefined : proc;
 }
 
 /** About how long a cell would take to start on this replica, for a policy that chooses one. */
-export function startEstimateMs(state: State, session: Session, index: number, gpuMillis: number) {
+export function startEstimateMs(
+  state: SchedulerState,
+  session: Session,
+  index: number,
+  gpuMillis: number,
+) {
   if (!state.keepsGpus || gpuMillis === 0) return 0;
   const { config } = state;
   const replica = session.replicas[index]!;
   const host = state.hosts[replica.host]!;
-  const own = processIn(host, replica.container);
+  const own = processInContainer(host, replica.container);
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
-  const last = lastHost && processIn(lastHost, session.lastContainer);
-  const isBound = own !== undefined && hasCuda(own);
-  const isHome = isBound && suits(own, gpuMillis) && !shutOut(state, replica, gpuMillis);
+  const last = lastHost && processInContainer(lastHost, session.lastContainer);
+  const isBound = own !== undefined && hasCudaStarted(own);
+  const isHome =
+    isBound &&
+    processHasEnoughGpus(own, gpuMillis) &&
+    !processBlockedFromItsGpus(state, replica, gpuMillis);
   let ms = isHome && own === last ? 0 : loadEstimateMs(state, last ? usedMbOf(state, last) : 0);
   if (last && !(isHome && own === last)) ms += untilSavedMs(state, last, state.now);
   if (isBound && !isHome) ms += config.processEndMs + config.rebuildMs;
@@ -110,7 +140,7 @@ export function startEstimateMs(state: State, session: Session, index: number, g
     kept |= wanted;
     parkMs = Math.max(parkMs, config.parkMs + usedMbOf(state, other) / config.parkGbPerS);
   }
-  const hasEmpty = !isHome && countBits(host.freeDevices & ~kept) >= gpusFor(gpuMillis);
+  const hasEmpty = !isHome && countBits(host.freeDevices & ~kept) >= wholeGpuCount(gpuMillis);
   return Math.round(ms + (hasEmpty ? 0 : parkMs));
 }
 
@@ -118,7 +148,12 @@ export function startEstimateMs(state: State, session: Session, index: number, g
  * Estimates the time saved by running the cell in the process that ran the previous cell, compared
  * with restarting that process on other GPUs or loading the kernel's state into another replica.
  */
-function savedMs(state: State, session: Session, execution: Execution, proc: TrackedProcess) {
+function savedMs(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+  proc: TrackedProcess,
+) {
   const { config } = state;
   const usedMb = usedMbOf(state, proc);
   const loadMs = loadEstimateMs(state, usedMb);
@@ -127,7 +162,7 @@ function savedMs(state: State, session: Session, execution: Execution, proc: Tra
       replica.container !== proc.container &&
       replica.state === 'ready' &&
       hasRoomFor(state, replica, execution) &&
-      shutOut(state, replica, execution.need.gpuMillis) === undefined,
+      processBlockedFromItsGpus(state, replica, execution.need.gpuMillis) === undefined,
   );
   if (!hasStandby) return Math.round(config.rebuildMs + loadMs);
   return Math.max(0, Math.round(loadMs - config.unparkMs - usedMb / config.unparkGbPerS));
@@ -136,10 +171,14 @@ function savedMs(state: State, session: Session, execution: Execution, proc: Tra
 /**
  * How long the cell may wait for the GPUs on which its kernel ran the previous cell; 0 for no wait.
  */
-export function ownGpuWaitMs(state: State, session: Session, execution: Execution): number {
+export function ownGpuWaitMs(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+): number {
   const replica = session.replicas[session.lastReplica];
   if (!state.keepsGpus || replica?.state !== 'ready' || sharesGpu(state, execution)) return 0;
-  const proc = shutOut(state, replica, execution.need.gpuMillis);
+  const proc = processBlockedFromItsGpus(state, replica, execution.need.gpuMillis);
   const host = state.hosts[replica.host]!;
   if (proc === undefined || host.state !== 'up' || host.isSuspect) return 0;
   if (!hasAllowedGpus(state, host, execution, proc.devices)) return 0;
@@ -166,16 +205,21 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
  * new cell earlier. Returns 0 unless that is over three times the estimated time to get the
  * kernel's own GPUs back by suspending another cell.
  */
-function longSaveMs(state: State, { idleMs }: Execution, proc: TrackedProcess): number {
+function longSaveMs(state: SchedulerState, { idleMs }: Execution, proc: TrackedProcess): number {
   const leftMs = Math.round(saveMs(state, proc) - Math.max(0, idleMs));
-  return leftMs > 3 * swapMs(state, proc) ? leftMs : 0;
+  return leftMs > 3 * parkAndRestoreMs(state, proc) ? leftMs : 0;
 }
 
 /**
  * Whether the process's GPUs are unlikely to be free soon: a stuck process holds them, or a cell
  * that began before `since`. The longer a cell has run, the longer it is expected to go on.
  */
-function isTakenForLong(state: State, host: Host, own: TrackedProcess, since: number): boolean {
+function isTakenForLong(
+  state: SchedulerState,
+  host: Host,
+  own: TrackedProcess,
+  since: number,
+): boolean {
   for (const other of host.processes) {
     if (other === own || (other.devices & own.devices) === 0) continue;
     if (!other.isBusy && other.held !== 0) return true;
@@ -187,7 +231,11 @@ function isTakenForLong(state: State, host: Host, own: TrackedProcess, since: nu
 }
 
 /** Whether the cell should still wait for the GPUs on which its kernel ran the previous cell. */
-export function awaitsOwnGpu(state: State, session: Session, execution: Execution): boolean {
+export function awaitsOwnGpu(
+  state: SchedulerState,
+  session: Session,
+  execution: Execution,
+): boolean {
   const waitedMs = execution.waitingSince === -1 ? 0 : state.now - execution.waitingSince;
   return waitedMs < ownGpuWaitMs(state, session, execution);
 }

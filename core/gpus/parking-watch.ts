@@ -1,7 +1,7 @@
-import type { Effect } from '../effects.ts';
-import type { Event } from '../events.ts';
+import type { SchedulerEffect } from '../effects.ts';
+import type { SchedulerEvent } from '../events.ts';
 import type { TrackedProcess } from '../state/gpu.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 export interface ParkingChange {
   readonly kind: 'park' | 'return';
@@ -15,18 +15,18 @@ const NONE: readonly ParkingChange[] = [];
  * Notices when idle processes are parked, and when they return to a GPU. No event says so, because
  * the scheduler assumes some parkings, and hosts report the others. Suspended cells are left out.
  */
-export class ParkingWatch {
-  readonly #state: State;
+export class ParkingChangeDetector {
+  readonly #state: SchedulerState;
   readonly #parked: WeakSet<TrackedProcess>;
 
-  constructor(state: State) {
+  constructor(state: SchedulerState) {
     this.#state = state;
     const all = state.hosts.flatMap(({ processes }) => processes);
     this.#parked = new WeakSet(all.filter((proc) => this.#isParked(proc)));
   }
 
   /** Call it after each step of the scheduler. */
-  after(event: Event, effects: readonly Effect[]): readonly ParkingChange[] {
+  after(event: SchedulerEvent, effects: readonly SchedulerEffect[]): readonly ParkingChange[] {
     const { keepsGpus, containers, executions } = this.#state;
     if (!keepsGpus) return NONE;
     const changes: ParkingChange[] = [];

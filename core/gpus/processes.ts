@@ -1,13 +1,18 @@
 import { LONG_CELL_MS } from '../policies/shared.ts';
+import { markHostDirty } from '../state/dirty-marks.ts';
 import { type Execution, isUnderWay } from '../state/execution.ts';
-import { bitsOf, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import {
+  deviceBitsOf,
+  hasCudaStarted,
+  processInContainer,
+  type TrackedProcess,
+} from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import type { KeptGpus, ProcessFacts } from '../state/kept.ts';
-import { holdDevices } from '../state/ledger.ts';
-import { markHost } from '../state/marks.ts';
+import type { EvictionFacts, IdleGpuState } from '../state/idle-gpu-state.ts';
+import { holdDevices } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import { chargeProcess } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { chargeProcess } from '../state/user-share.ts';
 import { withMarginMb } from './booking.ts';
 
 /** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */
@@ -15,7 +20,7 @@ import { withMarginMb } from './booking.ts';
 const NOBODY: readonly number[] = [];
 
 /** The process's GPU memory for tensors and caches, without its CUDA contexts. */
-export function usedMbOf({ config }: State, { keptMb, cards }: TrackedProcess): number {
+export function usedMbOf({ config }: SchedulerState, { keptMb, cards }: TrackedProcess): number {
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
 
@@ -50,13 +55,16 @@ export function newProcess(container: number, session: number): TrackedProcess {
  * Copies a process record with changes, for planning. An object spread would give the copy another
  * hidden class in V8, and slow all code that reads such records.
  */
-export function processWith(proc: TrackedProcess, change: Partial<TrackedProcess>): TrackedProcess {
+export function copyProcessWith(
+  proc: TrackedProcess,
+  change: Partial<TrackedProcess>,
+): TrackedProcess {
   return Object.assign(newProcess(proc.container, proc.session), proc, change);
 }
 
 export function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
   proc.cards = gpus;
-  proc.devices = bitsOf(gpus);
+  proc.devices = deviceBitsOf(gpus);
 }
 
 export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'unbound'): void {
@@ -68,10 +76,15 @@ export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'un
 }
 
 /** Records that CUDA has started in the process, on the GPUs that the scheduler assigned. */
-export function noteProcess(state: State, host: Host, container: number, facts: ProcessFacts) {
-  const proc = processIn(host, container);
+export function recordCudaStarted(
+  state: SchedulerState,
+  host: Host,
+  container: number,
+  facts: EvictionFacts,
+) {
+  const proc = processInContainer(host, container);
   if (proc === undefined || proc.devices === 0) return;
-  if (!hasCuda(proc)) proc.state = 'resident';
+  if (!hasCudaStarted(proc)) proc.state = 'resident';
   proc.keptMb = facts.usedMb + proc.cards.length * state.config.gpuContextMb;
   proc.cacheMb = facts.cacheMb;
   proc.canPark = facts.canPark;
@@ -79,11 +92,15 @@ export function noteProcess(state: State, host: Host, container: number, facts: 
 }
 
 /** Applies a host's report on a process's GPUs. `kept` is undefined if CUDA has not started. */
-export function noteKept(state: State, container: number, kept: KeptGpus | undefined): void {
-  if (agreesWithState(state, container, kept)) return;
+export function applyIdleGpuReport(
+  state: SchedulerState,
+  container: number,
+  kept: IdleGpuState | undefined,
+): void {
+  if (gpuReportMatchesState(state, container, kept)) return;
   const { host: id, session } = state.containers.get(container)!;
   const host = state.hosts[id]!;
-  let proc = processIn(host, container);
+  let proc = processInContainer(host, container);
   if (proc === undefined) {
     proc = newProcess(container, session);
     const active = state.executions.slots[state.sessions[session]!.active];
@@ -93,7 +110,7 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   // A running cell that only grows frees nothing for a waiting one.
   const isResident = proc.state === 'resident' && kept?.state === 'resident';
   const onlyGrows = isResident && proc.claim !== undefined && kept.keptMb >= proc.keptMb;
-  markHost(state, id, onlyGrows ? 0 : -1);
+  markHostDirty(state, id, onlyGrows ? 0 : -1);
   if (kept === undefined) {
     endProcess(proc);
     return;
@@ -113,7 +130,7 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
  * A cell without GPUs does not hold its process's GPUs once the host offers to park that process,
  * which it does by reporting parking as the only way out.
  */
-function isBusyAfter(state: State, proc: TrackedProcess, kept: KeptGpus): boolean {
+function isBusyAfter(state: SchedulerState, proc: TrackedProcess, kept: IdleGpuState): boolean {
   const cell = state.executions.slots[state.sessions[proc.session]!.active];
   const hasNoGpus =
     cell?.state === 'running' && cell.container === proc.container && cell.need.gpuMillis === 0;
@@ -125,12 +142,16 @@ function isBusyAfter(state: State, proc: TrackedProcess, kept: KeptGpus): boolea
  * unchanged. Also true for a report that names GPUs the host lacks, so that such a report is
  * ignored.
  */
-export function agreesWithState(state: State, container: number, kept: KeptGpus | undefined) {
+export function gpuReportMatchesState(
+  state: SchedulerState,
+  container: number,
+  kept: IdleGpuState | undefined,
+) {
   const known = state.containers.get(container);
   if (!state.keepsGpus || known?.role !== 'replica') return true;
   const host = state.hosts[known.host]!;
-  const proc = processIn(host, container);
-  if (kept === undefined) return !hasCuda(proc);
+  const proc = processInContainer(host, container);
+  if (kept === undefined) return !hasCudaStarted(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
   const use = state.sessions[known.session]!.gpuUse;
   const knowsUse =
@@ -149,13 +170,13 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
 }
 
 /** Removes the record of a process whose replica has gone, or which has died. */
-export function forgetProcess(state: State, host: Host, container: number): void {
-  const proc = processIn(host, container);
+export function forgetProcess(state: SchedulerState, host: Host, container: number): void {
+  const proc = processInContainer(host, container);
   if (proc === undefined) return;
   chargeProcess(state, state.sessions[proc.session]!, proc, 0);
   host.processes.splice(host.processes.indexOf(proc), 1);
   holdDevices(state, host, host.heldDevices & ~proc.held);
-  markHost(state, host.id);
+  markHostDirty(state, host.id);
 }
 
 /**
@@ -163,18 +184,21 @@ export function forgetProcess(state: State, host: Host, container: number): void
  * restarts that process once another replica has run a cell, because its GPU memory is then
  * outdated.
  */
-export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
+export function restartLastExecutor(
+  state: SchedulerState,
+  { replicas, lastReplica }: Session,
+): void {
   if (lastReplica === -1) return;
   const replica = replicas[lastReplica];
   const host = state.hosts[replica?.host ?? -1];
-  const proc = host && processIn(host, replica!.container);
-  if (proc === undefined || !hasCuda(proc)) return;
+  const proc = host && processInContainer(host, replica!.container);
+  if (proc === undefined || !hasCudaStarted(proc)) return;
   endProcess(proc);
-  markHost(state, host!.id);
+  markHostDirty(state, host!.id);
 }
 
 /** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
-export function isOffGpu({ hosts, now }: State, cell: Execution): boolean {
+export function isOffGpu({ hosts, now }: SchedulerState, cell: Execution): boolean {
   if (cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS) return false;
-  return !hasCuda(processIn(hosts[cell.ranOn]!, cell.container));
+  return !hasCudaStarted(processInContainer(hosts[cell.ranOn]!, cell.container));
 }

@@ -1,8 +1,14 @@
 import { gpuSizesOf } from '../config/config.ts';
-import { type Execution, partsOf } from '../state/execution.ts';
-import { devicesIn, hasCuda, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
-import { devicesOf, type Host, installedGpuMillis, type Lease } from '../state/host.ts';
-import type { State } from '../state/state.ts';
+import { type Execution, hostAllocationsOf } from '../state/execution.ts';
+import {
+  deviceIdsInBits,
+  hasCudaStarted,
+  isOnGpu,
+  isShareable,
+  type TrackedProcess,
+} from '../state/gpu.ts';
+import { type DeviceLease, devicesOf, type Host, installedGpuMillis } from '../state/host.ts';
+import type { SchedulerState } from '../state/state.ts';
 import { isOffGpu } from './processes.ts';
 
 /**
@@ -14,7 +20,7 @@ import { isOffGpu } from './processes.ts';
 export type HolderState = 'running' | 'idle' | 'waiting' | 'outside';
 
 /** What a notebook, a job or another program has of one GPU. */
-export interface Holding {
+export interface GpuHolding {
   readonly state: HolderState;
   /** as measured, with the CUDA context; 0 if unknown */
   readonly memoryMb: number;
@@ -34,12 +40,12 @@ export interface Holding {
   readonly neededMb?: number;
 }
 
-export interface Holder extends Holding {
+export interface GpuHolder extends GpuHolding {
   /** -1 for memory outside NotebookOS */
   readonly session: number;
 }
 
-export interface GpuUsage<Who = Holder, HostId = number> {
+export interface GpuUsage<Who = GpuHolder, HostId = number> {
   readonly host: HostId;
   readonly gpu: number;
   /** 0 if unknown, as for a live host's simulated GPUs */
@@ -49,7 +55,7 @@ export interface GpuUsage<Who = Holder, HostId = number> {
   readonly holders: readonly Who[];
 }
 
-export interface ClusterUsage<Who = Holder, HostId = number> {
+export interface ClusterUsage<Who = GpuHolder, HostId = number> {
   readonly gpus: readonly GpuUsage<Who, HostId>[];
   /** idle processes whose GPU state is in host memory, each with the GPU that it has left */
   readonly parked: readonly (Who & { readonly host: HostId; readonly gpu: number })[];
@@ -59,16 +65,16 @@ export interface ClusterUsage<Who = Holder, HostId = number> {
 
 /** The parts of a GPU's memory. `reserved` is unused, but leased to one holder. */
 export const MEMORY_STATES = ['running', 'idle', 'waiting', 'outside', 'reserved', 'free'] as const;
-export type MemoryState = (typeof MEMORY_STATES)[number];
+export type GpuMemoryState = (typeof MEMORY_STATES)[number];
 
 /** The usage of the hosts in service at the time `at`, which must not precede the last event. */
-export function clusterUsage(state: State, at: number): ClusterUsage {
+export function clusterUsage(state: SchedulerState, at: number): ClusterUsage {
   const waiting = state.queue.inOrder().filter((cell) => cell.need.gpuMillis > 0);
   return { ...hostUsage(state, at), waiting: waiting.map((cell) => waiterOf(state, cell, at)) };
 }
 
 /** The count and the total `memoryMb` of `ClusterUsage.waiting`, without building a long list. */
-export function waitingTotals(state: State): { cells: number; memoryMb: number } {
+export function waitingTotals(state: SchedulerState): { cells: number; memoryMb: number } {
   const totals = { cells: 0, memoryMb: 0 };
   state.queue.forEach((cell) => {
     if (cell.need.gpuMillis === 0) return;
@@ -80,7 +86,7 @@ export function waitingTotals(state: State): { cells: number; memoryMb: number }
 }
 
 /** `clusterUsage` without the waiting cells. */
-export function hostUsage(state: State, at: number): Omit<ClusterUsage, 'waiting'> {
+export function hostUsage(state: SchedulerState, at: number): Omit<ClusterUsage, 'waiting'> {
   const hosts = state.hosts.filter((host) => host.state === 'up' || host.state === 'draining');
   const leases = leasesByHost(state);
   return {
@@ -103,7 +109,7 @@ export function memoryByState({
   totalMb,
   isExcluded,
   holders,
-}: GpuUsage<Holding, unknown>): Record<MemoryState, number> {
+}: GpuUsage<GpuHolding, unknown>): Record<GpuMemoryState, number> {
   const mb = { running: 0, idle: 0, waiting: 0, outside: 0, reserved: 0, free: 0 };
   let leftMb = totalMb;
   for (const { state, memoryMb, leasedShare = 0 } of holders) {
@@ -117,9 +123,9 @@ export function memoryByState({
 }
 
 /** A cluster's GPU memory in MB. `parked` and `queued` memory is on no GPU. */
-export type MemoryTotals = Record<MemoryState | 'parked' | 'queued' | 'total', number>;
+export type MemoryTotals = Record<GpuMemoryState | 'parked' | 'queued' | 'total', number>;
 
-export function memoryTotals(usage: ClusterUsage<Holding, unknown>): MemoryTotals {
+export function memoryTotals(usage: ClusterUsage<GpuHolding, unknown>): MemoryTotals {
   const totals = { running: 0, idle: 0, waiting: 0, outside: 0, reserved: 0, free: 0, total: 0 };
   for (const gpu of usage.gpus) {
     const mb = memoryByState(gpu);
@@ -130,24 +136,24 @@ export function memoryTotals(usage: ClusterUsage<Holding, unknown>): MemoryTotal
 }
 
 /** The memory that is in use on a GPU, as `nvidia-smi` would show it. */
-export function usedMb({ holders }: GpuUsage<Holding, unknown>): number {
+export function usedMb({ holders }: GpuUsage<GpuHolding, unknown>): number {
   return sumMb(holders);
 }
 
-export function sumMb(holders: readonly Holding[]): number {
+export function sumMb(holders: readonly GpuHolding[]): number {
   return holders.reduce((sum, { memoryMb }) => sum + memoryMb, 0);
 }
 
 /** GPUs that a session has to itself: for a cell, or between cells. */
 interface SessionLease {
   readonly session: number;
-  readonly lease: Lease;
+  readonly lease: DeviceLease;
   readonly gpuMillis: number;
 }
 
-function leasesByHost({ reserves, sessions, executions, hosts }: State) {
+function leasesByHost({ reserves, sessions, executions, hosts }: SchedulerState) {
   const leases = new Map<number, SessionLease[]>();
-  const add = (host: number, session: number, lease: Lease, gpuMillis: number): void => {
+  const add = (host: number, session: number, lease: DeviceLease, gpuMillis: number): void => {
     if (host === -1 || gpuMillis === 0) return;
     if (!leases.has(host)) leases.set(host, []);
     leases.get(host)!.push({ session, lease, gpuMillis });
@@ -162,7 +168,7 @@ function leasesByHost({ reserves, sessions, executions, hosts }: State) {
   for (const cell of executions.slots.filter(({ host }) => host !== -1).sort(byId)) {
     const isShared = cell.claim && isShareable(hosts[cell.host]!.gpus[cell.sharedDevice]);
     if (isShared) continue;
-    for (const part of partsOf(cell))
+    for (const part of hostAllocationsOf(cell))
       add(part.host, cell.session, part, cell.claim ? 1000 : part.need.gpuMillis);
   }
   return leases;
@@ -172,14 +178,19 @@ function byId(a: Execution, b: Execution): number {
   return a.id - b.id;
 }
 
-function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: number): GpuUsage[] {
+function gpusOf(
+  state: SchedulerState,
+  host: Host,
+  leases: readonly SessionLease[],
+  at: number,
+): GpuUsage[] {
   const count = installedGpuMillis(host) / 1000;
-  const holders = Array.from({ length: count }, () => new Map<number, Holder>());
+  const holders = Array.from({ length: count }, () => new Map<number, GpuHolder>());
   for (const proc of host.processes) {
     const arrives = isArriving(state, proc);
     if (!isOnGpu(proc) && !arrives) continue;
     const own = holderOf(state, proc.session, proc, at);
-    const holder: Holder = arrives ? { ...own, isArriving: true } : own;
+    const holder: GpuHolder = arrives ? { ...own, isArriving: true } : own;
     for (const gpu of proc.cards) {
       const isHeld = (proc.held & (1 << gpu)) !== 0 && !isShareable(host.gpus[gpu]);
       holders[gpu]?.set(proc.session, isHeld ? { ...holder, leasedShare: 1 } : holder);
@@ -189,7 +200,7 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
   let filled = 0;
   for (const { session, lease, gpuMillis } of leases) {
     const gpus = state.config.deviceIds
-      ? devicesIn(devicesOf(lease))
+      ? deviceIdsInBits(devicesOf(lease))
       : Array.from({ length: Math.ceil(gpuMillis / 1000) }, (_, at) => Math.floor(filled) + at);
     filled += gpuMillis / 1000;
     for (const gpu of gpus) {
@@ -203,7 +214,7 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
   const sizesMb = state.site && !type.gpuSizesMb ? [] : gpuSizesOf(state.config, type);
   return holders.map((own, gpu) => {
     const { memoryMb = sizesMb[gpu] ?? 0, outsideMb = 0 } = host.gpus[gpu] ?? {};
-    const outside: Holder = { session: -1, state: 'outside', memoryMb: outsideMb };
+    const outside: GpuHolder = { session: -1, state: 'outside', memoryMb: outsideMb };
     return {
       host: host.id,
       gpu,
@@ -215,13 +226,18 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
 }
 
 /** Whether the process has a cell on a shared GPU, and is expected to start CUDA there. */
-function isArriving(state: State, proc: TrackedProcess): boolean {
-  if (proc.claim === undefined || hasCuda(proc)) return false;
+function isArriving(state: SchedulerState, proc: TrackedProcess): boolean {
+  if (proc.claim === undefined || hasCudaStarted(proc)) return false;
   const cell = state.executions.slots[state.sessions[proc.session]!.active];
   return cell !== undefined && !isOffGpu(state, cell);
 }
 
-function holderOf(state: State, id: number, proc: TrackedProcess | undefined, at: number): Holder {
+function holderOf(
+  state: SchedulerState,
+  id: number,
+  proc: TrackedProcess | undefined,
+  at: number,
+): GpuHolder {
   const session = state.sessions[id]!;
   const cell = state.executions.slots[session.active];
   const holder = {
@@ -240,13 +256,13 @@ function holderOf(state: State, id: number, proc: TrackedProcess | undefined, at
   return { ...holder, state: 'idle', forMs: at - (usedAt === -1 ? session.lastActiveAt : usedAt) };
 }
 
-function isWaiting({ executions, sessions }: State, session: number): boolean {
+function isWaiting({ executions, sessions }: SchedulerState, session: number): boolean {
   const cell = executions.slots[sessions[session]!.active];
   return cell !== undefined && cell.waitingSince !== -1 && cell.need.gpuMillis > 0;
 }
 
 /** A waiting cell, with what it is known to need beyond the memory that it has on GPUs. */
-function waiterOf({ hosts, sessions }: State, cell: Execution, at: number): Holder {
+function waiterOf({ hosts, sessions }: SchedulerState, cell: Execution, at: number): GpuHolder {
   const { id, replicas, gpuUse } = sessions[cell.session]!;
   let proc: TrackedProcess | undefined;
   for (const { host } of replicas)

@@ -1,30 +1,35 @@
-import { shared } from '../policies/shared.ts';
+import { sharedPolicy } from '../policies/shared.ts';
 import type { GpuView, ProcessView } from '../policies/views.ts';
-import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import { hasCudaStarted, type TrackedProcess } from '../state/gpu.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { occupiedMb, roomMb } from './booking.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { availableGpuMb, occupiedMb } from './booking.ts';
 
 /** Shared GPUs and their processes as a policy sees them. Every view is a copy. */
 
 /** The load of a notebook that no host has measured yet: about the mean of published trainings. */
 const UNMEASURED_LOAD = 0.5;
 
-export function loadOf({ gpuUse }: Session): number {
+export function sessionGpuLoad({ gpuUse }: Session): number {
   return gpuUse?.load ?? UNMEASURED_LOAD;
 }
 
 /** The memory of the GPU that the process `own`, or else a new one, could take at once. */
 export function freeMbOf(host: Host, gpu: number, own?: TrackedProcess): number {
-  return canShare(host, gpu) ? Math.max(0, roomMb(host, gpu, own)) : 0;
+  return canShare(host, gpu) ? Math.max(0, availableGpuMb(host, gpu, own)) : 0;
 }
 
 /** The view of one GPU, without the process `own`. */
-export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProcess): GpuView {
+export function gpuView(
+  state: SchedulerState,
+  host: Host,
+  gpu: number,
+  own?: TrackedProcess,
+): GpuView {
   const processes = host.processes
     .filter((each) => each !== own && each.cards.includes(gpu))
-    .filter((each) => hasCuda(each) || activityOf(state, each) !== 'idle')
+    .filter((each) => hasCudaStarted(each) || activityOf(state, each) !== 'idle')
     .map((each) => processView(state, each));
   return {
     host: host.id,
@@ -38,18 +43,22 @@ export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProc
 }
 
 /** The policy's comparator for evicting idle processes; undefined for the built-in order. */
-export function orderOf(
-  state: State,
+export function policyEvictionOrder(
+  state: SchedulerState,
 ): ((a: TrackedProcess, b: TrackedProcess) => number) | undefined {
   const { giveWay } = state.policy;
-  if (giveWay === undefined || giveWay === shared.giveWay || state.config.gpuSharing === 'plain')
+  if (
+    giveWay === undefined ||
+    giveWay === sharedPolicy.giveWay ||
+    state.config.gpuSharing === 'plain'
+  )
     return undefined;
   return (a, b) =>
     giveWay(processView(state, a), processView(state, b), state.policyState) ||
-    shared.giveWay(a, b);
+    sharedPolicy.giveWay(a, b);
 }
 
-function processView(state: State, proc: TrackedProcess): ProcessView {
+function processView(state: SchedulerState, proc: TrackedProcess): ProcessView {
   const session = state.sessions[proc.session]!;
   return {
     session: session.id,
@@ -57,7 +66,7 @@ function processView(state: State, proc: TrackedProcess): ProcessView {
     state: activityOf(state, proc),
     memoryMb: occupiedMb(proc),
     cacheMb: proc.cacheMb ?? 0,
-    load: loadOf(session),
+    load: sessionGpuLoad(session),
     idleSinceMs: session.lastActiveAt,
     turn: proc.turn,
     canPark: proc.canPark,
@@ -65,7 +74,10 @@ function processView(state: State, proc: TrackedProcess): ProcessView {
   };
 }
 
-function activityOf({ executions, sessions }: State, proc: TrackedProcess): ProcessView['state'] {
+function activityOf(
+  { executions, sessions }: SchedulerState,
+  proc: TrackedProcess,
+): ProcessView['state'] {
   const cell = proc.isBusy ? executions.slots[sessions[proc.session]!.active] : undefined;
   if (cell?.state === 'suspended') return 'suspended';
   if (proc.state === 'parked') return 'parked';

@@ -1,14 +1,14 @@
 import type { HostType } from '../config/options.ts';
-import type { Refusal } from '../reasons.ts';
+import type { HostRefusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-types.ts';
-import { devicesServe, type Host } from '../state/host.ts';
-import { canAllocate, isReservedAgainst } from '../state/ledger.ts';
+import { devicesCanHold, type Host } from '../state/host.ts';
 import type { PlacementRequest } from '../state/placement.ts';
+import { canAllocate, isReservedAgainst } from '../state/resource-ledger.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
-import { isAvoided, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { isBackedOff } from './failing.ts';
+import { isHostAvoided, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { isBackedOff } from './start-failures.ts';
 import { exceedsLimit } from './subscription.ts';
 
 /** Whether the host has a replica of the session, or is the target of one that is migrating. */
@@ -21,13 +21,13 @@ export function holdsReplica(session: Session, host: number): boolean {
 }
 
 /** Whether the host could take a replica of the session, if enough of it were free. */
-export function couldHold(state: State, host: Host, session: Session): boolean {
+export function couldHoldReplica(state: SchedulerState, host: Host, session: Session): boolean {
   return (
     host.state === 'up' &&
     !host.isSuspect &&
     fitsIn(session.need, host.spec) &&
     isOfGpuType(state, host, session) &&
-    !isBarredFrom(state, host, session)
+    !isHostBarredForSession(state, host, session)
   );
 }
 
@@ -35,15 +35,22 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
  * Whether the host is ruled out for a new replica of this session, because the host already has
  * one, recently failed to start a container, or could not reach the other replicas.
  */
-export function isBarredFrom(state: State, host: Host, session: Session): boolean {
-  if (awaitsRetry(state, host, session) || holdsReplica(session, host.id)) return true;
-  if (host.isApart !== true) return isApart(state, session);
+export function isHostBarredForSession(
+  state: SchedulerState,
+  host: Host,
+  session: Session,
+): boolean {
+  if (isHostInStartBackoff(state, host, session) || holdsReplica(session, host.id)) return true;
+  if (host.isApart !== true) return hasPartitionedReplica(state, session);
   const isPlaced = session.replicas.some((replica) => replica.state !== 'missing');
   return isPlaced || session.migrations.length > 0 || session.replicaCount > 1;
 }
 
 /** Whether the session has a replica, or the target of a move, on a host that is apart. */
-export function isApart({ site, hosts }: State, { replicas, migrations }: Session): boolean {
+export function hasPartitionedReplica(
+  { site, hosts }: SchedulerState,
+  { replicas, migrations }: Session,
+): boolean {
   if (site === undefined) return false;
   return (
     replicas.some(({ state, host }) => state !== 'missing' && hosts[host]!.isApart) ||
@@ -52,13 +59,13 @@ export function isApart({ site, hosts }: State, { replicas, migrations }: Sessio
 }
 
 /** Whether a backoff after failed starts, of this session or of others, rules the host out. */
-export function awaitsRetry(state: State, host: Host, session: Session): boolean {
-  return isAvoided(session, host.id, state.now) || isBackedOff(state, host, session);
+export function isHostInStartBackoff(state: SchedulerState, host: Host, session: Session): boolean {
+  return isHostAvoided(session, host.id, state.now) || isBackedOff(state, host, session);
 }
 
 /** Whether a replica of the session may be placed on the host. */
-export function admitsReplica(state: State, host: Host, session: Session): boolean {
-  if (!couldHold(state, host, session)) return false;
+export function admitsReplica(state: SchedulerState, host: Host, session: Session): boolean {
+  if (!couldHoldReplica(state, host, session)) return false;
   if (host.reservedForSession !== -1 && host.reservedForSession !== session.id) return false;
   if (state.reserves) return canAllocate(state, host, session.need, undefined);
   return !exceedsLimit(state, host, session);
@@ -66,7 +73,7 @@ export function admitsReplica(state: State, host: Host, session: Session): boole
 
 /** Whether a replica may be moved to the host and run this execution there. */
 export function admitsMigration(
-  state: State,
+  state: SchedulerState,
   host: Host,
   session: Session,
   execution: Execution,
@@ -74,14 +81,14 @@ export function admitsMigration(
   return (
     canAllocate(state, host, execution.need, execution) &&
     hasAllowedGpus(state, host, execution, host.freeDevices) &&
-    couldHold(state, host, session) &&
+    couldHoldReplica(state, host, session) &&
     !exceedsLimit(state, host, session)
   );
 }
 
 /** Whether a container for this execution alone may be placed on the host. */
 export function admitsExecution(
-  state: State,
+  state: SchedulerState,
   host: Host,
   session: Session,
   execution: Execution,
@@ -89,7 +96,7 @@ export function admitsExecution(
   return (
     canAllocate(state, host, execution.need, execution) &&
     isOfGpuType(state, host, execution) &&
-    !awaitsRetry(state, host, session)
+    !isHostInStartBackoff(state, host, session)
   );
 }
 
@@ -98,15 +105,17 @@ export function admitsExecution(
  * decides what to refuse.
  */
 export function couldEverFit(
-  state: State,
+  state: SchedulerState,
   need: Readonly<ResourceVector>,
   gpuType: string,
 ): boolean {
-  return state.site !== undefined || state.hostTypes.some((type) => typeHolds(type, need, gpuType));
+  return (
+    state.site !== undefined || state.hostTypes.some((type) => hostTypeFits(type, need, gpuType))
+  );
 }
 
 /** Whether an empty host of this type can hold `need`. */
-export function typeHolds(
+export function hostTypeFits(
   type: HostType,
   need: Readonly<ResourceVector>,
   gpuType: string,
@@ -125,13 +134,13 @@ export function typeHolds(
  * judges the host as a migration target. Otherwise the host already has the replica, or the policy
  * needs none.
  */
-export function refusalOf(
-  state: State,
+export function hostRefusalOf(
+  state: SchedulerState,
   host: Host,
   session: Session,
   execution: Execution,
   asMigration: boolean,
-): Refusal | null {
+): HostRefusal | null {
   const { need } = execution;
   if (host.state === 'draining' || host.state === 'releasing') return 'draining';
   if (host.state !== 'up' || host.isSuspect) return 'not-up';
@@ -141,9 +150,9 @@ export function refusalOf(
   if (need.cpuMillis > host.idle.cpuMillis) return 'idle-cpu';
   if (need.memoryMb > host.idle.memoryMb) return 'idle-memory';
   if (need.vramMb > host.idle.vramMb) return 'idle-vram';
-  if (state.config.deviceIds && !devicesServe(host, need.gpuMillis)) return 'idle-devices';
+  if (state.config.deviceIds && !devicesCanHold(host, need.gpuMillis)) return 'idle-devices';
   if (isReservedAgainst(state, host, need, execution)) return 'reserved';
-  if (isAvoided(session, host.id, state.now)) return 'avoided';
+  if (isHostAvoided(session, host.id, state.now)) return 'avoided';
   if (isBackedOff(state, host, session) && !holdsReplica(session, host.id)) return 'failing';
   if (asMigration) {
     if (holdsReplica(session, host.id)) return 'replica-present';
@@ -158,7 +167,7 @@ export function refusalOf(
 
 /** Asks the placement for a host, trying last the hosts that failed to start this session. */
 export function chooseHost(
-  state: State,
+  state: SchedulerState,
   session: Session,
   request: PlacementRequest,
 ): Host | undefined {

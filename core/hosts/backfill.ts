@@ -1,9 +1,9 @@
-import { type Execution, type Part, partsOf } from '../state/execution.ts';
+import { type Execution, type HostAllocation, hostAllocationsOf } from '../state/execution.ts';
 import { isOfGpuType } from '../state/gpu-types.ts';
-import { devicesServe, type Host, releaseOn } from '../state/host.ts';
+import { devicesCanHold, type Host, releaseOn } from '../state/host.ts';
 import { copyVector, fitsIn, subtractFrom } from '../state/resources.ts';
-import type { State } from '../state/state.ts';
-import { idleRoom, pack } from './spread.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { idleGpuOffer, packGangOntoHosts } from './gang-packing.ts';
 
 /**
  * EASY backfilling. The first waiting job is promised the earliest start that the expected ends of
@@ -25,13 +25,16 @@ interface Ending {
   readonly at: number;
 }
 
-type Share = Pick<Part, 'host' | 'need'>;
+type Share = Pick<HostAllocation, 'host' | 'need'>;
 
 /**
  * The start that `job` must not delay. Undefined if the policy does not backfill, no job waits
  * ahead of this one, or the first job would not fit even if the present hosts were empty.
  */
-export function protectedStart(state: State, job: Execution): ExpectedStart | undefined {
+export function backfillProtectedStart(
+  state: SchedulerState,
+  job: Execution,
+): ExpectedStart | undefined {
   if (state.policy.backfills !== true) return undefined;
   // In another order than by submission, a starving job may have reserved the first job's hosts.
   // Each would then wait for the other.
@@ -47,7 +50,7 @@ export function protectedStart(state: State, job: Execution): ExpectedStart | un
     if (fits && (ending.at > at || ending.at === Infinity)) break;
     at = ending.at;
     const freed: Host[] = [];
-    for (const part of partsOf(ending.job)) {
+    for (const part of hostAllocationsOf(ending.job)) {
       const host = hosts.get(part.host);
       if (host === undefined) continue;
       releaseOn(host, part.need, { ...part }, state.config.deviceIds);
@@ -60,7 +63,7 @@ export function protectedStart(state: State, job: Execution): ExpectedStart | un
 
 /** Whether the job would delay `start` if it got these shares of hosts now. */
 export function delaysStart(
-  state: State,
+  state: SchedulerState,
   start: ExpectedStart | undefined,
   job: Execution,
   shares: readonly Share[],
@@ -81,25 +84,28 @@ export function delaysStart(
 }
 
 /** How long the job is expected to run on the slowest of these hosts; Infinity if unknown. */
-function expectedRunMs(state: State, job: Execution, shares: readonly Share[]): number {
+function expectedRunMs(state: SchedulerState, job: Execution, shares: readonly Share[]): number {
   if (job.expectedMs < 0) return Infinity;
   const speeds = shares.map(({ host }) => state.hostTypes[state.hosts[host]!.type]!.speed);
   return Math.max(0, job.expectedMs - job.servedMs) / Math.min(...speeds);
 }
 
 /** The jobs that hold resources, by their expected end. One that is overdue may end at once. */
-function endings(state: State): Ending[] {
+function endings(state: SchedulerState): Ending[] {
   const found: Ending[] = [];
   for (const { id, role, execution } of state.containers.values()) {
     const job = state.executions.slots[execution];
     if (role !== 'execution' || job?.container !== id || job.host === -1) continue;
     const since = job.state === 'container-wait' ? state.now : job.executedAt;
-    found.push({ job, at: Math.max(state.now, since + expectedRunMs(state, job, partsOf(job))) });
+    found.push({
+      job,
+      at: Math.max(state.now, since + expectedRunMs(state, job, hostAllocationsOf(job))),
+    });
   }
   return found.sort((a, b) => (a.at === b.at ? a.job.id - b.job.id : a.at - b.at));
 }
 
-function fitsOn(state: State, job: Execution, hosts: readonly Host[]): boolean {
+function fitsOn(state: SchedulerState, job: Execution, hosts: readonly Host[]): boolean {
   const { need } = job;
   if (job.parts === undefined)
     return hosts.some(
@@ -107,11 +113,11 @@ function fitsOn(state: State, job: Execution, hosts: readonly Host[]): boolean {
         fitsIn(need, host.idle) &&
         !host.isSuspect &&
         isOfGpuType(state, host, job) &&
-        (!state.config.deviceIds || devicesServe(host, need.gpuMillis)),
+        (!state.config.deviceIds || devicesCanHold(host, need.gpuMillis)),
     );
   if (hosts.reduce((sum, { idle }) => sum + idle.gpuMillis, 0) < need.gpuMillis) return false;
-  const rooms = hosts.map((host) => idleRoom(state, job, host));
-  return pack(state, job, rooms) !== undefined;
+  const rooms = hosts.map((host) => idleGpuOffer(state, job, host));
+  return packGangOntoHosts(state, job, rooms) !== undefined;
 }
 
 function copyOf(host: Host): Host {

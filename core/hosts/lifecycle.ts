@@ -1,15 +1,20 @@
 import type { HostUp } from '../events.ts';
-import { enterStep, STEP } from '../state/execution.ts';
+import {
+  markClaimsDirty,
+  markFleetDirty,
+  markHostDirty,
+  markPoolDirty,
+} from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, enterStep } from '../state/execution.ts';
 import { type Host, installedGpuMillis } from '../state/host.ts';
-import { markClaims, markFleet, markHost, markPool } from '../state/marks.ts';
-import { equalVectors, ZERO } from '../state/resources.ts';
-import { fact, removeFrom, type State } from '../state/state.ts';
-import { noteEmpty } from './containers.ts';
-import { backOff, endNomination } from './demand.ts';
-import { failsToStart } from './failing.ts';
-import { emptyPool, forgetPool } from './pool.ts';
+import { equalVectors, ZERO_RESOURCES } from '../state/resources.ts';
+import { emitFact, removeFrom, type SchedulerState } from '../state/state.ts';
+import { recordHostEmpty } from './containers.ts';
+import { emptyPool, forgetPool } from './prewarm-pool.ts';
+import { backOffProvisioning, endNomination } from './provisioning.ts';
 import { endReservation } from './reservations.ts';
-import { describeHost } from './site.ts';
+import { applyHostDescription } from './site.ts';
+import { failsToStart } from './start-failures.ts';
 
 /**
  * State transitions of hosts. They only flag the affected kernels and cells; `settle` handles
@@ -17,39 +22,39 @@ import { describeHost } from './site.ts';
  */
 
 /** Puts a host that has finished booting into service, and lets waiting work try the host. */
-export function hostUp(state: State, { host: id, described, isOwn }: HostUp): void {
+export function handleHostUp(state: SchedulerState, { host: id, described, isOwn }: HostUp): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
   if (isOwn) host.isOwn = true;
-  if (described !== undefined) describeHost(state, host, described);
+  if (described !== undefined) applyHostDescription(state, host, described);
   removeFrom(state.pending, id);
   state.up.push(id);
   host.state = 'up';
   host.upAt = state.now;
   state.index.add(host);
   countHost(state, host, 1);
-  noteEmpty(state, host);
+  recordHostEmpty(state, host);
   endNominations(state, host);
-  fact(state, 'host-up', id, -1, -1, host.spec.gpuMillis, '');
+  emitFact(state, 'host-up', id, -1, -1, host.spec.gpuMillis, '');
   markRoom(state, host);
-  markPool(state, id);
+  markPoolDirty(state, id);
 }
 
 /**
  * Records whether a host has missed heartbeats. When the host responds again, waiting work is
  * retried.
  */
-export function suspectHost(state: State, id: number, on: boolean): void {
+export function suspectHost(state: SchedulerState, id: number, on: boolean): void {
   const host = state.hosts[id];
   if (host === undefined || host.isSuspect === on) return;
   if (host.state !== 'up' && host.state !== 'draining') return;
   host.isSuspect = on;
   if (on || host.state !== 'up') return;
   markRoom(state, host);
-  markPool(state, id);
+  markPoolDirty(state, id);
 }
 
-export function setApart(state: State, id: number, on: boolean): void {
+export function setHostPartitioned(state: SchedulerState, id: number, on: boolean): void {
   const host = state.hosts[id];
   if (host?.state !== 'up' && host?.state !== 'draining') return;
   host.isApart = on || undefined;
@@ -58,26 +63,26 @@ export function setApart(state: State, id: number, on: boolean): void {
 }
 
 /** A container has started on the host, which ends any backoff after failed starts. */
-export function hostWorks(state: State, host: Host): void {
+export function clearStartBackoff(state: SchedulerState, host: Host): void {
   if (host.failedStarts === undefined) return;
   if (failsToStart(host)) retryHost(state, host);
   host.failedStarts = undefined;
 }
 
-export function retryHost(state: State, host: Host): void {
+export function retryHost(state: SchedulerState, host: Host): void {
   if (host.state === 'up') markRoom(state, host);
 }
 
 /**
  * Flags waiting replicas and cells for another scheduling attempt, now that the host is available.
  */
-function markRoom(state: State, host: Host): void {
-  markClaims(state);
-  markHost(state, host.id);
-  markFleet(state);
+function markRoom(state: SchedulerState, host: Host): void {
+  markClaimsDirty(state);
+  markHostDirty(state, host.id);
+  markFleetDirty(state);
 }
 
-function countHost(state: State, host: Host, sign: 1 | -1): void {
+function countHost(state: SchedulerState, host: Host, sign: 1 | -1): void {
   const { totals } = state;
   totals.hosts += sign;
   totals.provisionedGpuMillis += sign * host.spec.gpuMillis;
@@ -90,12 +95,12 @@ function countHost(state: State, host: Host, sign: 1 | -1): void {
  * Detaches the waiting work that was assigned to this host while it was starting. From now on,
  * those cells' waiting counts as queue time instead of provisioning time.
  */
-function endNominations(state: State, host: Host): void {
-  if (equalVectors(host.nominated, ZERO)) return;
+function endNominations(state: SchedulerState, host: Host): void {
+  if (equalVectors(host.nominated, ZERO_RESOURCES)) return;
   for (const execution of state.executions.slots) {
     if (execution.nominated !== host.id) continue;
     endNomination(state, execution);
-    if (!execution.started) enterStep(execution, STEP.queue, state.now);
+    if (!execution.started) enterStep(execution, CELL_STEP_INDEX.queue, state.now);
   }
   for (const session of state.placementQueue) {
     if (session.nominated === host.id) endNomination(state, session);
@@ -106,31 +111,31 @@ function endNominations(state: State, host: Host): void {
  * Handles a requested host that failed to boot. The work that waited for it will request another
  * host.
  */
-export function hostFailed(state: State, id: number): void {
+export function handleHostFailed(state: SchedulerState, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
   removeFrom(state.pending, id);
-  backOff(state);
+  backOffProvisioning(state);
   retire(state, host, 'failed');
   endNominations(state, host);
 }
 
 /** Records that the host has left the cluster permanently; `end` says why. */
-function retire(state: State, host: Host, end: Host['end']): void {
+function retire(state: SchedulerState, host: Host, end: Host['end']): void {
   host.state = 'gone';
   state.index.retire(host);
   host.end = end;
   host.endAt = state.now;
   state.hostsOfType[host.requestedType ?? host.type]!--;
   // The cluster may now be below its maximum size, so let waiting work request another host.
-  markClaims(state);
-  markFleet(state);
+  markClaimsDirty(state);
+  markFleetDirty(state);
 }
 
 /**
  * Takes an empty host out of service, and emits the effect that returns the host to its provider.
  */
-export function releaseHost(state: State, host: Host): void {
+export function releaseHost(state: SchedulerState, host: Host): void {
   leaveService(state, host);
   host.state = 'releasing';
   state.scaling.releasing++;
@@ -143,35 +148,35 @@ export function releaseHost(state: State, host: Host): void {
  * Stops offering the host to new work, and cancels the host's reservations for waiting cells and
  * kernels.
  */
-function leaveService(state: State, host: Host): void {
+function leaveService(state: SchedulerState, host: Host): void {
   if (!removeFrom(state.up, host.id)) removeFrom(state.draining, host.id);
   state.index.remove(host);
   endReservation(state, host);
 }
 
-export function hostReleased(state: State, id: number): void {
+export function handleHostReleased(state: SchedulerState, id: number): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'releasing') return;
   state.scaling.releasing--;
   countHost(state, host, -1);
   retire(state, host, 'released');
   forgetPool(state, host);
-  fact(state, 'host-down', id, -1, -1, host.spec.gpuMillis, 'released');
+  emitFact(state, 'host-down', id, -1, -1, host.spec.gpuMillis, 'released');
 }
 
 /** Records the loss of a host. The caller must handle the containers that were placed there. */
-export function hostGone(state: State, host: Host): void {
+export function recordHostLoss(state: SchedulerState, host: Host): void {
   if (host.state === 'releasing') state.scaling.releasing--;
   else leaveService(state, host);
   countHost(state, host, -1);
   retire(state, host, 'lost');
   state.totals.hostsLost++;
-  fact(state, 'host-down', host.id, -1, -1, host.spec.gpuMillis, 'lost');
+  emitFact(state, 'host-down', host.id, -1, -1, host.spec.gpuMillis, 'lost');
   forgetPool(state, host);
 }
 
 /** Marks a host as about to go: it gets no new work, and its replicas move. */
-export function startDrain(state: State, host: Host): void {
+export function startDrain(state: SchedulerState, host: Host): void {
   leaveService(state, host);
   host.state = 'draining';
   state.draining.push(host.id);
@@ -179,13 +184,13 @@ export function startDrain(state: State, host: Host): void {
 }
 
 /** Returns a draining host to service, unless an operator ordered the drain. */
-export function cancelDrain(state: State, host: Host): void {
+export function cancelDrain(state: SchedulerState, host: Host): void {
   if (host.state !== 'draining' || host.drainOrdered) return;
   removeFrom(state.draining, host.id);
   state.up.push(host.id);
   host.state = 'up';
-  if (host.containers.length === 0) noteEmpty(state, host);
+  if (host.containers.length === 0) recordHostEmpty(state, host);
   state.index.add(host);
   markRoom(state, host);
-  markPool(state, host.id);
+  markPoolDirty(state, host.id);
 }

@@ -1,9 +1,9 @@
+import { markClaimsDirty, markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { reserverOf } from '../state/ledger.ts';
-import { markClaims, markHost } from '../state/marks.ts';
+import { reservingExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import { removeFrom, type State } from '../state/state.ts';
+import { removeFrom, type SchedulerState } from '../state/state.ts';
 
 /**
  * Work that stays first in its queue may reserve a second host after this many periods of
@@ -17,8 +17,8 @@ const PERIODS = 12;
  * reserve, so that a host that is busy for days cannot block it. The number grows logarithmically,
  * because reserved GPUs stand idle.
  */
-export function maxReserved(
-  state: State,
+export function maxReservedHosts(
+  state: SchedulerState,
   first: { readonly waitingSince: number; firstSince: number },
 ): number {
   const { now } = state;
@@ -29,14 +29,14 @@ export function maxReserved(
 }
 
 /** Reserves the host, so that only this session may place a replica there. */
-export function reserveForSession(state: State, host: Host, session: Session): void {
+export function reserveForSession(state: SchedulerState, host: Host, session: Session): void {
   state.placementQueue.markException(session);
   host.reservedForSession = session.id;
   session.reserved.push(host.id);
 }
 
 /** Only this execution gets GPUs of the host from now on. */
-export function reserveForExecution(state: State, host: Host, execution: Execution): void {
+export function reserveForExecution(state: SchedulerState, host: Host, execution: Execution): void {
   host.reservedFor = execution.id;
   execution.reserved.push(host.id);
   state.reservations++;
@@ -44,31 +44,31 @@ export function reserveForExecution(state: State, host: Host, execution: Executi
 }
 
 /** The executions that have reserved hosts, in an order that a restored snapshot shares. */
-export function reserversOf({ reservers }: State): Execution[] {
+export function executionsWithReservations({ reservers }: SchedulerState): Execution[] {
   return [...reservers].sort((a, b) => a.slot - b.slot);
 }
 
-export function endSessionReservations(state: State, session: Session): void {
+export function endSessionReservations(state: SchedulerState, session: Session): void {
   for (const host of session.reserved.splice(0)) {
     state.hosts[host]!.reservedForSession = -1;
-    markClaims(state);
+    markClaimsDirty(state);
   }
 }
 
-export function endExecutionReservations(state: State, execution: Execution): void {
+export function endExecutionReservations(state: SchedulerState, execution: Execution): void {
   if (execution.reserved.length === 0) return;
   state.reservers.delete(execution);
   for (const host of execution.reserved.splice(0)) {
     state.hosts[host]!.reservedFor = -1;
     state.reservations--;
-    markHost(state, host);
+    markHostDirty(state, host);
   }
 }
 
 /** Cancels all reservations of a host that is leaving service. */
-export function endReservation(state: State, host: Host): void {
+export function endReservation(state: SchedulerState, host: Host): void {
   if (host.reservedFor !== -1) {
-    const execution = reserverOf(state, host);
+    const execution = reservingExecution(state, host);
     removeFrom(execution.reserved, host.id);
     if (execution.reserved.length === 0) state.reservers.delete(execution);
     host.reservedFor = -1;

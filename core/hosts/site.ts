@@ -1,13 +1,13 @@
 import { gpuSizesOf } from '../config/config.ts';
 import type { HostType } from '../config/options.ts';
-import type { Site } from '../events.ts';
+import type { LiveSiteInfo } from '../events.ts';
 import { newGpu } from '../state/gpu.ts';
 import { type Host, newHost } from '../state/host.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /** The hosts of a live site, which join by themselves and say what they have. */
 
-export function openSite(state: State, site: Site): void {
+export function initLiveSite(state: SchedulerState, site: LiveSiteInfo): void {
   const { config, bounds } = state;
   state.site = site;
   const initial = config.fixed ? Math.min(site.knownHosts, bounds.max) : bounds.initial;
@@ -22,27 +22,27 @@ export function openSite(state: State, site: Site): void {
 }
 
 /** Whether asking for a host is in vain, because the site gains hosts only when they join. */
-export function onlyAwaitsHosts({ site, config }: State): boolean {
+export function cannotProvisionHosts({ site, config }: SchedulerState): boolean {
   return site !== undefined && config.fixed;
 }
 
 /** Whether a requested host is booting. */
-export function isHostComing(state: State): boolean {
-  return state.pending.length > 0 && !onlyAwaitsHosts(state);
+export function isHostBooting(state: SchedulerState): boolean {
+  return state.pending.length > 0 && !cannotProvisionHosts(state);
 }
 
-export function rentsForStandbys({ site }: State): boolean {
+export function rentsHostsForStandbys({ site }: SchedulerState): boolean {
   return site?.rentsForStandbys !== false;
 }
 
 /** Whether a kernel with this many replicas may be placed on the host without keeping it rented. */
-export function mayKeepReplicas(state: State, host: Host, replicas: number): boolean {
-  if (replicas === 1 || rentsForStandbys(state)) return true;
+export function mayKeepReplicas(state: SchedulerState, host: Host, replicas: number): boolean {
+  if (replicas === 1 || rentsHostsForStandbys(state)) return true;
   return host.isOwn === true || state.bounds.min >= replicas;
 }
 
 /** Gives a host that is about to come up the resources that it has described. */
-export function describeHost(state: State, host: Host, described: HostType): void {
+export function applyHostDescription(state: SchedulerState, host: Host, described: HostType): void {
   const text = JSON.stringify(described);
   let type = state.hostTypes.findIndex((each) => JSON.stringify(each) === text);
   if (type === -1) {

@@ -1,14 +1,18 @@
 import type { Host } from '../state/host.ts';
 import type { ResourceVector } from '../state/resources.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /**
  * How oversubscribed the host would be with another replica that requests `need`: the total request
  * of its replicas, divided by its capacity and by the replicas per kernel. Returns the largest such
  * ratio over GPUs, CPU, memory and GPU memory. A resource that the host lacks counts as 0.
  */
-export function ratioWith(state: State, host: Host, need: Readonly<ResourceVector>): number {
+export function subscriptionRatioWith(
+  state: SchedulerState,
+  host: Host,
+  need: Readonly<ResourceVector>,
+): number {
   const { subscribed, spec } = host;
   return (
     Math.max(
@@ -26,9 +30,9 @@ function share(claimed: number, spec: number): number {
 
 /**
  * Whether the session's replicas may exceed the hosts' oversubscription limit, so that its waiting
- * cell can use idle GPUs. See `waiveLimit`.
+ * cell can use idle GPUs. See `waiveSubscriptionLimit`.
  */
-export function isOverLimit(state: State, { active }: Session): boolean {
+export function mayExceedSubscription(state: SchedulerState, { active }: Session): boolean {
   return active !== -1 && state.executions.slots[active]!.isOverLimit;
 }
 
@@ -36,16 +40,19 @@ export function isOverLimit(state: State, { active }: Session): boolean {
  * Whether another replica of the session would put the host above the subscription limit. Always
  * false while the limit is waived for the session's cell.
  */
-export function exceedsLimit(state: State, host: Host, session: Session): boolean {
-  return ratioWith(state, host, session.need) > state.scaling.limit && !isOverLimit(state, session);
+export function exceedsLimit(state: SchedulerState, host: Host, session: Session): boolean {
+  return (
+    subscriptionRatioWith(state, host, session.need) > state.scaling.limit &&
+    !mayExceedSubscription(state, session)
+  );
 }
 
 /**
  * The highest allowed ratio of the GPUs that a host's replicas request to the GPUs that the host
  * has, when placing a replica of this session. Infinity while the limit is waived for the session.
  */
-export function maxClaimed(state: State, session: Session): number {
-  if (isOverLimit(state, session)) return Number.POSITIVE_INFINITY;
+export function maxSubscriptionRatio(state: SchedulerState, session: Session): number {
+  if (mayExceedSubscription(state, session)) return Number.POSITIVE_INFINITY;
   return state.scaling.limit * state.config.replicas;
 }
 
@@ -53,7 +60,7 @@ export function maxClaimed(state: State, session: Session): number {
  * The ratio of the GPUs that open sessions ask for to the GPUs in use. Returns
  * `maxSubscriptionRatio` while no GPU is in use.
  */
-export function currentSample(state: State): number {
+export function currentDemandRatio(state: SchedulerState): number {
   const { demandedGpuMillis, runningGpuMillis, allocatedGpuMillis } = state.totals;
   const busy = Math.max(runningGpuMillis, allocatedGpuMillis);
   return busy === 0 ? state.config.maxSubscriptionRatio : demandedGpuMillis / busy;
@@ -63,7 +70,7 @@ export function currentSample(state: State): number {
  * Adds the current ratio of demanded to busy GPUs to the moving average that sets the subscription
  * limit. Returns true if the limit rose, so that more replicas may fit.
  */
-export function takeSample(state: State): boolean {
+export function sampleDemandRatio(state: SchedulerState): boolean {
   const { scaling, config } = state;
   const { samples, limit } = scaling;
   if (config.subscriptionSamples === 0) return false;
@@ -73,8 +80,8 @@ export function takeSample(state: State): boolean {
     for (let i = 1; i < samples.length; i++) samples[i - 1] = samples[i]!;
     samples.pop();
   }
-  samples.push(currentSample(state));
-  scaling.limit = limitOf(samples, config.maxSubscriptionRatio);
+  samples.push(currentDemandRatio(state));
+  scaling.limit = subscriptionLimitOf(samples, config.maxSubscriptionRatio);
   return scaling.limit > limit;
 }
 
@@ -82,7 +89,7 @@ export function takeSample(state: State): boolean {
  * The subscription limit: the mean of the sampled ratios of demanded to busy GPUs, clamped between
  * 1 and `maximum`. Without samples, the limit is `maximum`.
  */
-export function limitOf(samples: readonly number[], maximum: number): number {
+export function subscriptionLimitOf(samples: readonly number[], maximum: number): number {
   if (samples.length === 0) return maximum;
   let sum = 0;
   for (const sample of samples) sum += sample;

@@ -1,9 +1,9 @@
 import { endProcess } from '../gpus/processes.ts';
-import { isHostComing } from '../hosts/site.ts';
+import { isHostBooting } from '../hosts/site.ts';
+import { markCellDirty, markClaimsDirty, markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
-import { markCell, markClaims, markHost } from '../state/marks.ts';
-import type { State } from '../state/state.ts';
+import { processInContainer } from '../state/gpu.ts';
+import type { SchedulerState } from '../state/state.ts';
 import { activeCell } from './kernel.ts';
 
 /** Breaks deadlocks in which cells wait while GPUs are idle. Runs once in each scaling round. */
@@ -13,9 +13,9 @@ import { activeCell } from './kernel.ts';
  * serve. The limit exists to make the cluster grow, so while no new host is booting, the limit must
  * not keep cells from idle GPUs.
  */
-export function waiveLimit(state: State): void {
+export function waiveSubscriptionLimit(state: SchedulerState): void {
   const { queue, placementQueue, totals, index } = state;
-  if (queue.size + placementQueue.size === 0 || isHostComing(state)) return;
+  if (queue.size + placementQueue.size === 0 || isHostBooting(state)) return;
   if (!state.keepsKernels || state.reserves) return;
   let idle = totals.provisionedGpuMillis - totals.allocatedGpuMillis;
   const fits = (need: Execution['need']): boolean => need.gpuMillis <= idle && index.mayFit(need);
@@ -24,8 +24,8 @@ export function waiveLimit(state: State): void {
     idle -= execution.need.gpuMillis;
     execution.isOverLimit = true;
     placementQueue.setOverLimit(state.sessions[execution.session]!, true);
-    markClaims(state);
-    markCell(state, execution.slot);
+    markClaimsDirty(state);
+    markCellDirty(state, execution.slot);
   };
   const tryFirst = (execution: Execution) => {
     waive(execution);
@@ -47,20 +47,20 @@ export function waiveLimit(state: State): void {
  * GPUs. If no cell runs and no host is starting, treats the first such process as ended, because
  * its cell needs a new process anyway.
  */
-export function freeStuckGpus(state: State): void {
+export function freeStuckGpus(state: SchedulerState): void {
   if (!state.keepsGpus || state.queue.size === 0) return;
-  if (state.totals.running > 0 || isHostComing(state)) return;
+  if (state.totals.running > 0 || isHostBooting(state)) return;
   for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
     if (state.now - waitingSince < state.config.pinnedCardWaitMs) continue;
     for (const { host, container } of state.sessions[session]!.replicas) {
-      const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
+      const proc = host === -1 ? undefined : processInContainer(state.hosts[host]!, container);
       if (proc === undefined || proc.held === 0) continue;
       // Retry the cell explicitly. Its process may already hold enough GPUs, but the queue looks
       // only at idle GPUs and would skip it.
-      markCell(state, slot);
+      markCellDirty(state, slot);
       if (proc.cards.length * 1000 >= need.gpuMillis) continue;
       endProcess(proc);
-      markHost(state, host);
+      markHostDirty(state, host);
       return;
     }
   }

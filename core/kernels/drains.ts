@@ -1,18 +1,21 @@
 import type { DrainRequested } from '../events.ts';
-import { askForHosts, mayProvision } from '../hosts/demand.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
-import { rentsForStandbys } from '../hosts/site.ts';
+import { askForHosts, mayProvision } from '../hosts/provisioning.ts';
+import { rentsHostsForStandbys } from '../hosts/site.ts';
 import type { Host } from '../state/host.ts';
-import { subscribe, unsubscribe } from '../state/ledger.ts';
+import { addSubscription, removeSubscription } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { markActive } from './kernel.ts';
-import { drainTarget, prefersToStay, startMove, whyStuck } from './moves.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { markActiveCell } from './kernel.ts';
+import { drainTarget, prefersToStay, startMigration, whyReplicaCannotMove } from './migrations.ts';
 
 /** Drains hosts: migrates their replicas to other hosts, then releases them. */
 
 /** Starts or cancels a drain on an operator's request. */
-export function requestDrain(state: State, { host: id, on, isLeaving }: DrainRequested): void {
+export function requestDrain(
+  state: SchedulerState,
+  { host: id, on, isLeaving }: DrainRequested,
+): void {
   const host = state.hosts[id];
   if (host === undefined || (host.state !== 'up' && host.state !== 'draining')) return;
   host.drainOrdered = on;
@@ -21,7 +24,7 @@ export function requestDrain(state: State, { host: id, on, isLeaving }: DrainReq
   if (isLeaving)
     for (const id of host.containers) {
       const session = state.sessions[state.containers.get(id)!.session];
-      if (session?.stays === 'tied') markActive(state, session);
+      if (session?.stays === 'tied') markActiveCell(state, session);
     }
   if (!on) cancelDrain(state, host);
   else if (host.state === 'up') startDrain(state, host);
@@ -31,7 +34,7 @@ export function requestDrain(state: State, { host: id, on, isLeaving }: DrainReq
  * Starts emptying a host at the policy's request, unless the cluster is at its minimum size or a
  * kernel on the host holds state that cannot move.
  */
-export function drainForPolicy(state: State, host: Host): void {
+export function drainForPolicy(state: SchedulerState, host: Host): void {
   const isPinned = host.containers.some((id) => {
     const session = state.sessions[state.containers.get(id)!.session];
     return session?.lastContainer === id && (session.pinned || session.stays !== undefined);
@@ -45,7 +48,7 @@ export function drainForPolicy(state: State, host: Host): void {
  * Goes on moving replicas off the hosts that the policy or autoscaler chose to empty. A host
  * returns to service if one of its replicas has nowhere to go.
  */
-export function goOnDraining(state: State): void {
+export function continueDraining(state: SchedulerState): void {
   for (const id of [...state.draining]) {
     const host = state.hosts[id]!;
     if (!host.drainOrdered) moveWhatCan(state, host);
@@ -55,7 +58,7 @@ export function goOnDraining(state: State): void {
 /**
  * Releases the draining hosts that are empty, and continues the drains that an operator ordered.
  */
-export function emptyHosts(state: State): void {
+export function releaseDrainedHosts(state: SchedulerState): void {
   if (state.draining.length === 0) return;
   for (const id of [...state.draining]) {
     const host = state.hosts[id]!;
@@ -64,15 +67,16 @@ export function emptyHosts(state: State): void {
   }
 }
 
-function moveWhatCan(state: State, host: Host): void {
+function moveWhatCan(state: SchedulerState, host: Host): void {
   for (const container of [...host.containers]) {
     if (host.state !== 'draining') return;
     const placed = placeOf(state, container);
-    if (placed === undefined || whyStuck(state, placed.session, placed.replica) !== '') continue;
+    if (placed === undefined || whyReplicaCannotMove(state, placed.session, placed.replica) !== '')
+      continue;
     const { session, replica } = placed;
     const target = drainTarget(state, host, session);
-    const deservesHost = session.replicaCount === 1 || rentsForStandbys(state);
-    if (target !== undefined) startMove(state, session, replica, target, null);
+    const deservesHost = session.replicaCount === 1 || rentsHostsForStandbys(state);
+    if (target !== undefined) startMigration(state, session, replica, target, null);
     else if (!host.drainOrdered) cancelDrain(state, host);
     else if (state.pending.length === 0 && mayProvision(state) && deservesHost)
       askForHosts(state, 1, session.need, session.gpuType);
@@ -81,7 +85,7 @@ function moveWhatCan(state: State, host: Host): void {
 
 /** The session and replica index of a container; undefined if it is not a replica. */
 function placeOf(
-  state: State,
+  state: SchedulerState,
   container: number,
 ): { session: Session; replica: number } | undefined {
   const session = state.sessions[state.containers.get(container)!.session];
@@ -93,30 +97,30 @@ function placeOf(
  * Migrates all replicas off an idle host, so that it can be released. If any replica cannot move,
  * changes nothing and returns false.
  */
-export function drainWhole(state: State, host: Host): boolean {
+export function tryMigrateAllReplicas(state: SchedulerState, host: Host): boolean {
   // Check every replica before searching for any target, because searches cost far more.
   const replicas: { session: Session; replica: number }[] = [];
   for (const container of host.containers) {
     const placed = placeOf(state, container);
     if (placed === undefined || prefersToStay(placed.session, placed.replica)) return false;
-    if (whyStuck(state, placed.session, placed.replica) !== '') return false;
+    if (whyReplicaCannotMove(state, placed.session, placed.replica) !== '') return false;
     replicas.push(placed);
   }
   const moves: { session: Session; replica: number; target: Host }[] = [];
   for (const { session, replica } of replicas) {
     const target = drainTarget(state, host, session);
     if (target === undefined) {
-      for (const move of moves) unsubscribe(state, move.target, move.session.need);
+      for (const move of moves) removeSubscription(state, move.target, move.session.need);
       return false;
     }
     // Count the replica against the target for now, so that the search for the next replica's
     // target sees this load.
-    subscribe(state, target, session.need);
+    addSubscription(state, target, session.need);
     moves.push({ session, replica, target });
   }
   for (const { session, replica, target } of moves) {
-    unsubscribe(state, target, session.need);
-    startMove(state, session, replica, target, null);
+    removeSubscription(state, target, session.need);
+    startMigration(state, session, replica, target, null);
   }
   startDrain(state, host);
   return true;

@@ -1,25 +1,35 @@
 import { stopContainer } from '../hosts/containers.ts';
-import { endNomination } from '../hosts/demand.ts';
+import { endNomination } from '../hosts/provisioning.ts';
 import { endSessionReservations } from '../hosts/reservations.ts';
-import { isOverLimit } from '../hosts/subscription.ts';
-import { type Execution, isUnderWay, STEP } from '../state/execution.ts';
+import { mayExceedSubscription } from '../hosts/subscription.ts';
+import {
+  markCellDirty,
+  markClaimsDirty,
+  markHostDirty,
+  markKernelDirty,
+} from '../state/dirty-marks.ts';
+import { CELL_STEP_INDEX, type Execution, isUnderWay } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { reserve, subscribe, unreserve, unsubscribe } from '../state/ledger.ts';
-import { markCell, markClaims, markHost, markKernel } from '../state/marks.ts';
-import { type Replica, type Session, votingReplicas } from '../state/session.ts';
-import { userOf } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import {
+  addSubscription,
+  removeSubscription,
+  reserveSessionResources,
+  unreserveSessionResources,
+} from '../state/resource-ledger.ts';
+import { type KernelReplicaSlot, type Session, votingReplicas } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { fairShareUserOf } from '../state/user-share.ts';
 
 /** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 
 /** Gives a session's kernel its replicas, as soon as there are hosts for them. */
-export function openKernel(state: State, session: Session): void {
+export function openKernel(state: SchedulerState, session: Session): void {
   session.kernel = 'placed';
   session.replicas = missingReplicas(session.replicaCount);
-  markKernel(state, session.id);
+  markKernelDirty(state, session.id);
 }
 
-export function missingReplicas(count: number): Replica[] {
+export function missingReplicas(count: number): KernelReplicaSlot[] {
   return Array.from({ length: count }, () => ({
     container: -1,
     host: -1,
@@ -33,22 +43,31 @@ export function missingReplicas(count: number): Replica[] {
  * Assigns a replica to a host, and adds the session's resource request to the host's total. Also
  * allocates the resources, if the policy reserves them for the whole session.
  */
-export function claim(state: State, session: Session, replica: Replica, host: Host): void {
+export function assignReplicaToHost(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+  host: Host,
+): void {
   replica.host = host.id;
   replica.state = 'starting';
-  subscribe(state, host, session.need);
-  if (state.reserves) reserve(state, session, replica, host);
+  addSubscription(state, host, session.need);
+  if (state.reserves) reserveSessionResources(state, session, replica, host);
   if (state.policy.replicated) state.totals.standbyReplicas++;
 }
 
 /**
  * Gives back a replica's subscription and reserved GPUs, and sets the replica to `missing`. Unlike
- * `leaveHost`, does not make waiting work retry.
+ * `removeReplicaFromHost`, does not make waiting work retry.
  */
-export function unclaim(state: State, session: Session, replica: Replica): void {
+export function unassignReplica(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+): void {
   const host = state.hosts[replica.host]!;
-  if (state.reserves) unreserve(state, session, replica, host);
-  unsubscribe(state, host, session.need);
+  if (state.reserves) unreserveSessionResources(state, session, replica, host);
+  removeSubscription(state, host, session.need);
   if (state.policy.replicated) state.totals.standbyReplicas--;
   replica.host = -1;
   replica.container = -1;
@@ -56,15 +75,19 @@ export function unclaim(state: State, session: Session, replica: Replica): void 
 }
 
 /** Removes a replica from its host, and lets waiting work try the freed capacity. */
-export function leaveHost(state: State, session: Session, replica: Replica): void {
+export function removeReplicaFromHost(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+): void {
   const { host } = replica;
-  unclaim(state, session, replica);
-  markClaims(state);
-  markHost(state, host);
+  unassignReplica(state, session, replica);
+  markClaimsDirty(state);
+  markHostDirty(state, host);
 }
 
 /** The kernel's current cell, running or waiting, if any. */
-export function activeCell(state: State, session: Session): Execution | undefined {
+export function activeCell(state: SchedulerState, session: Session): Execution | undefined {
   return session.active === -1 ? undefined : state.executions.slots[session.active];
 }
 
@@ -72,36 +95,38 @@ export function activeCell(state: State, session: Session): Execution | undefine
  * Makes `settle` examine the kernel's current cell, after a change that the cell may be waiting
  * for.
  */
-export function markActive(state: State, session: Session): void {
-  if (session.active !== -1) markCell(state, session.active);
+export function markActiveCell(state: SchedulerState, session: Session): void {
+  if (session.active !== -1) markCellDirty(state, session.active);
 }
 
 /** Whether a cell runs or its reply is on its way. */
-export function isRunning(state: State, session: Session): boolean {
+export function hasRunningCell(state: SchedulerState, session: Session): boolean {
   const active = activeCell(state, session);
   return active !== undefined && (isUnderWay(active) || active.state === 'replying');
 }
 
 /** Whether the kernel's containers have failed to start too often for an automatic retry. */
-export function isFailing(state: State, session: Session): boolean {
+export function hasTooManyFailedStarts(state: SchedulerState, session: Session): boolean {
   return session.failedStarts >= state.config.maxAttempts;
 }
 
 /**
  * The phase (an index in `STEPS`) under which reports count a cell's wait for its kernel to start.
  */
-export function waitStep(state: State, session: Session): number {
+export function kernelWaitStep(state: SchedulerState, session: Session): number {
   if (session.waitingSince !== -1) {
     const hostsCome = session.nominated !== -1 || state.pending.length > 0;
-    return hostsCome ? STEP.provisioning : STEP.queue;
+    return hostsCome ? CELL_STEP_INDEX.provisioning : CELL_STEP_INDEX.queue;
   }
   let there = 0;
   for (const { state: at } of session.replicas) if (at === 'ready' || at === 'joining') there++;
-  return there * 2 > session.replicas.length ? STEP.state_read : STEP.container_start;
+  return there * 2 > session.replicas.length
+    ? CELL_STEP_INDEX.state_read
+    : CELL_STEP_INDEX.container_start;
 }
 
 /** Puts the kernel in the placement queue, where its missing replicas wait for hosts. */
-export function awaitHosts(state: State, session: Session): void {
+export function awaitHosts(state: SchedulerState, session: Session): void {
   const { id, need, gpuType } = session;
   const isNew = votingReplicas(session) === 0 && !(state.site && session.executed > 0);
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = need;
@@ -110,12 +135,12 @@ export function awaitHosts(state: State, session: Session): void {
   session.waitingAs = isNew
     ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
     : `kernel ${id}`;
-  state.placementQueue.add(session, isOverLimit(state, session));
-  markActive(state, session);
+  state.placementQueue.add(session, mayExceedSubscription(state, session));
+  markActiveCell(state, session);
 }
 
 /** Takes the kernel out of the placement queue. */
-export function stopAwaitingHosts(state: State, session: Session): void {
+export function stopAwaitingHosts(state: SchedulerState, session: Session): void {
   if (session.waitingSince === -1) return;
   state.placementQueue.remove(session);
   session.waitingSince = -1;
@@ -125,18 +150,18 @@ export function stopAwaitingHosts(state: State, session: Session): void {
 }
 
 /** Stops all containers of the session's kernel, and releases their resources on the hosts. */
-export function stopKernel(state: State, session: Session): void {
+export function stopKernel(state: SchedulerState, session: Session): void {
   if (session.kernel === 'idle') return;
   for (const migration of session.migrations.splice(0)) {
-    unsubscribe(state, state.hosts[migration.host]!, session.need);
-    markClaims(state);
+    removeSubscription(state, state.hosts[migration.host]!, session.need);
+    markClaimsDirty(state);
     const container = state.containers.get(migration.container);
     if (container !== undefined) stopContainer(state, container);
   }
   for (const replica of session.replicas) {
     if (replica.state === 'missing') continue;
     const container = state.containers.get(replica.container);
-    leaveHost(state, session, replica);
+    removeReplicaFromHost(state, session, replica);
     if (container !== undefined) stopContainer(state, container);
   }
   stopAwaitingHosts(state, session);
@@ -147,11 +172,11 @@ export function stopKernel(state: State, session: Session): void {
 }
 
 /** Closes a session that has no running or waiting cells left. */
-export function closeSession(state: State, session: Session): void {
+export function closeSession(state: SchedulerState, session: Session): void {
   stopKernel(state, session);
   session.state = 'closed';
   state.changedSessions?.add(session);
-  if (session.user === -1) state.shares.delete(userOf(session));
+  if (session.user === -1) state.shares.delete(fairShareUserOf(session));
   state.totals.sessionsOpen--;
   state.totals.demandedGpuMillis -= session.need.gpuMillis;
   if (state.totals.sessionsOpen > 0) return;

@@ -1,46 +1,51 @@
-import { askTarget } from '../asking/choices.ts';
-import { admitsReplica, chooseHost, couldHold, isApart } from '../hosts/admission.ts';
-import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
+import { askPolicyForReplicaHost } from '../asking/policy-hooks.ts';
+import {
+  admitsReplica,
+  chooseHost,
+  couldHoldReplica,
+  hasPartitionedReplica,
+} from '../hosts/admission.ts';
+import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
-import { askForHosts, endNomination, nominate } from '../hosts/demand.ts';
-import { obtainContainer } from '../hosts/pool.ts';
-import { maxReserved, reserveForSession } from '../hosts/reservations.ts';
-import { mayKeepReplicas, rentsForStandbys } from '../hosts/site.ts';
-import { isOverLimit, maxClaimed } from '../hosts/subscription.ts';
-import type { Reason } from '../reasons.ts';
+import { obtainContainer } from '../hosts/prewarm-pool.ts';
+import { askForHosts, endNomination, nominateBootingHost } from '../hosts/provisioning.ts';
+import { maxReservedHosts, reserveForSession } from '../hosts/reservations.ts';
+import { mayKeepReplicas, rentsHostsForStandbys } from '../hosts/site.ts';
+import { maxSubscriptionRatio, mayExceedSubscription } from '../hosts/subscription.ts';
+import type { DelayReason } from '../reasons.ts';
+import { takeDirtyMarks } from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';
-import { takeMarks } from '../state/marks.ts';
 import { fitsIn } from '../state/resources.ts';
 import {
   avoidsHosts,
+  canKernelRunCell,
   isBeingMoved,
-  isUsable,
   type Session,
   votingReplicas,
 } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 import {
+  assignReplicaToHost,
   awaitHosts,
-  claim,
-  isFailing,
-  isRunning,
-  markActive,
+  hasRunningCell,
+  hasTooManyFailedStarts,
+  markActiveCell,
   stopAwaitingHosts,
   stopKernel,
-  unclaim,
+  unassignReplica,
 } from './kernel.ts';
 
 /**
  * Places missing replicas on hosts. If capacity was freed, the kernels in the placement queue come
  * first, oldest first. The kernels that event handlers listed in `marks.kernels` follow.
  */
-export function placeReplicas(state: State): void {
+export function placeReplicas(state: SchedulerState): void {
   const { marks } = state;
   if (marks.claims) {
     marks.claims = false;
     placeWaiting(state);
   }
-  for (const id of takeMarks(marks.kernels)) {
+  for (const id of takeDirtyMarks(marks.kernels)) {
     const session = state.sessions[id]!;
     if (lacksReplicas(session) && session.waitingSince === -1) place(state, session);
   }
@@ -54,11 +59,12 @@ function lacksReplicas(session: Session): boolean {
 }
 
 /** Places the kernel's missing replicas. Failing that, queues the kernel or gives up on it. */
-function place(state: State, session: Session): void {
-  if (isFailing(state, session)) {
+function place(state: SchedulerState, session: Session): void {
+  if (hasTooManyFailedStarts(state, session)) {
     // Despite repeated start failures, do not stop a kernel that is usable, migrating or running a
     // cell. Its next cell triggers another attempt to place the missing replicas.
-    const goesOn = isUsable(session) || session.migrations.length > 0 || isRunning(state, session);
+    const goesOn =
+      canKernelRunCell(session) || session.migrations.length > 0 || hasRunningCell(state, session);
     if (!goesOn) giveUp(state, session, 'rejected-attempts');
     return;
   }
@@ -75,7 +81,7 @@ function place(state: State, session: Session): void {
 }
 
 /** Stops a kernel that cannot be placed. Its waiting cells are rejected; a new cell reopens it. */
-function giveUp(state: State, session: Session, reason: Reason): void {
+function giveUp(state: SchedulerState, session: Session, reason: DelayReason): void {
   session.failedStarts = 0;
   // With the backoff that it has reached, the next cell would wait minutes for the same answer.
   for (const each of session.avoided) each.failures = 0;
@@ -83,14 +89,14 @@ function giveUp(state: State, session: Session, reason: Reason): void {
   stopKernel(state, session);
   if (session.active === -1) return;
   session.refused = reason;
-  markActive(state, session);
+  markActiveCell(state, session);
 }
 
 /**
  * Tries to place the waiting kernels, oldest first. Skips a kernel if another with the same or
  * smaller resource needs found no host in this pass.
  */
-function placeWaiting(state: State): void {
+function placeWaiting(state: SchedulerState): void {
   const { placementQueue } = state;
   if (placementQueue.size === 0) return;
   reserveForOldest(state);
@@ -110,18 +116,18 @@ function placeWaiting(state: State): void {
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
     // may exceed the subscription limit.
     const hasOwnHosts =
-      session.reserved.length > 0 || avoidsHosts(session) || isApart(state, session);
-    const isAlone = hasOwnHosts || isOverLimit(state, session);
+      session.reserved.length > 0 || avoidsHosts(session) || hasPartitionedReplica(state, session);
+    const isAlone = hasOwnHosts || mayExceedSubscription(state, session);
     if (!isAlone && (refused.has(waitingAs) || smallest.some(isWithin(session)))) {
       refused.add(waitingAs);
       if (renews && session.nominated === -1 && !unmatched.has(waitingAs)) {
-        nominate(state, session);
+        nominateBootingHost(state, session);
         if (session.nominated === -1) unmatched.add(waitingAs);
       }
     } else if (tryPlace(state, session)) {
       unmatched.clear();
       stopAwaitingHosts(state, session);
-      markActive(state, session);
+      markActiveCell(state, session);
     } else {
       if (!isAlone || placementQueue.countLike(session) === 1) refused.add(waitingAs);
       if (isAlone && !hasOwnHosts && lacksAllReplicas(session)) refusedOverLimit.add(waitingAs);
@@ -150,15 +156,15 @@ function isWithin(session: Session): (other: Session) => boolean {
 }
 
 /** Prevents starvation: after a long wait, reserves hosts with freed room for the oldest kernel. */
-function reserveForOldest(state: State): void {
+function reserveForOldest(state: SchedulerState): void {
   const session = state.placementQueue.oldest()!;
   let lacking = 0;
   for (const replica of session.replicas) if (replica.state === 'missing') lacking++;
-  const max = lacking * maxReserved(state, session);
+  const max = lacking * maxReservedHosts(state, session);
   for (const id of state.marks.hosts) {
     const host = state.hosts[id]!;
     if (session.reserved.length >= max) return;
-    if (host.reservedForSession === -1 && couldHold(state, host, session))
+    if (host.reservedForSession === -1 && couldHoldReplica(state, host, session))
       reserveForSession(state, host, session);
   }
 }
@@ -167,7 +173,7 @@ function reserveForOldest(state: State): void {
  * Places missing replicas: all or none for a new kernel, as many as possible for a running one.
  * Returns false, and asks for more hosts, if any remain missing.
  */
-function tryPlace(state: State, session: Session): boolean {
+function tryPlace(state: SchedulerState, session: Session): boolean {
   const isNew = votingReplicas(session) === 0;
   const placed: number[] = [];
   let lacking = 0;
@@ -178,7 +184,7 @@ function tryPlace(state: State, session: Session): boolean {
     if (host === undefined) {
       lacking++;
     } else {
-      claim(state, session, replica, host);
+      assignReplicaToHost(state, session, replica, host);
       placed.push(index);
     }
   }
@@ -186,7 +192,7 @@ function tryPlace(state: State, session: Session): boolean {
   const resumes =
     state.site !== undefined && session.executed > 0 && lacking * 2 < session.replicas.length;
   if (lacking > 0 && isNew && !resumes) {
-    for (const index of placed) unclaim(state, session, session.replicas[index]!);
+    for (const index of placed) unassignReplica(state, session, session.replicas[index]!);
     placed.length = 0;
   }
   // Do not count an attempt that placed nothing: the count seeds random choices, which must not
@@ -198,27 +204,28 @@ function tryPlace(state: State, session: Session): boolean {
     session.replicas[index]!.container = startReplica(state, host, session, index, -1, attempt);
   }
   if (lacking === 0) return true;
-  if (state.reserves) nominate(state, session);
-  else if (session.replicaCount === 1 || rentsForStandbys(state))
+  if (state.reserves) nominateBootingHost(state, session);
+  else if (session.replicaCount === 1 || rentsHostsForStandbys(state))
     askForHosts(state, lacking, session.need, session.gpuType);
   return false;
 }
 
-function hostFor(state: State, session: Session, replica: number): Host | undefined {
+function hostFor(state: SchedulerState, session: Session, replica: number): Host | undefined {
   const accept = (candidate: Host) =>
     admitsReplica(state, candidate, session) &&
     mayKeepReplicas(state, candidate, session.replicaCount);
   // Skip the policy's choice if this kernel has failed to start on some hosts, so that `chooseHost`
   // can try those hosts last.
-  const chosen = session.avoided.length === 0 && askTarget(state, session, 'kernel', accept);
+  const chosen =
+    session.avoided.length === 0 && askPolicyForReplicaHost(state, session, 'kernel', accept);
   if (chosen) return chosen;
-  if (!rentsForStandbys(state) && session.avoided.length === 0) {
+  if (!rentsHostsForStandbys(state) && session.avoided.length === 0) {
     const own = placementFor(state, session, replica, (host) => !!host.isOwn && accept(host));
     if (own !== undefined) return own;
   }
   // Give a new kernel one replica that can run its cells without taking the idle buffer host.
   const spares =
-    replica === 0 && session.executed === 0 && !state.reserves && isBufferAtStake(state);
+    replica === 0 && session.executed === 0 && !state.reserves && wouldDepleteBuffer(state);
   const hasRoom = (host: Host) =>
     hasBusyGpus(host) && fitsIn(session.need, host.idle) && accept(host);
   const busy = spares ? placementFor(state, session, replica, hasRoom) : undefined;
@@ -226,7 +233,7 @@ function hostFor(state: State, session: Session, replica: number): Host | undefi
 }
 
 function placementFor(
-  state: State,
+  state: SchedulerState,
   session: Session,
   replica: number,
   accept: (host: Host) => boolean,
@@ -236,7 +243,7 @@ function placementFor(
       need: state.reserves ? session.need : null,
       accept,
       claim: session.need.gpuMillis,
-      maxClaimed: state.reserves ? Number.POSITIVE_INFINITY : maxClaimed(state, session),
+      maxClaimed: state.reserves ? Number.POSITIVE_INFINITY : maxSubscriptionRatio(state, session),
     },
     commits: state.reserves,
     gpuMillis: session.need.gpuMillis,
@@ -251,7 +258,7 @@ function placementFor(
  * for the replica, or -1. The simulator derives the random start time from `cell` and `attempt`.
  */
 export function startReplica(
-  state: State,
+  state: SchedulerState,
   host: Host,
   session: Session,
   replica: number,

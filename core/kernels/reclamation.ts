@@ -1,5 +1,5 @@
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
 import { stopKernel } from './kernel.ts';
 
 /** Idle reclamation: stops the containers of sessions that nobody uses. */
@@ -9,7 +9,7 @@ const COLAB_MS = 5_400_000;
 /** Multiplies the idle timeout of a session that has never run a cell. */
 const NEVER_EXECUTED_FACTOR = 1.5;
 
-function idleLimit(state: State, session: Session): number {
+function idleLimit(state: SchedulerState, session: Session): number {
   const { reclamation, reclaimAfterMs } = state.config;
   const limit =
     reclamation === 'adobe' ? ADOBE_MS : reclamation === 'colab' ? COLAB_MS : reclaimAfterMs;
@@ -17,7 +17,7 @@ function idleLimit(state: State, session: Session): number {
 }
 
 /** Sets the idle timeout of a session that has no cell to run. */
-export function armReclamation(state: State, session: Session): void {
+export function armIdleTimeout(state: SchedulerState, session: Session): void {
   if (state.config.reclamation === 'none' || !state.keepsKernels) return;
   state.effects.push({
     kind: 'set-timer',
@@ -28,7 +28,7 @@ export function armReclamation(state: State, session: Session): void {
 }
 
 /** Handles the idle timeout: stops the kernel, unless the session has been used since. */
-export function reclaim(state: State, id: number): void {
+export function reclaimIdleKernel(state: SchedulerState, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state !== 'open' || session.active !== -1) return;
   if (session.kernel === 'idle') return;

@@ -1,10 +1,15 @@
 import { backoffMs } from '../backoff.ts';
 import { forgetProcess } from '../gpus/processes.ts';
 import type { Container } from '../state/container.ts';
-import { markClaims, markKernel } from '../state/marks.ts';
-import { isUsable, type Replica, readyReplicas, type Session } from '../state/session.ts';
-import { fact, type State } from '../state/state.ts';
-import { leaveHost, markActive } from './kernel.ts';
+import { markClaimsDirty, markKernelDirty } from '../state/dirty-marks.ts';
+import {
+  canKernelRunCell,
+  type KernelReplicaSlot,
+  readyReplicas,
+  type Session,
+} from '../state/session.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
+import { markActiveCell, removeReplicaFromHost } from './kernel.ts';
 
 /** Handles the start, recovery and loss of replicas that have been placed on hosts. */
 
@@ -12,16 +17,20 @@ import { leaveHost, markActive } from './kernel.ts';
 const MAX_DOUBLINGS = 6;
 
 /** The container of a replica that is not part of a migration has started. */
-export function replicaStarted(state: State, session: Session, container: Container): void {
+export function handleReplicaContainerUp(
+  state: SchedulerState,
+  session: Session,
+  container: Container,
+): void {
   const replica = session.replicas[container.replica]!;
   const recovers = replica.state === 'recovering';
   const catchesUp = session.checkpointed || (state.policy.replicated && hasState(session));
   if (recovers || !catchesUp) {
-    replicaReady(state, session, replica);
+    handleReplicaReady(state, session, replica);
     return;
   }
   replica.state = 'joining';
-  markActive(state, session);
+  markActiveCell(state, session);
   state.effects.push({
     kind: 'join-replica',
     container: container.id,
@@ -39,20 +48,28 @@ function hasState(session: Session): boolean {
   return session.executed > 0 && (readyReplicas(session) > 0 || session.lastReplica !== -1);
 }
 
-export function replicaReady(state: State, session: Session, replica: Replica): void {
+export function handleReplicaReady(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+): void {
   replica.state = 'ready';
   if (session.failedStarts > 0) {
     // A start has succeeded, so retry any replicas that were left missing after too many failed
     // starts.
     session.failedStarts = 0;
-    markKernel(state, session.id);
+    markKernelDirty(state, session.id);
   }
-  if (isUsable(session)) session.checkpointed = false;
-  markActive(state, session);
+  if (canKernelRunCell(session)) session.checkpointed = false;
+  markActiveCell(state, session);
 }
 
 /** Marks a replica whose Raft log is active while its process is down. The replica still votes. */
-export function replicaRecovering(state: State, session: Session, container: Container): void {
+export function handleReplicaRecovering(
+  state: SchedulerState,
+  session: Session,
+  container: Container,
+): void {
   const replica = session.replicas[container.replica];
   if (replica?.container !== container.id) return;
   if (replica.state !== 'starting' && replica.state !== 'ready') return;
@@ -60,24 +77,28 @@ export function replicaRecovering(state: State, session: Session, container: Con
   container.state = 'starting';
   forgetProcess(state, state.hosts[container.host]!, container.id);
   session.deviceLoaded = false;
-  markActive(state, session);
+  markActiveCell(state, session);
 }
 
 /** Handles the loss of a replica's container, and requests a replacement replica. */
-export function replicaLost(state: State, session: Session, replica: Replica): void {
-  fact(state, 'replica-lost', replica.host, session.id, -1, session.need.gpuMillis, '');
-  leaveHost(state, session, replica);
+export function handleReplicaLost(
+  state: SchedulerState,
+  session: Session,
+  replica: KernelReplicaSlot,
+): void {
+  emitFact(state, 'replica-lost', replica.host, session.id, -1, session.need.gpuMillis, '');
+  removeReplicaFromHost(state, session, replica);
   session.deviceLoaded = false;
   // Without a usable majority, the kernel must be restored from the store.
-  if (state.policy.replicated && !isUsable(session) && session.executed > 0) {
+  if (state.policy.replicated && !canKernelRunCell(session) && session.executed > 0) {
     session.checkpointed = true;
   }
-  markKernel(state, session.id);
-  markActive(state, session);
+  markKernelDirty(state, session.id);
+  markActiveCell(state, session);
 }
 
 /** Records a failed container start. The session avoids that host, with exponential backoff. */
-export function startFailed(state: State, session: Session, host: number): void {
+export function handleStartFailed(state: SchedulerState, session: Session, host: number): void {
   session.failedStarts++;
   let avoided = session.avoided.find((each) => each.host === host);
   if (avoided === undefined) {
@@ -90,7 +111,7 @@ export function startFailed(state: State, session: Session, host: number): void 
   state.effects.push({ kind: 'set-timer', timer: 'retry', key: session.id, at: avoided.until });
 }
 
-export function startSucceeded(session: Session, host: number): void {
+export function handleStartSucceeded(session: Session, host: number): void {
   const at = session.avoided.findIndex((each) => each.host === host);
   if (at !== -1) session.avoided.splice(at, 1);
 }
@@ -99,9 +120,9 @@ export function startSucceeded(session: Session, host: number): void {
  * Retries the session's waiting replicas and cell, once the backoff after a failed container start
  * ends.
  */
-export function retryStart(state: State, id: number): void {
+export function retryStart(state: SchedulerState, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state === 'closed') return;
-  if (session.waitingSince !== -1) markClaims(state);
-  markActive(state, session);
+  if (session.waitingSince !== -1) markClaimsDirty(state);
+  markActiveCell(state, session);
 }

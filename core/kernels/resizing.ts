@@ -1,13 +1,19 @@
 import type { KernelResized } from '../events.ts';
 import { admitsReplica, holdsReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
-import { failsToStart } from '../hosts/failing.ts';
 import { mayKeepReplicas } from '../hosts/site.ts';
-import { markKernel } from '../state/marks.ts';
+import { failsToStart } from '../hosts/start-failures.ts';
+import { markKernelDirty } from '../state/dirty-marks.ts';
 import type { Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import { activeCell, leaveHost, markActive, missingReplicas, stopAwaitingHosts } from './kernel.ts';
-import { prefersToStay, whyStuck } from './moves.ts';
+import type { SchedulerState } from '../state/state.ts';
+import {
+  activeCell,
+  markActiveCell,
+  missingReplicas,
+  removeReplicaFromHost,
+  stopAwaitingHosts,
+} from './kernel.ts';
+import { prefersToStay, whyReplicaCannotMove } from './migrations.ts';
 import { isDueForRelease } from './scaling.ts';
 
 /** On a live site the number of replicas is a target: a kernel has as many as its hosts allow. */
@@ -16,8 +22,8 @@ import { isDueForRelease } from './scaling.ts';
  * The most replicas, up to the odd number `target`, that the kernel could have now. The result is
  * odd too, because two Raft members stop when either fails. `spareHosts` can be had on request.
  */
-export function possibleReplicas(
-  state: State,
+export function maxPossibleReplicas(
+  state: SchedulerState,
   session: Session,
   target: number,
   spareHosts = 0,
@@ -39,14 +45,14 @@ export function possibleReplicas(
  * While a cell `awaitsRun`, it may need any replica, so only a draining host counts.
  */
 export function strandedContainer(
-  state: State,
+  state: SchedulerState,
   session: Session,
   awaitsRun: boolean,
 ): number | undefined {
   const stranded = session.replicas.find((replica, index) => {
     const host = state.hosts[replica.host];
     if (host === undefined || mayKeepReplicas(state, host, session.replicaCount)) return false;
-    if (whyStuck(state, session, index) !== '') return false;
+    if (whyReplicaCannotMove(state, session, index) !== '') return false;
     if (host.state === 'draining') return true;
     const keepsProcess = replica.state === 'ready' && prefersToStay(session, index);
     return !awaitsRun && !keepsProcess && isDueForRelease(state, host);
@@ -56,7 +62,10 @@ export function strandedContainer(
   return canMove ? undefined : stranded.container;
 }
 
-export function resizeKernel(state: State, { session: id, replicas, keeps }: KernelResized): void {
+export function resizeKernel(
+  state: SchedulerState,
+  { session: id, replicas, keeps }: KernelResized,
+): void {
   const session = state.sessions[id];
   if (session?.state !== 'open' || session.migrations.length > 0) return;
   session.replicaCount = replicas;
@@ -64,18 +73,18 @@ export function resizeKernel(state: State, { session: id, replicas, keeps }: Ker
   stopAwaitingHosts(state, session);
   if (replicas < session.replicas.length) keepOnly(state, session, keeps);
   session.replicas.push(...missingReplicas(replicas - session.replicas.length));
-  markKernel(state, id);
-  markActive(state, session);
+  markKernelDirty(state, id);
+  markActiveCell(state, session);
 }
 
-function keepOnly(state: State, session: Session, keeps: number): void {
+function keepOnly(state: SchedulerState, session: Session, keeps: number): void {
   const kept = session.replicas.find(({ container }) => container === keeps);
   for (const replica of session.replicas) {
     const container = state.containers.get(replica.container);
     if (container === undefined) continue;
     if (replica === kept) container.replica = 0;
     else {
-      leaveHost(state, session, replica);
+      removeReplicaFromHost(state, session, replica);
       stopContainer(state, container);
     }
   }

@@ -1,18 +1,18 @@
-import { askHosts } from '../asking/choices.ts';
+import { askPolicyForHostRange } from '../asking/policy-hooks.ts';
 import { warmGpuMillis } from '../gpus/costs.ts';
-import { typeHolds } from '../hosts/admission.ts';
-import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer.ts';
-import { hostsInAll, provision, unmatchedGpuMillis } from '../hosts/demand.ts';
+import { hostTypeFits } from '../hosts/admission.ts';
+import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer-hosts.ts';
+import { emptyHostBlockingGang } from '../hosts/gang-packing.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
-import { onlyAwaitsHosts, rentsForStandbys } from '../hosts/site.ts';
-import { hostInGangsWay } from '../hosts/spread.ts';
-import { takeSample } from '../hosts/subscription.ts';
+import { provision, totalHostCount, unmatchedGpuMillis } from '../hosts/provisioning.ts';
+import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/site.ts';
+import { sampleDemandRatio } from '../hosts/subscription.ts';
+import { markClaimsDirty, markFleetDirty, markScalingRoundDue } from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';
-import { markClaims, markFleet, markRound } from '../state/marks.ts';
-import { ZERO } from '../state/resources.ts';
-import type { State } from '../state/state.ts';
-import { freeStuckGpus, waiveLimit } from './deadlocks.ts';
-import { drainWhole } from './drains.ts';
+import { ZERO_RESOURCES } from '../state/resources.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { freeStuckGpus, waiveSubscriptionLimit } from './deadlocks.ts';
+import { tryMigrateAllReplicas } from './drains.ts';
 
 /**
  * The autoscaler. While there is work for them, scaling rounds run at multiples of
@@ -23,11 +23,11 @@ import { drainWhole } from './drains.ts';
  * The load in thousandths of a GPU: allocated GPUs, plus the needs of waiting cells that no
  * starting host will serve.
  */
-function load(state: State): number {
+function load(state: SchedulerState): number {
   return state.totals.allocatedGpuMillis + unmatchedGpuMillis(state);
 }
 
-function hostsFor(state: State, factor: number): number {
+function hostsFor(state: SchedulerState, factor: number): number {
   if (state.site !== undefined && state.up.some((id) => state.hosts[id]!.isOwn))
     return hostsInUse(state) + bufferHostsOf(state.config);
   const gpuMillis = Math.max(1, state.hostTypes[0]!.gpus * 1000);
@@ -43,20 +43,20 @@ function hostsFor(state: State, factor: number): number {
  * The site's own hosts, and the rented ones that work. Own hosts differ in size, so the load does
  * not say how many hosts it takes. A cell that has to wait requests a host itself.
  */
-function hostsInUse({ up, hosts }: State): number {
+function hostsInUse({ up, hosts }: SchedulerState): number {
   return up.filter((id) => hosts[id]!.isOwn || hasBusyGpus(hosts[id]!)).length;
 }
 
 /** Whether a replicated kernel waits for hosts. A host released now would be requested again. */
-function awaitsSeveralHosts(state: State): boolean {
-  return state.config.replicas > 1 && state.placementQueue.size > 0 && rentsForStandbys(state);
+function awaitsSeveralHosts(state: SchedulerState): boolean {
+  return state.config.replicas > 1 && state.placementQueue.size > 0 && rentsHostsForStandbys(state);
 }
 
 /**
  * The hosts on which every open notebook could have its GPUs at once. Further hosts would be of no
  * use to these notebooks, so they are kept only if `loadBufferHosts` asks for them.
  */
-function maxUseful(state: State, hostGpuMillis: number): number {
+function maxUseful(state: SchedulerState, hostGpuMillis: number): number {
   const { config, policy, totals } = state;
   if (policy.commit !== 'execution' || config.loadBufferHosts !== -1)
     return Number.POSITIVE_INFINITY;
@@ -68,9 +68,9 @@ function maxUseful(state: State, hostGpuMillis: number): number {
  * policy's number, or else enough hosts for `scaleOutFactor` times the load plus a buffer.
  * On-demand scaling takes the minimum.
  */
-function target(state: State): number {
+function target(state: SchedulerState): number {
   const { min, max } = state.bounds;
-  if (state.config.scaling === 'none' || onlyAwaitsHosts(state)) return 0;
+  if (state.config.scaling === 'none' || cannotProvisionHosts(state)) return 0;
   if (state.config.scaling === 'on-demand') return min;
   const wanted = state.scaling.wanted?.[0] ?? hostsFor(state, state.config.scaleOutFactor);
   return Math.min(max, Math.max(min, wanted));
@@ -80,53 +80,53 @@ function target(state: State): number {
  * The number of hosts above which the cluster scales in: the policy's number, or else enough hosts
  * for `scaleInFactor` times the load plus a buffer. Never below the cluster's minimum.
  */
-function upperLimit(state: State): number {
+function upperLimit(state: SchedulerState): number {
   const max = state.scaling.wanted?.[1] ?? hostsFor(state, state.config.scaleInFactor);
   return Math.max(state.bounds.min, max);
 }
 
-function active(state: State): number {
+function active(state: SchedulerState): number {
   return state.up.length + state.pending.length;
 }
 
 /**
  * Handles the scaling timer: updates the subscription limit and breaks deadlocks. Hosts are
- * requested or released afterwards, by `scale`.
+ * requested or released afterwards, by `scaleCluster`.
  */
-export function beginRound(state: State): void {
+export function beginScalingRound(state: SchedulerState): void {
   const { scaling, now } = state;
   scaling.armed = false;
-  if (takeSample(state)) markClaims(state);
+  if (sampleDemandRatio(state)) markClaimsDirty(state);
   if (scaling.backOffUntil !== 0 && now >= scaling.backOffUntil) {
     // Retry the host requests that were held back after a host failed to boot. The test above is >=
     // because timers in the live system may fire late.
     scaling.backOffUntil = 0;
-    markClaims(state);
-    markFleet(state);
+    markClaimsDirty(state);
+    markFleetDirty(state);
   }
-  waiveLimit(state);
+  waiveSubscriptionLimit(state);
   freeStuckGpus(state);
-  markRound(state);
+  markScalingRoundDue(state);
 }
 
 /**
  * Requests or releases hosts to match the load, and sets the timer for the autoscaler's next check.
  */
-export function scale(state: State): void {
+export function scaleCluster(state: SchedulerState): void {
   const { marks, scaling, config } = state;
   if (marks.round || marks.load) {
     const isRound = marks.round;
     marks.round = false;
     marks.load = false;
-    if (config.scaling === 'predictive') scaling.wanted = askHosts(state) ?? null;
+    if (config.scaling === 'predictive') scaling.wanted = askPolicyForHostRange(state) ?? null;
     for (let more = target(state) - active(state); more > 0; more--) {
-      if (provision(state, ZERO, '') === undefined) break;
+      if (provision(state, ZERO_RESOURCES, '') === undefined) break;
       // Let waiting work be assigned to the host that was just requested.
-      markFleet(state);
+      markFleetDirty(state);
     }
     if (isRound && config.scaling === 'predictive' && !isGangWaiting(state)) scaleIn(state);
   }
-  const inTheWay = hostInGangsWay(state);
+  const inTheWay = emptyHostBlockingGang(state);
   if (inTheWay !== undefined) releaseHost(state, inTheWay);
   if (scaling.keptEmpty && emptyMayGo(state)) releaseEmpty(state);
   if (scaling.armed || !wantsRound(state)) return;
@@ -137,7 +137,7 @@ export function scale(state: State): void {
 }
 
 /** Whether another scaling round must be scheduled, because it may have work to do. */
-function wantsRound(state: State): boolean {
+function wantsRound(state: SchedulerState): boolean {
   const isPredictive = state.config.scaling === 'predictive';
   const hasLimit = state.keepsKernels && !state.reserves;
   if (state.totals.sessionsOpen > 0 && (isPredictive || hasLimit)) return true;
@@ -150,7 +150,7 @@ function wantsRound(state: State): boolean {
  * without allocated GPUs, those with the fewest replicas first. A host is released only if all its
  * replicas can migrate.
  */
-function scaleIn(state: State): void {
+function scaleIn(state: SchedulerState): void {
   const { scaling, config, now } = state;
   const excess = state.up.length - upperLimit(state);
   state.totals.surplusGpuMillis = 0;
@@ -164,7 +164,7 @@ function scaleIn(state: State): void {
   for (const host of emptiest(state)) {
     if (left === 0) return;
     if (host.containers.length === 0) releaseHost(state, host);
-    else if (!drainWhole(state, host)) continue;
+    else if (!tryMigrateAllReplicas(state, host)) continue;
     left--;
   }
   const kept = left === 0 ? 0 : state.up.length - upperLimit(state);
@@ -178,7 +178,7 @@ function scaleIn(state: State): void {
 const MAX_TRIED = 16;
 
 /** The hosts that may be released: those with fewest replicas first, then by id. */
-function emptiest(state: State): readonly Host[] {
+function emptiest(state: SchedulerState): readonly Host[] {
   const found: Host[] = [];
   for (const id of state.up) {
     const host = state.hosts[id]!;
@@ -198,13 +198,13 @@ function comesBefore(a: Host, b: Host): boolean {
 }
 
 /** Whether the autoscaler would release the host now, if the host's replicas could leave. */
-export function isDueForRelease(state: State, host: Host): boolean {
+export function isDueForRelease(state: SchedulerState, host: Host): boolean {
   const { excessSince } = state.scaling;
   const hasWaited = excessSince !== -1 && state.now - excessSince >= state.config.scaleInHoldMs;
   return hasWaited && state.up.length > upperLimit(state) && mayBeReleased(state, host);
 }
 
-function mayBeReleased(state: State, host: Host): boolean {
+function mayBeReleased(state: SchedulerState, host: Host): boolean {
   return (
     host.allocated.gpuMillis === 0 &&
     host.running === 0 &&
@@ -216,12 +216,12 @@ function mayBeReleased(state: State, host: Host): boolean {
   );
 }
 
-/** Handles the `empty-host` timer: lets `scale` release the host if it has stayed empty. */
-export function emptyForLong(state: State, id: number): void {
+/** Handles the `empty-host` timer: lets `scaleCluster` release the host if it has stayed empty. */
+export function handleEmptyHostTimer(state: SchedulerState, id: number): void {
   if (isLongEmpty(state, state.hosts[id]!)) state.scaling.keptEmpty = true;
 }
 
-function isLongEmpty({ config, now }: State, host: Host): boolean {
+function isLongEmpty({ config, now }: SchedulerState, host: Host): boolean {
   return (
     config.scaling === 'on-demand' &&
     host.state === 'up' &&
@@ -235,19 +235,19 @@ function isLongEmpty({ config, now }: State, host: Host): boolean {
  * Whether a multi-host job is waiting. Idle hosts are not released meanwhile, because the hosts
  * that the job needs might otherwise never all be up at the same time.
  */
-function isGangWaiting(state: State): boolean {
+function isGangWaiting(state: SchedulerState): boolean {
   return state.queue.gangs.length > 0;
 }
 
 /** Whether the first waiting cell needs a type of host for which other hosts must make room. */
-function headLacksItsType(state: State): boolean {
+function headLacksItsType(state: SchedulerState): boolean {
   const { need, gpuType, nominated } = state.queue.first()!;
   const suits = (id: number): boolean =>
-    typeHolds(state.hostTypes[state.hosts[id]!.type]!, need, gpuType);
-  return nominated === -1 && hostsInAll(state) >= state.bounds.max && !state.up.some(suits);
+    hostTypeFits(state.hostTypes[state.hosts[id]!.type]!, need, gpuType);
+  return nominated === -1 && totalHostCount(state) >= state.bounds.max && !state.up.some(suits);
 }
 
-function emptyMayGo(state: State): boolean {
+function emptyMayGo(state: SchedulerState): boolean {
   // Keep empty hosts while a replicated kernel waits, because it needs several hosts at once. Also
   // keep them while cells wait under `strictOrder`: a cell behind the head of the queue would
   // request the host again at once.
@@ -257,7 +257,7 @@ function emptyMayGo(state: State): boolean {
   return !isWanted && !isGangWaiting(state) && active(state) > state.bounds.min;
 }
 
-function releaseEmpty(state: State): void {
+function releaseEmpty(state: SchedulerState): void {
   state.scaling.keptEmpty = false;
   for (const id of [...state.up]) {
     if (!isLongEmpty(state, state.hosts[id]!)) continue;

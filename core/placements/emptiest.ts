@@ -1,16 +1,16 @@
 // Where people without a scheduler go: to the host with the fewest users of what they need.
 
 import { minBy } from '../min-by.ts';
-import type { Placement } from '../state/placement.ts';
-import { leastLoaded } from './least-loaded.ts';
+import type { PlacementStrategy } from '../state/placement.ts';
+import { leastLoadedPlacement } from './least-loaded.ts';
 
-export const emptiest = {
-  ...leastLoaded,
+export const emptiestPlacement = {
+  ...leastLoadedPlacement,
   name: 'emptiest',
   summary: 'as least-loaded, but work without a GPU goes where the fewest cores are subscribed',
   choose: (state, request) => {
-    if (request.gpuMillis > 0) return leastLoaded.choose(state, request);
+    if (request.gpuMillis > 0) return leastLoadedPlacement.choose(state, request);
     const hosts = state.up.map((id) => state.hosts[id]!).filter(request.query.accept);
     return minBy(hosts, ({ subscribed, spec, id }) => [subscribed.cpuMillis / spec.cpuMillis, id]);
   },
-} satisfies Placement;
+} satisfies PlacementStrategy;

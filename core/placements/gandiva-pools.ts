@@ -1,6 +1,6 @@
 // Gandiva (Xiao et al., OSDI 2018): groups hosts into pools by their jobs' GPU count, so that jobs
 // of the same size share hosts.
-import type { Placement } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement.ts';
 
 /**
  * Largest job size, in thousandths of a GPU, of each pool of hosts. Larger jobs use the last pool.
@@ -13,7 +13,7 @@ function poolClassOf(gpuMillis: number): number {
   return at === -1 ? CLASSES.length : at + 1;
 }
 
-export const gandivaPools = {
+export const gandivaPoolsPlacement = {
   name: 'gandiva-pools',
   summary: "the execution's own pool of hosts, a free host, then any other; most idle GPUs first",
   claimOrder: 'most-idle',
@@ -29,4 +29,4 @@ export const gandivaPools = {
       });
     return inPool(own) ?? inPool(0) ?? state.index.find(order, query);
   },
-} satisfies Placement;
+} satisfies PlacementStrategy;

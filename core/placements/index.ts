@@ -1,17 +1,17 @@
-import type { Placement } from '../state/placement.ts';
-import { emptiest } from './emptiest.ts';
-import { gandivaPools } from './gandiva-pools.ts';
-import { leastLoaded } from './least-loaded.ts';
-import { mostLoaded } from './most-loaded.ts';
-import { random } from './random.ts';
-import { warmFirst } from './warm-first.ts';
+import type { PlacementStrategy } from '../state/placement.ts';
+import { emptiestPlacement } from './emptiest.ts';
+import { gandivaPoolsPlacement } from './gandiva-pools.ts';
+import { leastLoadedPlacement } from './least-loaded.ts';
+import { mostLoadedPlacement } from './most-loaded.ts';
+import { randomPlacement } from './random.ts';
+import { warmFirstPlacement } from './warm-first.ts';
 
 /** All placement strategies by name. To add one, write its file and list it here. */
-export const PLACEMENTS: Readonly<Record<string, Placement>> = {
-  [leastLoaded.name]: leastLoaded,
-  [mostLoaded.name]: mostLoaded,
-  [random.name]: random,
-  [gandivaPools.name]: gandivaPools,
-  [warmFirst.name]: warmFirst,
-  [emptiest.name]: emptiest,
+export const PLACEMENTS: Readonly<Record<string, PlacementStrategy>> = {
+  [leastLoadedPlacement.name]: leastLoadedPlacement,
+  [mostLoadedPlacement.name]: mostLoadedPlacement,
+  [randomPlacement.name]: randomPlacement,
+  [gandivaPoolsPlacement.name]: gandivaPoolsPlacement,
+  [warmFirstPlacement.name]: warmFirstPlacement,
+  [emptiestPlacement.name]: emptiestPlacement,
 };

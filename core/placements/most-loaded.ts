@@ -1,8 +1,8 @@
 // Packs the load: chooses the fullest host that fits the container, so that other hosts stay empty
 // and can be released.
-import type { Placement } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement.ts';
 
-export const mostLoaded = {
+export const mostLoadedPlacement = {
   name: 'most-loaded',
   summary: 'highest subscription ratio (or, where placements commit, fewest idle GPUs), then id',
   claimOrder: 'most-subscribed',
@@ -10,4 +10,4 @@ export const mostLoaded = {
     commits
       ? state.index.bestFit(query, false)
       : state.index.find(state.orders['most-subscribed'], query),
-} satisfies Placement;
+} satisfies PlacementStrategy;

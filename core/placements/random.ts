@@ -1,16 +1,20 @@
 // Chooses uniformly among the hosts that fit, by a hash of (seed, session, replica, attempt).
 
-import { hash4 } from '../hash.ts';
-import type { Hosts, Placement, PlacementRequest } from '../state/placement.ts';
+import { hashFourIntegers } from '../hash.ts';
+import type { PlacementHosts, PlacementRequest, PlacementStrategy } from '../state/placement.ts';
 
 /** Number of random probes before falling back to a linear scan from a random start. */
 const PROBES = 24;
 
-function hashOf({ config }: Hosts, { session, replica, attempt }: PlacementRequest, probe: number) {
-  return hash4(config.seed, session, replica * 65_536 + attempt, probe);
+function hashOf(
+  { config }: PlacementHosts,
+  { session, replica, attempt }: PlacementRequest,
+  probe: number,
+) {
+  return hashFourIntegers(config.seed, session, replica * 65_536 + attempt, probe);
 }
 
-export const random = {
+export const randomPlacement = {
   name: 'random',
   summary: 'uniform over the hosts that fit, repeatable by seed',
   choose: (state, request) => {
@@ -30,4 +34,4 @@ export const random = {
     }
     return undefined;
   },
-} satisfies Placement;
+} satisfies PlacementStrategy;

@@ -1,8 +1,8 @@
 // Chooses the fitting host with the fewest idle GPUs, preferring hosts with a prewarmed container.
-import type { Placement } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement.ts';
 
-export const warmFirst = {
+export const warmFirstPlacement = {
   name: 'warm-first',
   summary: 'fewest idle GPUs among hosts with a warm container, else among all that fit',
   choose: (state, { query }) => state.index.bestFit(query, true),
-} satisfies Placement;
+} satisfies PlacementStrategy;

@@ -1,9 +1,10 @@
-// The policy `ahead` extends `notebookos` by preparing for cells while notebooks are idle. It keeps
-// as many hosts idle as notebooks are likely to need before a new host could boot, moves standby
-// replicas to hosts where the next cell will fit, and packs cells onto hosts that stay busy anyway.
-// Its forecast uses only past cells, and no information that a user's policy file could not get.
-import { type IdleGroup, idleGroupsOf } from './idle-groups.ts';
-import { notebookos } from './notebookos.ts';
+// The policy `aheadPolicy` extends `notebookosPolicy` by preparing for cells while notebooks are
+// idle. It keeps as many hosts idle as notebooks are likely to need before a new host could boot,
+// moves standby replicas to hosts where the next cell will fit, and packs cells onto hosts that
+// stay busy anyway. Its forecast uses only past cells, and no information that a user's policy file
+// could not get.
+import { type IdleNotebookGroup, idleGroupsOf } from './idle-groups.ts';
+import { notebookosPolicy } from './notebookos.ts';
 import type {
   ClusterView,
   ExecutorView,
@@ -98,7 +99,7 @@ function classOf(idleMs: number, isFirst: boolean): number {
  * equally long and so fall into the same bucket of the forecast.
  */
 interface Cohort {
-  readonly group: IdleGroup;
+  readonly group: IdleNotebookGroup;
   readonly bucket: number;
   readonly from: number;
   readonly to: number;
@@ -402,15 +403,15 @@ function moves(view: ClusterView, cohorts: readonly Cohort[], learnt: Learnt): P
 }
 
 /**
- * A variant of the policy `notebookos` that forecasts cells, and prepares hosts and replicas for
- * them.
+ * A variant of the policy `notebookosPolicy` that forecasts cells, and prepares hosts and replicas
+ * for them.
  */
-export const ahead = {
-  ...notebookos,
+export const aheadPolicy = {
+  ...notebookosPolicy,
   name: 'ahead',
   summary: 'as notebookos, with packed cells, idle hosts by forecast, and standbys moved ahead',
   defaults: {
-    ...notebookos.defaults,
+    ...notebookosPolicy.defaults,
     prewarmPerHost: 4,
     minHosts: 3,
     bufferHosts: 2,

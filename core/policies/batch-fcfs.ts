@@ -2,7 +2,7 @@
 // (the Batch baseline of Carver et al., ASPLOS 2026).
 import type { Policy } from './policy.ts';
 
-export const batchFcfs = {
+export const batchFcfsPolicy = {
   name: 'batch-fcfs',
   summary: 'a container per execution, FIFO; state is read before and written after each cell',
   defaults: { replicas: 1, placement: 'random', scaling: 'on-demand', prewarmPool: 'none' },

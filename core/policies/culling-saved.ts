@@ -1,11 +1,11 @@
 // The strongest simple baseline: an idle kernel writes its variables to the store before it stops,
 // and reads them back for its next cell.
-import { culling } from './culling.ts';
+import { cullingPolicy } from './culling.ts';
 import type { Policy } from './policy.ts';
 
-export const cullingSaved = {
-  ...culling,
+export const cullingSavedPolicy = {
+  ...cullingPolicy,
   name: 'culling-saved',
   summary: 'as culling, but the kernel saves its variables before it stops, and reads them back',
-  defaults: { ...culling.defaults, reclaimKeepsState: true },
+  defaults: { ...cullingPolicy.defaults, reclaimKeepsState: true },
 } satisfies Policy;

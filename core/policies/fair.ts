@@ -1,18 +1,18 @@
-// A variant of the policy `notebookos` for a cluster that cannot grow: users share the GPUs by
-// weight, and long-running cells are suspended so that other cells can run.
-import { notebookos } from './notebookos.ts';
+// A variant of the policy `notebookosPolicy` for a cluster that cannot grow: users share the GPUs
+// by weight, and long-running cells are suspended so that other cells can run.
+import { notebookosPolicy } from './notebookos.ts';
 import type { Policy } from './policy.ts';
 
 /** Start times that differ by no more than this count as equal. */
 const UNNOTICED_MS = 1_000;
 
-export const fair = {
-  ...notebookos,
+export const fairPolicy = {
+  ...notebookosPolicy,
   name: 'fair',
   summary: 'as notebookos, but users take turns by weight, and long cells are suspended for others',
   takesTurns: true,
   defaults: {
-    ...notebookos.defaults,
+    ...notebookosPolicy.defaults,
     queueOrder: 'fair',
     starvationMs: 3_600_000,
     // Set the subscription limit very high. Its purpose is to trigger scale-out, and in a cluster

@@ -1,7 +1,7 @@
 import type { ClusterView, NotebookView } from './views.ts';
 
 /** Notebooks without a running or waiting cell that have equal `gpuMillis`, longest idle first. */
-export interface IdleGroup {
+export interface IdleNotebookGroup {
   readonly gpuMillis: number;
   /** true if none of the notebooks has run a cell, false if all have */
   readonly isNew: boolean;
@@ -11,15 +11,15 @@ export interface IdleGroup {
 }
 
 /** A view with the scheduler's index of idle notebooks, which only built-in policies get. */
-export interface IndexedView extends ClusterView {
-  readonly idleGroups?: readonly IdleGroup[] | undefined;
+export interface ViewWithIdleGroups extends ClusterView {
+  readonly idleGroups?: readonly IdleNotebookGroup[] | undefined;
 }
 
 /**
  * The view's idle notebooks in groups. A policy file that calls a built-in policy's functions
  * passes a view without `idleGroups`, and then each notebook is a group of its own.
  */
-export function idleGroupsOf(view: IndexedView): readonly IdleGroup[] {
+export function idleGroupsOf(view: ViewWithIdleGroups): readonly IdleNotebookGroup[] {
   if (view.idleGroups !== undefined) return view.idleGroups;
   return view.notebooks
     .filter(({ state }) => state !== 'busy')

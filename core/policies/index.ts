@@ -1,29 +1,29 @@
-import { ahead } from './ahead.ts';
-import { batchEasy } from './batch-easy.ts';
-import { batchFcfs } from './batch-fcfs.ts';
-import { culling } from './culling.ts';
-import { cullingSaved } from './culling-saved.ts';
-import { fair } from './fair.ts';
-import { gandiva } from './gandiva.ts';
-import { lcp } from './lcp.ts';
-import { notebookos } from './notebookos.ts';
-import { plainSharing } from './plain-sharing.ts';
+import { aheadPolicy } from './ahead.ts';
+import { batchEasyPolicy } from './batch-easy.ts';
+import { batchFcfsPolicy } from './batch-fcfs.ts';
+import { cullingPolicy } from './culling.ts';
+import { cullingSavedPolicy } from './culling-saved.ts';
+import { fairPolicy } from './fair.ts';
+import { gandivaPolicy } from './gandiva.ts';
+import { lcpPolicy } from './lcp.ts';
+import { notebookosPolicy } from './notebookos.ts';
+import { plainSharingPolicy } from './plain-sharing.ts';
 import type { Policy } from './policy.ts';
-import { reservation } from './reservation.ts';
-import { shared } from './shared.ts';
+import { reservationPolicy } from './reservation.ts';
+import { sharedPolicy } from './shared.ts';
 
 /** All built-in policies by name. To add one, write its file and list it here. */
 export const POLICIES: Readonly<Record<string, Policy>> = {
-  [reservation.name]: reservation,
-  [batchFcfs.name]: batchFcfs,
-  [notebookos.name]: notebookos,
-  [lcp.name]: lcp,
-  [gandiva.name]: gandiva,
-  [culling.name]: culling,
-  [ahead.name]: ahead,
-  [fair.name]: fair,
-  [cullingSaved.name]: cullingSaved,
-  [shared.name]: shared,
-  [plainSharing.name]: plainSharing,
-  [batchEasy.name]: batchEasy,
+  [reservationPolicy.name]: reservationPolicy,
+  [batchFcfsPolicy.name]: batchFcfsPolicy,
+  [notebookosPolicy.name]: notebookosPolicy,
+  [lcpPolicy.name]: lcpPolicy,
+  [gandivaPolicy.name]: gandivaPolicy,
+  [cullingPolicy.name]: cullingPolicy,
+  [aheadPolicy.name]: aheadPolicy,
+  [fairPolicy.name]: fairPolicy,
+  [cullingSavedPolicy.name]: cullingSavedPolicy,
+  [sharedPolicy.name]: sharedPolicy,
+  [plainSharingPolicy.name]: plainSharingPolicy,
+  [batchEasyPolicy.name]: batchEasyPolicy,
 };

@@ -2,7 +2,7 @@
 // state is loaded (LCP in Carver et al., ASPLOS 2026; `middle-ground` in that paper's code).
 import type { Policy } from './policy.ts';
 
-export const lcp = {
+export const lcpPolicy = {
   name: 'lcp',
   summary: 'a large pool of warm containers; state is read before each cell unless it is there',
   defaults: {

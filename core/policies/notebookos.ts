@@ -2,7 +2,7 @@
 // (Carver et al., ASPLOS 2026; `static` in its code). `replicas` 1, 3 or 5.
 import type { Policy } from './policy.ts';
 
-export const notebookos = {
+export const notebookosPolicy = {
   name: 'notebookos',
   summary: 'replicas in step through Raft, GPUs bound only while a cell runs, migration',
   defaults: {

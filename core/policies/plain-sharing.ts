@@ -2,7 +2,7 @@
 // emptiest in `nvidia-smi`, and has idle kernels culled after an hour. Only the simulator runs it.
 import type { Policy } from './policy.ts';
 
-export const plainSharing = {
+export const plainSharingPolicy = {
   name: 'plain-sharing',
   summary: 'no scheduler: people pick the emptiest GPU, and may run out of memory',
   defaults: {

@@ -2,7 +2,7 @@
 // (the baseline of Carver et al., ASPLOS 2026).
 import type { Policy } from './policy.ts';
 
-export const reservation = {
+export const reservationPolicy = {
   name: 'reservation',
   summary: 'GPUs are committed for the whole session; one container, no replication',
   defaults: { replicas: 1, placement: 'random', scaling: 'on-demand', prewarmPool: 'none' },

@@ -1,7 +1,7 @@
-// The policy `fair` with shared GPUs: cells run side by side while their memory fits, and take
-// turns only when it does not.
+// The policy `fairPolicy` with shared GPUs: cells run side by side while their memory fits, and
+// take turns only when it does not.
 import { minBy } from '../min-by.ts';
-import { fair } from './fair.ts';
+import { fairPolicy } from './fair.ts';
 import type { GpuOffer, GpuRequest, Policy, ProcessView } from './policy.ts';
 
 /** A cell that has run this long is expected to go on for long. */
@@ -11,22 +11,22 @@ export const LONG_CELL_MS = 60_000;
  */
 const ROOMY_SHARE = 2 / 3;
 
-export const shared = {
-  ...fair,
+export const sharedPolicy = {
+  ...fairPolicy,
   name: 'shared',
   summary: 'as fair, but cells share a GPU while their memory fits',
-  defaults: { ...fair.defaults, gpuSharing: 'managed' },
+  defaults: { ...fairPolicy.defaults, gpuSharing: 'managed' },
   gpu,
   giveWay: (a: Pick<ProcessView, 'turn'>, b: Pick<ProcessView, 'turn'>): number => a.turn - b.turn,
 } satisfies Policy;
 
 /**
- * Marks the hooks of the policy `shared`. A policy file inherits them from its own copy of this
- * module, so they cannot be recognised by identity.
+ * Marks the hooks of the policy `sharedPolicy`. A policy file inherits them from its own copy of
+ * this module, so they cannot be recognised by identity.
  */
-export const FROM_SHARED = Symbol.for('notebookos.shared');
+export const SHARED_POLICY_HOOK_MARK = Symbol.for('notebookos.shared');
 for (const name of ['executor', 'gpu', 'giveWay'] as const)
-  Object.defineProperty(shared[name], FROM_SHARED, { value: name });
+  Object.defineProperty(sharedPolicy[name], SHARED_POLICY_HOOK_MARK, { value: name });
 
 /** Chooses a cell's GPU: the notebook's current GPU, unless moving to an idle GPU saves time. */
 function gpu(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer {

@@ -1,6 +1,6 @@
 import type { Config, HostType } from '../config/options.ts';
-import type { JobFacts } from '../job-facts.ts';
-import type { Reason } from '../reasons.ts';
+import type { JobMetadata } from '../job-metadata.ts';
+import type { DelayReason } from '../reasons.ts';
 
 /**
  * The cluster as a policy's functions see it. A user's policy gets copies of the cells, hosts and
@@ -169,7 +169,7 @@ export interface NotebookView {
 }
 
 /** What a policy sees of an execution that waits or runs. */
-export interface ExecutionView extends JobFacts {
+export interface ExecutionView extends JobMetadata {
   /** unique id of the execution; later submissions have higher ids */
   readonly id: number;
   readonly session: number;
@@ -218,14 +218,14 @@ export interface CellOutcome {
   readonly ownDelayMs: number;
   /** the time that the cell lost to waiting, suspension and slowdown */
   readonly lostMs: number;
-  readonly reason: Reason;
+  readonly reason: DelayReason;
   /** how long the notebook had been idle when the cell came */
   readonly idleMs: number;
   readonly isFirst: boolean;
 }
 
 /** The facts about a running cell from which a policy's `rate` hook computes the cell's speed. */
-export interface RateView extends JobFacts {
+export interface RateView extends JobMetadata {
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;

@@ -1,10 +1,10 @@
 import { assert } from '../errors.ts';
-import { type Configuration, isVoter, membersOf } from './log/configuration.ts';
-import { type HardState, type MemberId, NOBODY } from './log/entry.ts';
+import { allMemberIds, type Configuration, isVoter } from './log/configuration.ts';
+import { type HardState, type MemberId, NO_MEMBER } from './log/entry.ts';
 import { RaftLog } from './log/log.ts';
-import type { Message } from './messages.ts';
-import { limitsOf, type RaftLimits, type RaftOptions } from './options.ts';
-import { Progress } from './progress.ts';
+import type { RaftMessage } from './messages.ts';
+import { type RaftLimits, type RaftOptions, resolveRaftLimits } from './options.ts';
+import { FollowerProgress } from './progress.ts';
 import type { ReadGrant, Role } from './ready.ts';
 
 export interface WaitingRead extends ReadGrant {
@@ -13,10 +13,10 @@ export interface WaitingRead extends ReadGrant {
 }
 
 /**
- * All state of one Raft member; internal to this folder. After construction, only become.ts writes
- * the role, term, vote and leader.
+ * All state of one Raft member; internal to this folder. After construction, only
+ * role-transitions.ts writes the role, term, vote and leader.
  */
-export class Member {
+export class RaftMemberState {
   readonly id: MemberId;
   readonly limits: RaftLimits;
   readonly random: () => number;
@@ -25,7 +25,7 @@ export class Member {
   role: Role = 'follower';
   term: number;
   vote: MemberId;
-  leader: MemberId = NOBODY;
+  leader: MemberId = NO_MEMBER;
 
   /** ticks since the leader was heard from; on a leader, ticks since the last quorum check */
   electionElapsed = 0;
@@ -39,9 +39,9 @@ export class Member {
   readonly votes = new Map<MemberId, boolean>();
 
   /** leader only: replication progress of each other member of the latest configuration */
-  readonly progress = new Map<MemberId, Progress>();
+  readonly progress = new Map<MemberId, FollowerProgress>();
   /** leader only: the target of a leadership transfer */
-  transferee: MemberId = NOBODY;
+  transferee: MemberId = NO_MEMBER;
   transferTicks = 0;
   /**
    * leader only: total size of the proposed entries that the application has not yet been given to
@@ -71,18 +71,18 @@ export class Member {
   resting = false;
   idleTicks = 0;
 
-  outbox: Message[] = [];
+  outbox: RaftMessage[] = [];
   droppedMessages = 0;
 
   constructor(options: RaftOptions) {
-    this.limits = limitsOf(options);
+    this.limits = resolveRaftLimits(options);
     this.id = options.id;
     this.random = options.random;
     const { term, vote, commit } = options.storage.hardState();
     const snapshot = options.storage.snapshot();
     // A member that starts from another member's snapshot has no hard state yet.
     this.term = Math.max(term, snapshot.term);
-    this.vote = this.term === term ? vote : NOBODY;
+    this.vote = this.term === term ? vote : NO_MEMBER;
     this.log = new RaftLog(options.storage, commit, options.applied ?? snapshot.index);
     assert(this.log.lastTerm <= this.term, 'entries and their term are written together');
   }
@@ -110,20 +110,20 @@ export class Member {
     return this.configPending && settled !== undefined && isVoter(settled, this.id);
   }
 
-  send(message: Message): void {
+  send(message: RaftMessage): void {
     if (this.outbox.length < this.limits.maxOutbox) this.outbox.push(message);
     else this.droppedMessages++;
   }
 }
 
 /** Updates the leader's replication records, so that there is one for each other current member. */
-export function syncProgress(m: Member): void {
-  const members = membersOf(m.config);
+export function syncProgress(m: RaftMemberState): void {
+  const members = allMemberIds(m.config);
   const { maxInflight, maxInflightBytes } = m.limits;
   for (const id of m.progress.keys()) if (!members.includes(id)) m.progress.delete(id);
   for (const id of members) {
     if (id === m.id || m.progress.has(id)) continue;
-    m.progress.set(id, new Progress(m.log.last + 1, maxInflight, maxInflightBytes));
+    m.progress.set(id, new FollowerProgress(m.log.last + 1, maxInflight, maxInflightBytes));
   }
-  if (!m.progress.has(m.transferee)) m.transferee = NOBODY;
+  if (!m.progress.has(m.transferee)) m.transferee = NO_MEMBER;
 }

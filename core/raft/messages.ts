@@ -1,5 +1,5 @@
 import { isConfiguration } from './log/configuration.ts';
-import type { Entry, MemberId, Snapshot } from './log/entry.ts';
+import type { MemberId, RaftEntry, RaftSnapshot } from './log/entry.ts';
 
 interface Envelope {
   readonly from: MemberId;
@@ -11,15 +11,15 @@ interface Envelope {
 }
 
 /** AppendEntries (section 5.3). Without entries, it probes whether the logs match. */
-export interface Append extends Envelope {
+export interface AppendEntries extends Envelope {
   readonly type: 'append';
   readonly prevIndex: number;
   readonly prevTerm: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly RaftEntry[];
   readonly commit: number;
 }
 
-export interface AppendReply extends Envelope {
+export interface AppendEntriesReply extends Envelope {
   readonly type: 'append-reply';
   readonly ok: boolean;
   /**
@@ -78,7 +78,7 @@ export interface VoteReply extends Envelope {
 
 export interface InstallSnapshot extends Envelope {
   readonly type: 'snapshot';
-  readonly snapshot: Snapshot;
+  readonly snapshot: RaftSnapshot;
 }
 
 /** The leader asks the receiver to campaign at once (thesis, section 3.10). */
@@ -87,9 +87,9 @@ export interface TimeoutNow extends Envelope {
 }
 
 /** Every message that Raft members exchange. */
-export type Message =
-  | Append
-  | AppendReply
+export type RaftMessage =
+  | AppendEntries
+  | AppendEntriesReply
   | Heartbeat
   | HeartbeatReply
   | VoteRequest
@@ -97,8 +97,8 @@ export type Message =
   | InstallSnapshot
   | TimeoutNow;
 
-export type MessageType = Message['type'];
-export type MessageOf<Type extends MessageType> = Extract<Message, { type: Type }>;
+export type MessageType = RaftMessage['type'];
+export type MessageOf<Type extends MessageType> = Extract<RaftMessage, { type: Type }>;
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -126,7 +126,7 @@ const BODIES: { readonly [Type in MessageType]: (m: Fields) => boolean } = {
  * Validates a message from the network: its shape, and the order of its entries. Payload contents
  * and format versions are not checked.
  */
-export function isMessage(value: unknown): value is Message {
+export function isMessage(value: unknown): value is RaftMessage {
   if (typeof value !== 'object' || value === null) return false;
   const m = value as Fields;
   if (!isMemberId(m['from']) || !isMemberId(m['to']) || !isIndex(m['term'])) return false;
@@ -157,7 +157,7 @@ function isKnownKind(entry: Fields): boolean {
   return (entry['kind'] === 'data' || entry['kind'] === 'empty') && entry['config'] === undefined;
 }
 
-function isSnapshot(value: unknown): value is Snapshot {
+function isSnapshot(value: unknown): value is RaftSnapshot {
   if (typeof value !== 'object' || value === null) return false;
   const snapshot = value as Fields;
   return (

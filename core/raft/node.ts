@@ -1,22 +1,22 @@
 import { assert } from '../errors.ts';
-import { becomeFollower, forgetLeader } from './become.ts';
 import { campaign, onOwnVoteDurable, tickElection } from './election.ts';
 import type { ConfigChange, Configuration } from './log/configuration.ts';
 import {
-  bytesOf,
-  type Entry,
   type HardState,
   LOG_FORMAT,
   type MemberId,
-  NOBODY,
+  NO_MEMBER,
   type Payload,
-  type Snapshot,
+  type RaftEntry,
+  type RaftSnapshot,
+  totalEntryBytes,
 } from './log/entry.ts';
-import { Member } from './member.ts';
-import type { Message, MessageType } from './messages.ts';
+import { RaftMemberState } from './member.ts';
+import type { MessageType, RaftMessage } from './messages.ts';
 import type { RaftOptions } from './options.ts';
-import { type Answer, propose, proposeChange, type Refusal } from './proposals.ts';
-import { askRead, confirmReads } from './reads.ts';
+import { type ProposalRefusal, type ProposalResult, propose, proposeChange } from './proposals.ts';
+import { tickIdleLeader, unquiesce } from './quiescence.ts';
+import { confirmReads, requestReadIndex } from './reads.ts';
 import type { Ready, Role, RoleStatus } from './ready.ts';
 import {
   maybeCommit,
@@ -26,13 +26,16 @@ import {
   sendHeartbeats,
   tickLeader,
 } from './replication.ts';
-import { tickIdle, wake } from './rest.ts';
-import { type RaftStatus, roleStatusOf, statusOf } from './status.ts';
-import { FROM_LEADER, type StepOutcome, step } from './step.ts';
+import { becomeFollower, forgetLeader } from './role-transitions.ts';
+import { type RaftStatus, raftStatusOf, roleStatusOf } from './status.ts';
+import { LEADER_MESSAGE_TYPES, type StepOutcome, stepRaftMember } from './step.ts';
 import { startTransfer } from './transfer.ts';
 
 /** Messages that a leader may send before its own disk write completes. See Ready. */
-const EARLY: ReadonlySet<MessageType> = new Set<MessageType>([...FROM_LEADER, 'timeout-now']);
+const EARLY: ReadonlySet<MessageType> = new Set<MessageType>([
+  ...LEADER_MESSAGE_TYPES,
+  'timeout-now',
+]);
 
 /**
  * One member of one Raft group, as a state machine without I/O. The caller feeds it time (`tick`),
@@ -40,16 +43,16 @@ const EARLY: ReadonlySet<MessageType> = new Set<MessageType>([...FROM_LEADER, 't
  * `ready`.
  */
 export class RaftNode {
-  readonly #m: Member;
+  readonly #m: RaftMemberState;
   #durable: HardState;
   #shown: RoleStatus;
   #out: Ready | undefined;
 
   /** Starts as a follower from the stored state. Throws on bad options and newer formats. */
   constructor(options: RaftOptions) {
-    this.#m = new Member(options);
+    this.#m = new RaftMemberState(options);
     this.#durable = this.#m.hardState;
-    becomeFollower(this.#m, this.#m.term, NOBODY);
+    becomeFollower(this.#m, this.#m.term, NO_MEMBER);
     this.#shown = roleStatusOf(this.#m);
   }
 
@@ -113,27 +116,27 @@ export class RaftNode {
     if (m.resting) return;
     if (m.role === 'leader') {
       tickLeader(m);
-      tickIdle(m);
+      tickIdleLeader(m);
     } else {
       tickElection(m);
     }
   }
 
   /** Handles a message from another member. Validate network input with `isMessage` first. */
-  step(message: Message): StepOutcome {
-    return step(this.#m, message);
+  step(message: RaftMessage): StepOutcome {
+    return stepRaftMember(this.#m, message);
   }
 
   /**
    * Appends the payloads to the leader's log, all or none. Accepted entries are not committed yet,
-   * and may still be lost (see `Accepted`).
+   * and may still be lost (see `ProposalAccepted`).
    */
-  propose(payloads: readonly Payload[]): Answer {
+  propose(payloads: readonly Payload[]): ProposalResult {
     return this.#request(() => propose(this.#m, payloads));
   }
 
   /** Proposes one membership change. `data` is stored with it, to describe the member. */
-  proposeChange(change: ConfigChange, data: Payload = ''): Answer {
+  proposeChange(change: ConfigChange, data: Payload = ''): ProposalResult {
     return this.#request(() => proposeChange(this.#m, change, data));
   }
 
@@ -141,12 +144,12 @@ export class RaftNode {
    * Requests a linearizable read. A later result of `ready` lists `id` in `reads` once the read is
    * safe, or in `lostReads` if this member lost the leadership first.
    */
-  read(id: number): Refusal | undefined {
-    return this.#request(() => askRead(this.#m, id));
+  read(id: number): ProposalRefusal | undefined {
+    return this.#request(() => requestReadIndex(this.#m, id));
   }
 
   /** Starts a leadership transfer to another voter. The status shows whether it succeeded. */
-  transferTo(target: MemberId): Refusal | undefined {
+  transferTo(target: MemberId): ProposalRefusal | undefined {
     return this.#request(() => startTransfer(this.#m, target));
   }
 
@@ -162,7 +165,7 @@ export class RaftNode {
    * host of the group may have been lost, so that a missing leader is noticed.
    */
   wake(): void {
-    wake(this.#m);
+    unquiesce(this.#m);
   }
 
   /**
@@ -184,7 +187,7 @@ export class RaftNode {
   }
 
   #request<Result>(serve: () => Result): Result {
-    wake(this.#m);
+    unquiesce(this.#m);
     return serve();
   }
 
@@ -242,7 +245,7 @@ export class RaftNode {
     const last = ready.committed.at(-1);
     if (last === undefined) return;
     m.log.handed = last.index;
-    m.uncommittedBytes = Math.max(0, m.uncommittedBytes - bytesOf(ready.committed));
+    m.uncommittedBytes = Math.max(0, m.uncommittedBytes - totalEntryBytes(ready.committed));
   }
 
   /**
@@ -276,7 +279,7 @@ export class RaftNode {
    * already compacted away or replaced by a snapshot from the leader, or if this member does not
    * know the group's voters at that entry.
    */
-  snapshotAt(index: number, data: Payload): Snapshot | undefined {
+  snapshotAt(index: number, data: Payload): RaftSnapshot | undefined {
     const { log } = this.#m;
     if (index < log.first) return undefined;
     assert(index <= log.handed, 'only what was handed out can have been applied');
@@ -289,7 +292,7 @@ export class RaftNode {
   }
 
   status(): RaftStatus {
-    return statusOf(this.#m);
+    return raftStatusOf(this.#m);
   }
 
   /**
@@ -300,7 +303,7 @@ export class RaftNode {
   }
 
   /** The log entries with from ≤ index ≤ to, durable or not. All of them must exist. */
-  entriesAt(from: number, to: number): readonly Entry[] {
+  entriesAt(from: number, to: number): readonly RaftEntry[] {
     return this.#m.log.slice(from, to, Number.POSITIVE_INFINITY);
   }
 
@@ -312,7 +315,7 @@ export class RaftNode {
   }
 }
 
-function isEarly({ type }: Message): boolean {
+function isEarly({ type }: RaftMessage): boolean {
   return EARLY.has(type);
 }
 

@@ -94,7 +94,7 @@ export interface RaftOptions extends Partial<RaftLimits> {
 }
 
 /** Applies defaults and validates. Throws `config-bad-value` for the first invalid option. */
-export function limitsOf(options: RaftOptions): RaftLimits {
+export function resolveRaftLimits(options: RaftOptions): RaftLimits {
   const limits = { ...DEFAULT_LIMITS };
   for (const name of Object.keys(DEFAULT_LIMITS) as (keyof RaftLimits)[]) {
     const given = options[name];

@@ -11,7 +11,7 @@ import { Inflights } from './inflights.ts';
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
 /** The leader's replication state for one other member. */
-export class Progress {
+export class FollowerProgress {
   state: ProgressState = 'probe';
   /** the member's durable log is known to match the leader's up to this index */
   match = 0;

@@ -1,16 +1,16 @@
-import { type ConfigChange, changed } from './log/configuration.ts';
+import { applyConfigChange, type ConfigChange } from './log/configuration.ts';
 import {
   ENTRY_OVERHEAD_BYTES,
-  type Entry,
   LOG_FORMAT,
-  NOBODY,
+  NO_MEMBER,
   type Payload,
   payloadBytes,
+  type RaftEntry,
 } from './log/entry.ts';
-import { type Member, syncProgress } from './member.ts';
+import { type RaftMemberState, syncProgress } from './member.ts';
 
 /** Reasons for refusing a request. A refused request changes nothing. */
-export const REFUSALS = {
+export const PROPOSAL_REFUSALS = {
   'not-leader': 'Another member leads, or none: see the status for whom to ask.',
   'not-ready': 'This leader has not committed an entry of its term yet; ask again.',
   transferring: 'Leadership is being transferred; ask the next leader.',
@@ -26,31 +26,31 @@ export const REFUSALS = {
   'too-many-members': 'The group is at maxMembers.',
 } as const;
 
-export type Refusal = keyof typeof REFUSALS;
+export type ProposalRefusal = keyof typeof PROPOSAL_REFUSALS;
 
 /**
  * The log positions of accepted proposals. They are committed once entries with this `term` are
  * handed out at these indexes, and lost if entries of another term are handed out instead.
  */
-export interface Accepted {
+export interface ProposalAccepted {
   readonly ok: true;
   readonly term: number;
   readonly first: number;
   readonly last: number;
 }
 
-export interface Refused {
+export interface ProposalRefused {
   readonly ok: false;
-  readonly reason: Refusal;
+  readonly reason: ProposalRefusal;
 }
 
 /**
  * The result of proposing log entries: their positions in the log, or the reason for refusing them.
  */
-export type Answer = Accepted | Refused;
+export type ProposalResult = ProposalAccepted | ProposalRefused;
 
 /** Appends payloads as consecutive entries, all or none. */
-export function propose(m: Member, payloads: readonly Payload[]): Answer {
+export function propose(m: RaftMemberState, payloads: readonly Payload[]): ProposalResult {
   let bytes = 0;
   for (const data of payloads) {
     if (payloadBytes(data) > m.limits.maxEntryBytes) return refused('too-large');
@@ -61,29 +61,39 @@ export function propose(m: Member, payloads: readonly Payload[]): Answer {
   if (refusal !== undefined) return refused(refusal);
   const first = m.log.last + 1;
   const entries = payloads.map(
-    (data, at): Entry => ({ v: LOG_FORMAT, term: m.term, index: first + at, kind: 'data', data }),
+    (data, at): RaftEntry => ({
+      v: LOG_FORMAT,
+      term: m.term,
+      index: first + at,
+      kind: 'data',
+      data,
+    }),
   );
   return accept(m, entries, bytes);
 }
 
 /** Appends a membership change. It takes effect on each member as soon as it is in its log. */
-export function proposeChange(m: Member, change: ConfigChange, data: Payload): Answer {
+export function proposeChange(
+  m: RaftMemberState,
+  change: ConfigChange,
+  data: Payload,
+): ProposalResult {
   if (payloadBytes(data) > m.limits.maxEntryBytes) return refused('too-large');
   const bytes = payloadBytes(data) + ENTRY_OVERHEAD_BYTES;
   const refusal = cannotPropose(m, bytes) ?? cannotChange(m, change);
   if (refusal !== undefined) return refused(refusal);
-  const config = changed(m.config, change, m.limits.maxMembers);
+  const config = applyConfigChange(m.config, change, m.limits.maxMembers);
   if (typeof config === 'string') return refused(config);
   const index = m.log.last + 1;
-  const entry: Entry = { v: LOG_FORMAT, term: m.term, index, kind: 'config', data, config };
+  const entry: RaftEntry = { v: LOG_FORMAT, term: m.term, index, kind: 'config', data, config };
   const answer = accept(m, [entry], bytes);
   syncProgress(m);
   return answer;
 }
 
-function cannotPropose(m: Member, bytes: number): Refusal | undefined {
+function cannotPropose(m: RaftMemberState, bytes: number): ProposalRefusal | undefined {
   if (m.role !== 'leader') return 'not-leader';
-  if (m.transferee !== NOBODY) return 'transferring';
+  if (m.transferee !== NO_MEMBER) return 'transferring';
   const waiting = m.uncommittedBytes;
   return waiting > 0 && waiting + bytes > m.limits.maxUncommittedBytes ? 'overloaded' : undefined;
 }
@@ -92,7 +102,7 @@ function cannotPropose(m: Member, bytes: number): Refusal | undefined {
  * Allows one change at a time, and only after this leader has committed an entry of its own term.
  * Otherwise a change left by an earlier leader could produce majorities that do not overlap.
  */
-function cannotChange(m: Member, change: ConfigChange): Refusal | undefined {
+function cannotChange(m: RaftMemberState, change: ConfigChange): ProposalRefusal | undefined {
   if (m.configPending) return 'change-pending';
   if (m.log.term(m.log.committed) !== m.term) return 'not-ready';
   const progress = m.progress.get(change.member);
@@ -100,13 +110,17 @@ function cannotChange(m: Member, change: ConfigChange): Refusal | undefined {
   return progress.match + m.limits.promoteLag < m.log.last ? 'learner-behind' : undefined;
 }
 
-function accept(m: Member, entries: readonly Entry[], bytes: number): Accepted {
+function accept(
+  m: RaftMemberState,
+  entries: readonly RaftEntry[],
+  bytes: number,
+): ProposalAccepted {
   const first = m.log.last + 1;
   m.log.append(entries);
   m.uncommittedBytes += bytes;
   return { ok: true, term: m.term, first, last: m.log.last };
 }
 
-function refused(reason: Refusal): Refused {
+function refused(reason: ProposalRefusal): ProposalRefused {
   return { ok: false, reason };
 }

@@ -1,7 +1,7 @@
 import type { Configuration } from './log/configuration.ts';
 import type { MemberId } from './log/entry.ts';
 
-export function majority(voters: number): number {
+export function majoritySize(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
@@ -15,14 +15,17 @@ export function reachedByQuorum(
 ): number {
   if (voters.length === 0) return 0;
   const sorted = voters.map(reached).sort((a, b) => b - a);
-  return sorted[majority(voters.length) - 1]!;
+  return sorted[majoritySize(voters.length) - 1]!;
 }
 
-export type Tally = 'won' | 'lost' | 'open';
+export type ElectionResult = 'won' | 'lost' | 'open';
 
 /** Counts an election. Only voters count, each once (section 5.2). */
-export function tally({ voters }: Configuration, votes: ReadonlyMap<MemberId, boolean>): Tally {
-  const needed = majority(voters.length);
+export function tallyVotes(
+  { voters }: Configuration,
+  votes: ReadonlyMap<MemberId, boolean>,
+): ElectionResult {
+  const needed = majoritySize(voters.length);
   let granted = 0;
   let open = 0;
   for (const voter of voters) {

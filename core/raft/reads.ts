@@ -1,5 +1,5 @@
-import type { Member } from './member.ts';
-import type { Refusal } from './proposals.ts';
+import type { RaftMemberState } from './member.ts';
+import type { ProposalRefusal } from './proposals.ts';
 import { reachedByQuorum } from './quorum.ts';
 
 /**
@@ -7,7 +7,7 @@ import { reachedByQuorum } from './quorum.ts';
  * entry. The read is granted once a quorum has answered a later heartbeat, which proves that this
  * member was still the leader. It does not rely on clocks.
  */
-export function askRead(m: Member, id: number): Refusal | undefined {
+export function requestReadIndex(m: RaftMemberState, id: number): ProposalRefusal | undefined {
   if (m.role !== 'leader') return 'not-leader';
   // Before its first commit a leader does not know what its predecessors committed.
   if (m.log.term(m.log.committed) !== m.term) return 'not-ready';
@@ -20,7 +20,7 @@ export function askRead(m: Member, id: number): Refusal | undefined {
 /**
  * Releases the waiting reads for which a majority has answered a heartbeat sent after the request.
  */
-export function confirmReads(m: Member): void {
+export function confirmReads(m: RaftMemberState): void {
   if (m.waitingReads.length === 0) return;
   const round = reachedByQuorum(m.config, (id) =>
     id === m.id ? m.round : (m.progress.get(id)?.round ?? 0),

@@ -1,5 +1,5 @@
-import type { Entry, HardState, MemberId, Snapshot } from './log/entry.ts';
-import type { Message } from './messages.ts';
+import type { HardState, MemberId, RaftEntry, RaftSnapshot } from './log/entry.ts';
+import type { RaftMessage } from './messages.ts';
 
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
@@ -30,16 +30,16 @@ export interface Ready {
   readonly status: RoleStatus | undefined;
   /** the term, vote and commit index to persist; undefined if none changed since the last Ready */
   readonly hardState: HardState | undefined;
-  readonly snapshot: Snapshot | undefined;
-  readonly entries: readonly Entry[];
+  readonly snapshot: RaftSnapshot | undefined;
+  readonly entries: readonly RaftEntry[];
   /**
    * true if the write must be synced to disk, because the term, vote, entries or snapshot changed
    */
   readonly mustSync: boolean;
   /** a leader's messages that need not wait for its disk write (thesis, section 10.2.1) */
-  readonly early: readonly Message[];
-  readonly messages: readonly Message[];
-  readonly committed: readonly Entry[];
+  readonly early: readonly RaftMessage[];
+  readonly messages: readonly RaftMessage[];
+  readonly committed: readonly RaftEntry[];
   /** reads that may be answered once their index is applied, in the order they were asked */
   readonly reads: readonly ReadGrant[];
   /**

@@ -1,15 +1,15 @@
-import { becomeFollower } from './become.ts';
 import { isVoter } from './log/configuration.ts';
-import { assertReadable, bytesOf, type MemberId, NOBODY } from './log/entry.ts';
-import type { Member } from './member.ts';
-import type { AppendReply, HeartbeatReply } from './messages.ts';
-import type { Progress } from './progress.ts';
+import { assertReadable, type MemberId, NO_MEMBER, totalEntryBytes } from './log/entry.ts';
+import type { RaftMemberState } from './member.ts';
+import type { AppendEntriesReply, HeartbeatReply } from './messages.ts';
+import type { FollowerProgress } from './progress.ts';
 import { reachedByQuorum } from './quorum.ts';
 import { confirmReads } from './reads.ts';
+import { becomeFollower } from './role-transitions.ts';
 import { sendTimeoutNow } from './transfer.ts';
 
 /** Queues appends for all members that are behind, batching the pending proposals. */
-export function replicate(m: Member): void {
+export function replicate(m: RaftMemberState): void {
   for (const [to, progress] of m.progress) {
     let sends = 0;
     while (sendAppend(m, to, progress, progress.state === 'probe')) {
@@ -19,7 +19,12 @@ export function replicate(m: Member): void {
 }
 
 /** Queues one append, or a snapshot in its place; true when more may follow at once. */
-function sendAppend(m: Member, to: MemberId, progress: Progress, evenEmpty: boolean): boolean {
+function sendAppend(
+  m: RaftMemberState,
+  to: MemberId,
+  progress: FollowerProgress,
+  evenEmpty: boolean,
+): boolean {
   if (progress.paused) return false;
   const { log, term } = m;
   const prevIndex = progress.next - 1;
@@ -34,12 +39,12 @@ function sendAppend(m: Member, to: MemberId, progress: Progress, evenEmpty: bool
   if (entries.length === 0 && !evenEmpty && !news) return false;
   m.send({ type: 'append', from: m.id, to, term, prevIndex, prevTerm, entries, commit });
   progress.sentCommit = commit;
-  progress.sent(prevIndex + entries.length, bytesOf(entries));
+  progress.sent(prevIndex + entries.length, totalEntryBytes(entries));
   return entries.length > 0 && progress.next <= log.last;
 }
 
 /** Snapshots are large, so they are sent only to members that have responded recently. */
-function sendSnapshot(m: Member, to: MemberId, progress: Progress): void {
+function sendSnapshot(m: RaftMemberState, to: MemberId, progress: FollowerProgress): void {
   if (!progress.active) return;
   const { snapshot } = m.log;
   assertReadable(snapshot.v, 'the snapshot to send');
@@ -47,7 +52,7 @@ function sendSnapshot(m: Member, to: MemberId, progress: Progress): void {
   m.send({ type: 'snapshot', from: m.id, to, term: m.term, snapshot });
 }
 
-export function sendHeartbeats(m: Member, rest: boolean): void {
+export function sendHeartbeats(m: RaftMemberState, rest: boolean): void {
   m.heartbeatDue = false;
   m.heartbeatElapsed = 0;
   m.round++;
@@ -59,32 +64,33 @@ export function sendHeartbeats(m: Member, rest: boolean): void {
 }
 
 /** Advances the leader's heartbeat, snapshot, transfer and quorum-check timers. */
-export function tickLeader(m: Member): void {
+export function tickLeader(m: RaftMemberState): void {
   m.heartbeatElapsed++;
   if (m.heartbeatElapsed >= m.limits.heartbeatTicks) m.heartbeatDue = true;
   for (const progress of m.progress.values()) {
     if (progress.state === 'snapshot' && ++progress.snapshotTicks >= m.limits.snapshotTicks)
       progress.becomeProbe();
   }
-  if (m.transferee !== NOBODY && ++m.transferTicks >= m.limits.electionTicks) m.transferee = NOBODY;
+  if (m.transferee !== NO_MEMBER && ++m.transferTicks >= m.limits.electionTicks)
+    m.transferee = NO_MEMBER;
   if (++m.electionElapsed < m.limits.electionTicks) return;
   m.electionElapsed = 0;
   if (m.limits.checkQuorum) checkQuorum(m);
 }
 
-function checkQuorum(m: Member): void {
+function checkQuorum(m: RaftMemberState): void {
   const reached = reachedByQuorum(m.config, (id) =>
     id === m.id || m.progress.get(id)?.active ? 1 : 0,
   );
   for (const progress of m.progress.values()) progress.active = false;
-  if (reached === 0) becomeFollower(m, m.term, NOBODY);
+  if (reached === 0) becomeFollower(m, m.term, NO_MEMBER);
 }
 
 /**
  * Handles a follower's reply to an append. Returns false if the reply is impossible, because it
  * acknowledges entries beyond the end of the leader's log.
  */
-export function onAppendReply(m: Member, reply: AppendReply): boolean {
+export function onAppendReply(m: RaftMemberState, reply: AppendEntriesReply): boolean {
   const progress = m.progress.get(reply.from);
   if (progress === undefined) return true;
   progress.active = true;
@@ -102,7 +108,11 @@ export function onAppendReply(m: Member, reply: AppendReply): boolean {
   return true;
 }
 
-function onRefusal(m: Member, progress: Progress, reply: AppendReply): void {
+function onRefusal(
+  m: RaftMemberState,
+  progress: FollowerProgress,
+  reply: AppendEntriesReply,
+): void {
   const { hintIndex, hintTerm } = reply;
   // If the follower's hint points into compacted entries, terms cannot be compared. Use the hint
   // unchanged; the follower will then get a snapshot.
@@ -112,7 +122,7 @@ function onRefusal(m: Member, progress: Progress, reply: AppendReply): void {
   if (progress.state === 'replicate') progress.becomeProbe();
 }
 
-export function onHeartbeatReply(m: Member, { from, round }: HeartbeatReply): void {
+export function onHeartbeatReply(m: RaftMemberState, { from, round }: HeartbeatReply): void {
   const progress = m.progress.get(from);
   if (progress === undefined || round > m.round) return;
   progress.active = true;
@@ -127,7 +137,7 @@ export function onHeartbeatReply(m: Member, { from, round }: HeartbeatReply): vo
 }
 
 /** Handles the transport's report on a snapshot. Without a report, the snapshot times out. */
-export function onSnapshotReport(m: Member, to: MemberId, delivered: boolean): void {
+export function onSnapshotReport(m: RaftMemberState, to: MemberId, delivered: boolean): void {
   const progress = m.progress.get(to);
   if (progress?.state !== 'snapshot') return;
   if (delivered) progress.becomeProbeAfterSnapshot();
@@ -140,7 +150,7 @@ export function onSnapshotReport(m: Member, to: MemberId, delivered: boolean): v
  * Handles a failed send to a member: assumes that the appends in flight were lost, and goes back to
  * sending one append at a time.
  */
-export function onUnreachable(m: Member, to: MemberId): void {
+export function onUnreachable(m: RaftMemberState, to: MemberId): void {
   const progress = m.progress.get(to);
   if (progress?.state === 'replicate') progress.becomeProbe();
 }
@@ -150,7 +160,7 @@ export function onUnreachable(m: Member, to: MemberId): void {
  * entries are committed only indirectly, since a later leader could still overwrite them (section
  * 5.4.2, figure 8).
  */
-export function maybeCommit(m: Member): void {
+export function maybeCommit(m: RaftMemberState): void {
   const index = reachedByQuorum(m.config, (id) =>
     id === m.id ? m.log.stable : (m.progress.get(id)?.match ?? 0),
   );
@@ -160,12 +170,12 @@ export function maybeCommit(m: Member): void {
 }
 
 /** Steps down once the leader's own removal or demotion is committed (thesis, section 4.2.2). */
-function resign(m: Member): void {
+function resign(m: RaftMemberState): void {
   sendHeartbeats(m, false);
   replicate(m);
   for (const id of m.config.voters) {
     const progress = m.progress.get(id);
     if (progress !== undefined && sendTimeoutNow(m, id, progress)) break;
   }
-  becomeFollower(m, m.term, NOBODY);
+  becomeFollower(m, m.term, NO_MEMBER);
 }

@@ -1,6 +1,6 @@
 import type { Configuration } from './log/configuration.ts';
 import type { MemberId } from './log/entry.ts';
-import type { Member } from './member.ts';
+import type { RaftMemberState } from './member.ts';
 import type { ProgressState } from './progress.ts';
 import type { RoleStatus } from './ready.ts';
 
@@ -29,11 +29,11 @@ export interface MemberStatus {
   readonly active: boolean;
 }
 
-export function roleStatusOf({ role, term, leader }: Member): RoleStatus {
+export function roleStatusOf({ role, term, leader }: RaftMemberState): RoleStatus {
   return { role, term, leader };
 }
 
-export function statusOf(m: Member): RaftStatus {
+export function raftStatusOf(m: RaftMemberState): RaftStatus {
   const { first, last, committed, handed } = m.log;
   const { id, vote, config, configPending, transferee, resting, droppedMessages } = m;
   const members = [...m.progress].map(([member, { state, match, active }]) => ({

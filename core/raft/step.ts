@@ -1,11 +1,11 @@
-import { becomeFollower } from './become.ts';
-import { campaignForTransfer, inLease, onVoteReply, onVoteRequest } from './election.ts';
-import { correct, onAppend, onHeartbeat, onSnapshot } from './following.ts';
-import { LOG_FORMAT, NOBODY } from './log/entry.ts';
-import type { Member } from './member.ts';
-import type { Message, MessageOf, MessageType } from './messages.ts';
+import { campaignForTransfer, isInLeaderLease, onVoteReply, onVoteRequest } from './election.ts';
+import { onAppend, onHeartbeat, onSnapshot, rejectStaleLeader } from './follower.ts';
+import { LOG_FORMAT, NO_MEMBER } from './log/entry.ts';
+import type { RaftMemberState } from './member.ts';
+import type { MessageOf, MessageType, RaftMessage } from './messages.ts';
+import { unquiesce } from './quiescence.ts';
 import { onAppendReply, onHeartbeatReply } from './replication.ts';
-import { wake } from './rest.ts';
+import { becomeFollower } from './role-transitions.ts';
 
 /**
  * The result of handling a message. Any result other than `taken` says why the message was
@@ -27,7 +27,7 @@ export type StepOutcome =
   | 'senseless';
 
 type Handlers = {
-  readonly [Type in MessageType]: (m: Member, message: MessageOf<Type>) => unknown;
+  readonly [Type in MessageType]: (m: RaftMemberState, message: MessageOf<Type>) => unknown;
 };
 
 const HANDLERS: Handlers = {
@@ -41,15 +41,19 @@ const HANDLERS: Handlers = {
   'timeout-now': (m) => m.role === 'leader' || !m.mayCampaign || campaignForTransfer(m),
 };
 
-export const FROM_LEADER: ReadonlySet<MessageType> = new Set(['append', 'heartbeat', 'snapshot']);
+export const LEADER_MESSAGE_TYPES: ReadonlySet<MessageType> = new Set([
+  'append',
+  'heartbeat',
+  'snapshot',
+]);
 /** Handles a message: compares terms first, then dispatches by type. */
-export function step(m: Member, message: Message): StepOutcome {
+export function stepRaftMember(m: RaftMemberState, message: RaftMessage): StepOutcome {
   if (message.to !== m.id || message.from === m.id) return 'not-for-me';
   if (isNewer(message)) return 'newer-format';
   const outcome = settleTerm(m, message);
   if (outcome !== 'taken') return outcome;
-  if (message.type !== 'heartbeat-reply') wake(m);
-  const handler = HANDLERS[message.type] as (m: Member, message: Message) => unknown;
+  if (message.type !== 'heartbeat-reply') unquiesce(m);
+  const handler = HANDLERS[message.type] as (m: RaftMemberState, message: RaftMessage) => unknown;
   return handler(m, message) === false ? 'senseless' : 'taken';
 }
 
@@ -57,21 +61,21 @@ export function step(m: Member, message: Message): StepOutcome {
  * Compares the message's term with this member's, and steps down for a newer term where required
  * (section 5.1). Returns 'taken' if the message should be processed further.
  */
-function settleTerm(m: Member, message: Message): StepOutcome {
+function settleTerm(m: RaftMemberState, message: RaftMessage): StepOutcome {
   const { type, from, term } = message;
   if (term > m.term) {
     if (type === 'vote') {
-      wake(m);
-      if (!message.transfer && inLease(m)) return 'lease';
+      unquiesce(m);
+      if (!message.transfer && isInLeaderLease(m)) return 'lease';
       if (message.pre) return 'taken';
     }
     // A granted pre-vote carries a term that has not started, so do not adopt it.
     if (type === 'vote-reply' && message.pre && message.granted) return 'taken';
-    becomeFollower(m, term, FROM_LEADER.has(type) ? from : NOBODY);
+    becomeFollower(m, term, LEADER_MESSAGE_TYPES.has(type) ? from : NO_MEMBER);
     return 'taken';
   }
   if (term === m.term) return 'taken';
-  if (FROM_LEADER.has(type)) correct(m, from);
+  if (LEADER_MESSAGE_TYPES.has(type)) rejectStaleLeader(m, from);
   if (type === 'vote') {
     const { pre } = message;
     m.send({ type: 'vote-reply', from: m.id, to: from, term: m.term, pre, granted: false });
@@ -79,7 +83,7 @@ function settleTerm(m: Member, message: Message): StepOutcome {
   return 'stale-term';
 }
 
-function isNewer(message: Message): boolean {
+function isNewer(message: RaftMessage): boolean {
   if (message.type === 'append') return message.entries.some(({ v }) => v > LOG_FORMAT);
   return message.type === 'snapshot' && message.snapshot.v > LOG_FORMAT;
 }

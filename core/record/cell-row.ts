@@ -1,4 +1,4 @@
-import { delayOf, type Execution, STEPS } from '../state/execution.ts';
+import { CELL_STEPS, type Execution, startDelayMs } from '../state/execution.ts';
 
 /** What a row of cells.csv needs besides the execution's own record. */
 export interface CellFacts {
@@ -22,27 +22,27 @@ export interface FinishedExecution
     'cell' | 'submittedAt' | 'immediate' | 'reused' | 'attempt' | 'migrations' | 'ranOn' | 'replica'
   > {
   reason: string;
-  /** time in ms that the cell spent in each step (queue, run and so on), in the order of `STEPS` */
+  /** time in ms that the cell spent in each step (queue, run and so on), in the order of `CELL_STEPS` */
   readonly steps: number[];
 }
 
-export type Field = string | number | null;
+export type CsvField = string | number | null;
 
 /** Task completion time of a finished execution: ms from submission to reply. */
-export function tctOf(execution: Readonly<FinishedExecution>): number {
+export function taskCompletionMs(execution: Readonly<FinishedExecution>): number {
   let sum = 0;
-  for (let step = 0; step < STEPS.length; step++) sum += execution.steps[step]!;
+  for (let step = 0; step < CELL_STEPS.length; step++) sum += execution.steps[step]!;
   return sum;
 }
 
 /** Writes one execution's values for cells.csv into `row`, so that callers can reuse one array. */
 export function cellRow(
-  row: Field[],
+  row: CsvField[],
   execution: Readonly<FinishedExecution>,
   facts: CellFacts,
-): Field[] {
+): CsvField[] {
   const done = facts.status === 'completed';
-  const tct = tctOf(execution);
+  const tct = taskCompletionMs(execution);
   let at = 0;
   row[at++] = facts.sessionId;
   row[at++] = execution.cell;
@@ -61,9 +61,9 @@ export function cellRow(
   row[at++] = execution.migrations;
   row[at++] = execution.ranOn;
   row[at++] = execution.replica;
-  row[at++] = delayOf(execution);
+  row[at++] = startDelayMs(execution);
   row[at++] = tct;
-  for (let step = 0; step < STEPS.length; step++) row[at++] = execution.steps[step]!;
+  for (let step = 0; step < CELL_STEPS.length; step++) row[at++] = execution.steps[step]!;
   row[at++] = done && facts.durationMs > 0 ? tct / facts.durationMs : null;
   row[at++] = facts.userId;
   row[at++] = facts.jobId;

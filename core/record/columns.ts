@@ -8,7 +8,7 @@ import { DELAY_STEPS, type DelayStep, RUN_STEPS, type RunStep } from '../cell-st
 /** The type of the values in a report's column. */
 export type ColumnKind = 'text' | 'integer' | 'number';
 /** The name, value type and description of one column of a CSV report. */
-export interface Column {
+export interface ReportColumn {
   readonly name: string;
   readonly kind: ColumnKind;
   readonly meaning: string;
@@ -20,7 +20,7 @@ export interface Column {
 }
 
 /** Units of columns; a share is 0 … 1, '' is a count, a ratio or a text. */
-export type Unit =
+export type ColumnUnit =
   | 'ms'
   | 'MB'
   | 'thousandths'
@@ -36,7 +36,7 @@ export type Unit =
 /**
  * Maps a column name's suffix to its unit, longer suffixes first. A few whole names are listed too.
  */
-const UNITS: readonly (readonly [ending: RegExp, unit: Unit])[] = [
+const UNITS: readonly (readonly [ending: RegExp, unit: ColumnUnit])[] = [
   [/(^|_)ms$/, 'ms'],
   [/(^|_)mb$/, 'MB'],
   [/_kwh$/, 'kWh'],
@@ -53,17 +53,17 @@ const UNITS: readonly (readonly [ending: RegExp, unit: Unit])[] = [
  * The unit of a column or measure. It follows from the name alone, so that a name means the same
  * unit in every file.
  */
-export function unitOf(name: string): Unit {
+export function unitOf(name: string): ColumnUnit {
   return UNITS.find(([ending]) => ending.test(name))?.[1] ?? '';
 }
 
-function text(name: string, meaning: string): Column {
+function text(name: string, meaning: string): ReportColumn {
   return { name, kind: 'text', meaning };
 }
-function integer(name: string, meaning: string): Column {
+function integer(name: string, meaning: string): ReportColumn {
   return { name, kind: 'integer', meaning };
 }
-function number(name: string, meaning: string): Column {
+function number(name: string, meaning: string): ReportColumn {
   return { name, kind: 'number', meaning };
 }
 
@@ -84,11 +84,11 @@ const STEP_MEANINGS: Record<DelayStep | RunStep, string> = {
   reply: 'reply hop to the client',
 };
 
-function stepColumns(steps: readonly (DelayStep | RunStep)[]): Column[] {
+function stepColumns(steps: readonly (DelayStep | RunStep)[]): ReportColumn[] {
   return steps.map((step) => integer(`${step}_ms`, STEP_MEANINGS[step]));
 }
 
-export const CELL_COLUMNS: readonly Column[] = [
+export const CELL_COLUMNS: readonly ReportColumn[] = [
   text('session_id', 'session, as in the trace'),
   integer(
     'cell_index',
@@ -128,7 +128,7 @@ export const CELL_COLUMNS: readonly Column[] = [
   },
 ];
 
-export const SESSION_COLUMNS: readonly Column[] = [
+export const SESSION_COLUMNS: readonly ReportColumn[] = [
   text('session_id', 'session, as in the trace'),
   text('user_id', 'user, as in the trace'),
   integer('start_ms', 'opening'),
@@ -146,7 +146,7 @@ export const SESSION_COLUMNS: readonly Column[] = [
   integer('lost_ms', 'run time lost to faults'),
 ];
 
-export const HOST_COLUMNS: readonly Column[] = [
+export const HOST_COLUMNS: readonly ReportColumn[] = [
   integer('host', 'ordinal of the host'),
   text('host_type', 'its type'),
   number('gpus', 'its GPUs'),
@@ -161,7 +161,7 @@ export const HOST_COLUMNS: readonly Column[] = [
   integer('replicas_max', 'most replicas it held at once'),
 ];
 
-export const TIMELINE_COLUMNS: readonly Column[] = [
+export const TIMELINE_COLUMNS: readonly ReportColumn[] = [
   integer('time_ms', 'moment of the sample, after all events before it'),
   integer('hosts', 'hosts that are up'),
   integer('hosts_pending', 'hosts that are being provisioned'),
@@ -185,7 +185,7 @@ export const TIMELINE_COLUMNS: readonly Column[] = [
 ];
 
 /** Each sample has a row for each GPU, and a row with `host` -1 for what belongs to no GPU. */
-export const GPU_COLUMNS: readonly Column[] = [
+export const GPU_COLUMNS: readonly ReportColumn[] = [
   integer('time_ms', 'moment of the sample, after all events before it'),
   integer('host', 'ordinal of the host; -1 in the row of the queue, which ends each sample'),
   integer('gpu', 'number of the GPU on its host, from 0; -1 in the row of the queue'),
@@ -210,7 +210,7 @@ export const GPU_COLUMNS: readonly Column[] = [
   ),
 ];
 
-export const EVENT_COLUMNS: readonly Column[] = [
+export const EVENT_COLUMNS: readonly ReportColumn[] = [
   integer('time_ms', 'moment'),
   text(
     'event',
@@ -230,7 +230,7 @@ const PERCENTILES = [50, 90, 95, 99] as const;
  * policies are compared for the same work, and a slow one pays for the time that it needs longer.
  * `trace_end_` columns count until the trace ends, when a slow policy has done less.
  */
-export const SUMMARY_COLUMNS: readonly Column[] = [
+export const SUMMARY_COLUMNS: readonly ReportColumn[] = [
   text('trace', 'name of the trace'),
   text('policy', 'policy'),
   integer('seed', 'seed of the draws'),

@@ -1,9 +1,9 @@
-import type { Effect } from '../effects.ts';
-import { type Holder, hostUsage, memoryByState, sumMb, waitingTotals } from '../gpus/usage.ts';
-import { devicesIn } from '../state/gpu.ts';
+import type { SchedulerEffect } from '../effects.ts';
+import { type GpuHolder, hostUsage, memoryByState, sumMb, waitingTotals } from '../gpus/usage.ts';
+import { deviceIdsInBits } from '../state/gpu.ts';
 import { devicesOf } from '../state/host.ts';
-import type { State } from '../state/state.ts';
-import type { Field } from './cell-row.ts';
+import type { SchedulerState } from '../state/state.ts';
+import type { CsvField } from './cell-row.ts';
 
 /** Samples get rarer where a run would need many more rows than this. */
 const MAX_ROWS = 50_000;
@@ -12,21 +12,21 @@ const MAX_ROWS_OF_WHOLE_GPUS = 5_000;
 
 /** Samples the usage of the GPUs for gpus.csv, in a simulated or live run. */
 export class GpuSamples {
-  readonly #write: (row: Field[]) => void;
+  readonly #write: (row: CsvField[]) => void;
   readonly #everyMs: number;
   readonly #endMs: number;
   #next = 0;
   #errors = 0;
 
   /** `endMs` is the expected length of the run, or 0 if it is unknown. */
-  constructor(write: (row: Field[]) => void, everyMs: number, endMs: number) {
+  constructor(write: (row: CsvField[]) => void, everyMs: number, endMs: number) {
     this.#write = write;
     this.#everyMs = everyMs;
     this.#endMs = endMs;
   }
 
   /** Takes the samples that are due up to `at`. Call it before the scheduler's step at that time. */
-  before(at: number, state: State): void {
+  before(at: number, state: SchedulerState): void {
     const maxRows = state.sharesGpus ? MAX_ROWS : MAX_ROWS_OF_WHOLE_GPUS;
     while (this.#next <= at) {
       const rows = this.take(this.#next, state);
@@ -36,7 +36,7 @@ export class GpuSamples {
   }
 
   /** Takes one sample, and returns the number of its rows. */
-  take(at: number, state: State): number {
+  take(at: number, state: SchedulerState): number {
     const { gpus, parked } = hostUsage(state, at);
     for (const usage of gpus) {
       const { host, gpu, totalMb, holders } = usage;
@@ -56,20 +56,20 @@ export class GpuSamples {
 }
 
 /** The summed load of running cells; null while that of any is not measured. */
-function loadOf({ sessions }: State, running: readonly Holder[]): number | null {
+function loadOf({ sessions }: SchedulerState, running: readonly GpuHolder[]): number | null {
   const loads = running.map(({ session }) => sessions[session]!.gpuUse?.load ?? Number.NaN);
   const sum = loads.reduce((all, each) => all + each, 0);
   return Number.isNaN(sum) ? null : sum;
 }
 
 /** Remembers the GPUs of each cell for cells.csv, because the scheduler forgets them before the reply. */
-export class CellGpus {
+export class CellGpuTracker {
   /** by slot: the execution that last started there, and the bit set of its GPUs */
   readonly #ids: number[] = [];
   readonly #devices: number[] = [];
 
   /** Call it for every effect, before the scheduler's next step. */
-  note(effect: Effect, { executions }: State): void {
+  note(effect: SchedulerEffect, { executions }: SchedulerState): void {
     if (effect.kind !== 'execute' && effect.kind !== 'resume-execution') return;
     const cell = executions.slots[effect.execution]!;
     this.#ids[cell.slot] = cell.id;
@@ -78,6 +78,6 @@ export class CellGpus {
 
   /** The value of the column `gpu_ids`. */
   textOf({ slot, id }: { readonly slot: number; readonly id: number }): string {
-    return this.#ids[slot] === id ? devicesIn(this.#devices[slot]!).join(' ') : '';
+    return this.#ids[slot] === id ? deviceIdsInBits(this.#devices[slot]!).join(' ') : '';
   }
 }

@@ -1,7 +1,7 @@
 import type { Config } from '../config/options.ts';
-import { STEP, STEPS } from '../state/execution.ts';
+import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import type { ResourceVector } from '../state/resources.ts';
-import type { Outcome } from '../status/outcome.ts';
+import type { WorkOutcome } from '../status/outcome.ts';
 import type { FinishedExecution } from './cell-row.ts';
 import type { JournalKernel } from './journal.ts';
 
@@ -10,7 +10,7 @@ import type { JournalKernel } from './journal.ts';
  * scheduler, so it stays valid when the scheduler changes. Times are ms on the run's clock; -1
  * means never.
  */
-export interface History {
+export interface RecordedHistory {
   /** name of the policy, or path of its file */
   readonly policy: string;
   /**
@@ -33,7 +33,7 @@ export interface History {
    * cluster-wide counts of hosts, GPUs and cells over time; only if the run lacks cell or host
    * records
    */
-  readonly levels: readonly Level[];
+  readonly levels: readonly ClusterCountsSample[];
   /** a sentence that tells the user which information about the run was not recorded */
   readonly missing: string;
   /** set for a simulation, in which a completed cell has succeeded */
@@ -43,13 +43,13 @@ export interface History {
 /**
  * A stretch of history that `nbos view` sends to the page instead of journal lines. Never stored.
  */
-export interface RecordLine {
+export interface HistoryLine {
   readonly t: 'record';
   /**
    * a notice that tells the user why stored history is shown instead of a replay, and what it lacks
    */
   readonly note: string;
-  readonly history: History & { readonly cells: readonly PastCell[] };
+  readonly history: RecordedHistory & { readonly cells: readonly PastCell[] };
 }
 
 export interface PastHost {
@@ -99,7 +99,7 @@ export interface PastCell extends FinishedExecution {
   /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
   /** how the cell's code or job has ended; only journals since version 3 have that */
-  outcome?: Outcome;
+  outcome?: WorkOutcome;
   /** the run time without slowdown by neighbours or hosts, which only a run's reports have */
   readonly durationMs?: number;
 }
@@ -107,7 +107,7 @@ export interface PastCell extends FinishedExecution {
 /**
  * The cluster's counts of hosts, GPUs, notebooks and cells at one time, from a row of timeline.csv.
  */
-export interface Level {
+export interface ClusterCountsSample {
   readonly at: number;
   readonly hosts: number;
   readonly gpus: number;
@@ -121,12 +121,12 @@ export interface Level {
 }
 
 const ON_GPUS = [
-  STEP.state_read,
-  STEP.election,
-  STEP.device_load,
-  STEP.run,
-  STEP.device_unload,
-  STEP.state_commit,
+  CELL_STEP_INDEX.state_read,
+  CELL_STEP_INDEX.election,
+  CELL_STEP_INDEX.device_load,
+  CELL_STEP_INDEX.run,
+  CELL_STEP_INDEX.device_unload,
+  CELL_STEP_INDEX.state_commit,
 ];
 
 /**
@@ -136,19 +136,19 @@ const ON_GPUS = [
 export function runSpan(cell: PastCell): readonly [fromMs: number, untilMs: number] | undefined {
   const { steps, submittedAt, status } = cell;
   const ranMs = ON_GPUS.reduce((sum, step) => sum + steps[step]!, 0);
-  const lostMs = status === 'aborted' ? steps[STEP.lost]! : 0;
+  const lostMs = status === 'aborted' ? steps[CELL_STEP_INDEX.lost]! : 0;
   if (ranMs + lostMs === 0) return undefined;
-  const untilMs = steps.reduce((sum, ms) => sum + ms, submittedAt) - steps[STEP.reply]!;
+  const untilMs = steps.reduce((sum, ms) => sum + ms, submittedAt) - steps[CELL_STEP_INDEX.reply]!;
   return [untilMs - ranMs - lostMs, untilMs];
 }
 
 /** Whether any cell was suspended. `runSpan` is then wrong about when it ran. */
-export function hasSuspended(cells: Iterable<PastCell>): boolean {
-  for (const { steps } of cells) if (steps[STEP.suspended]! > 0) return true;
+export function anyCellWasSuspended(cells: Iterable<PastCell>): boolean {
+  for (const { steps } of cells) if (steps[CELL_STEP_INDEX.suspended]! > 0) return true;
   return false;
 }
 
-export const ORDER_UNKNOWN =
+export const ORDER_UNKNOWN_TEXT =
   'The record has how long each cell was suspended, but not when: ' +
   'such a cell is shown as waiting first and running last.';
 
@@ -170,14 +170,14 @@ export function submittedCell(
     migrations: 0,
     ranOn: -1,
     replica: -1,
-    steps: STEPS.map(() => 0),
+    steps: CELL_STEPS.map(() => 0),
   };
 }
 
 /**
  * Whether `at` lies in [since, until). A `since` of -1 never began; an `until` of -1 never ended.
  */
-export function isThere(since: number, until: number, at: number): boolean {
+export function existsAt(since: number, until: number, at: number): boolean {
   return since !== -1 && since <= at && (until === -1 || at < until);
 }
 
@@ -185,7 +185,10 @@ export function isThere(since: number, until: number, at: number): boolean {
  * Tells the user why a run's stored history is shown instead of a replay, and what that history
  * lacks.
  */
-export function fromRecordText(why: string, { missing }: Pick<History, 'missing'>): string {
+export function notReplayedText(
+  why: string,
+  { missing }: Pick<RecordedHistory, 'missing'>,
+): string {
   return `From the record alone, because ${why}. ${missing}`;
 }
 

@@ -1,11 +1,11 @@
 import { type Host, installedGpuMillis } from '../state/host.ts';
-import type { State } from '../state/state.ts';
-import type { Field } from './cell-row.ts';
+import type { SchedulerState } from '../state/state.ts';
+import type { CsvField } from './cell-row.ts';
 
 const GPU_MS_PER_HOUR = 1000 * 3_600_000;
 
 /** A host's row of hosts.csv. A host that is still up counts until `endMs`. */
-export function hostRow(state: State, host: Host, endMs: number): Field[] {
+export function hostRow(state: SchedulerState, host: Host, endMs: number): CsvField[] {
   const gone = host.endAt !== -1;
   const endAt = gone ? host.endAt : endMs;
   const upMs = host.upAt === -1 ? 0 : endAt - host.upAt;

@@ -1,26 +1,26 @@
 import { hostTypesOf, recordedConfig } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
-import type { Event } from '../events.ts';
-import { STEP, STEPS } from '../state/execution.ts';
+import type { SchedulerEvent } from '../events.ts';
+import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
-import type { Outcome } from '../status/outcome.ts';
+import type { WorkOutcome } from '../status/outcome.ts';
 import {
-  type History,
-  hasSuspended,
-  ORDER_UNKNOWN,
+  anyCellWasSuspended,
+  ORDER_UNKNOWN_TEXT,
   type PastCell,
   type PastHost,
   type PastSession,
+  type RecordedHistory,
   submittedCell,
 } from './history.ts';
 import {
-  type Decision,
+  type JournalDecision,
   type JournalKernel,
   type JournalLine,
   type JournalSession,
   type JournalStart,
-  WHOLE_JOB,
+  WHOLE_JOB_CELL,
 } from './journal.ts';
 import { RunMatcher } from './run-matcher.ts';
 
@@ -82,7 +82,7 @@ const STORED_STEPS = [
   'reply',
 ] as const;
 
-export interface JournalHistory extends History {
+export interface JournalHistory extends RecordedHistory {
   readonly cells: readonly PastCell[];
   /**
    * Number of runs that could not be attributed to a cell with certainty. Always 0 if the journal
@@ -94,7 +94,10 @@ export interface JournalHistory extends History {
 /**
  * Reconstructs hosts, sessions and cells from one journal part: its `start` line and later `lines`.
  */
-export function historyOfPart(start: JournalStart, lines: readonly JournalLine[]): JournalHistory {
+export function historyOfJournalPart(
+  start: JournalStart,
+  lines: readonly JournalLine[],
+): JournalHistory {
   const reader = new PartReader(start, lines);
   for (const line of lines) if (line.t === 'event') reader.take(line.event, line.decided ?? []);
   return reader.history();
@@ -108,7 +111,7 @@ class PartReader {
   readonly #hostNames = new Map<number, string>();
   readonly #kernelLines = new Map<number, JournalKernel[]>();
   /** keyed by session and cell number */
-  readonly #outcomes = new Map<string, Outcome>();
+  readonly #outcomes = new Map<string, WorkOutcome>();
   readonly #hosts = new Map<number, PastHost>();
   readonly #sessions = new Map<number, PastSession>();
   readonly #cells: PastCell[] = [];
@@ -157,12 +160,13 @@ class PartReader {
       const cell = this.#addCell(execution, steps[0]!, isRunning ? executedAt : -1);
       if (isRunning) cell.ranOn = ranOn;
       if (isReleased && this.#matcher !== undefined)
-        for (const [index, step] of STORED_STEPS.entries()) cell.steps[STEP[step]] = steps[index]!;
+        for (const [index, step] of STORED_STEPS.entries())
+          cell.steps[CELL_STEP_INDEX[step]] = steps[index]!;
       this.#matcher?.arrived(cell, cell.submittedAt + steps[0]!, slot, isReleased);
     }
   }
 
-  take(event: Event, decided: readonly Decision[]): void {
+  take(event: SchedulerEvent, decided: readonly JournalDecision[]): void {
     const { at } = event;
     this.#at = at;
     switch (event.kind) {
@@ -228,7 +232,7 @@ class PartReader {
     return open > Math.min(queueLimit, kernelQueueLimit) || !this.#types.some(fits);
   }
 
-  #decided(decision: Decision, at: number): void {
+  #decided(decision: JournalDecision, at: number): void {
     if (decision.kind === 'provision') {
       this.#addHost(decision.host, decision.type, at);
       return;
@@ -245,7 +249,8 @@ class PartReader {
     this.#open.delete(key);
     cell.endedAt = at;
     cell.status = decision.status;
-    const outcome = this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB}`);
+    const outcome =
+      this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB_CELL}`);
     if (outcome !== undefined) cell.outcome = outcome;
     cell.reason = decision.reason;
     cell.replica = decision.replica;
@@ -253,7 +258,7 @@ class PartReader {
     cell.migrations = decision.migrations;
     cell.immediate = decision.immediate;
     cell.reused = decision.reused;
-    for (const [index, step] of STEPS.entries()) cell.steps[index] = decision.steps[step] ?? 0;
+    for (const [index, step] of CELL_STEPS.entries()) cell.steps[index] = decision.steps[step] ?? 0;
   }
 
   #addHost(host: number, type: number, requestedAt: number): PastHost {
@@ -296,7 +301,7 @@ class PartReader {
     startedAt: number,
   ): PastCell {
     const cell = submittedCell(asked);
-    cell.steps[STEP.gateway] = gatewayMs;
+    cell.steps[CELL_STEP_INDEX.gateway] = gatewayMs;
     this.#cells.push(cell);
     if (this.#matcher === undefined)
       this.#open.set(`${cell.session} ${cell.cell}`, { cell, startedAt });
@@ -308,8 +313,9 @@ class PartReader {
     for (const { cell, startedAt } of this.#open.values()) {
       const waitedUntil = startedAt === -1 ? untilMs : startedAt;
       cell.status = 'unfinished';
-      cell.steps[STEP.queue] = waitedUntil - cell.submittedAt - cell.steps[STEP.gateway]!;
-      cell.steps[STEP.run] = untilMs - waitedUntil;
+      cell.steps[CELL_STEP_INDEX.queue] =
+        waitedUntil - cell.submittedAt - cell.steps[CELL_STEP_INDEX.gateway]!;
+      cell.steps[CELL_STEP_INDEX.run] = untilMs - waitedUntil;
     }
     const { policy, epochMs, snapshot } = this.#start;
     return {
@@ -328,7 +334,7 @@ class PartReader {
   }
 
   #missing(): string {
-    if (hasSuspended(this.#cells)) return ORDER_UNKNOWN;
+    if (anyCellWasSuspended(this.#cells)) return ORDER_UNKNOWN_TEXT;
     if (this.#matcher === undefined)
       return 'The journal does not say where standby replicas were, or why a host was refused.';
     const { uncertain } = this.#matcher;

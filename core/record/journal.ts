@@ -1,10 +1,10 @@
 import type { Config } from '../config/options.ts';
-import type { Effect, Reply } from '../effects.ts';
-import type { Event } from '../events.ts';
-import { STEPS } from '../state/execution.ts';
-import type { Snapshot } from '../state/snapshot.ts';
-import type { KernelFacts } from '../status/notebook-state.ts';
-import type { Outcome } from '../status/outcome.ts';
+import type { ReplyToCell, SchedulerEffect } from '../effects.ts';
+import type { SchedulerEvent } from '../events.ts';
+import { CELL_STEPS } from '../state/execution.ts';
+import type { SchedulerSnapshot } from '../state/snapshot.ts';
+import type { GatewayKernelFacts } from '../status/notebook-state.ts';
+import type { WorkOutcome } from '../status/outcome.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';
@@ -45,7 +45,7 @@ export interface JournalStart {
    * the scheduler's state at the start of this part of the journal; absent if the scheduler started
    * empty
    */
-  snapshot?: Snapshot;
+  snapshot?: SchedulerSnapshot;
   /**
    * Set if this part's event lines include the scheduler's decisions, in `decided`. Version 0.1.0
    * wrote only a hash of the effects.
@@ -56,7 +56,7 @@ export interface JournalStart {
 /** An event that the scheduler accepted. */
 export interface JournalEvent {
   t: 'event';
-  event: Event;
+  event: SchedulerEvent;
   /**
    * set if another event of the same batch follows, so that scheduling was deferred (simulator
    * only)
@@ -65,14 +65,14 @@ export interface JournalEvent {
   /**
    * the host requests, cell starts and replies that the event caused; omitted if there were none
    */
-  decided?: Decision[];
+  decided?: JournalDecision[];
 }
 
 /**
  * A decision that readers need in order to show a run without repeating it. This is a stored format
- * and separate from `Effect`, which may change with the scheduler: only add members here.
+ * and separate from `SchedulerEffect`, which may change with the scheduler: only add members here.
  */
-export type Decision =
+export type JournalDecision =
   /** a request for a new host; `type` is an index into the configured host types */
   | { kind: 'provision'; host: number; type: number }
   | { kind: 'run'; session: number; cell: number; host: number }
@@ -128,7 +128,7 @@ export interface JournalKernel {
   user: string;
   session: number;
   at: number;
-  facts: KernelFacts;
+  facts: GatewayKernelFacts;
   /** ids of the hosts of its replicas; empty if it has a process only while a cell runs */
   hosts: readonly string[];
 }
@@ -138,13 +138,13 @@ export interface JournalOutcome {
   t: 'outcome';
   user: string;
   session: number;
-  /** `WHOLE_JOB` for a job, whose session has one cell at most */
+  /** `WHOLE_JOB_CELL` for a job, whose session has one cell at most */
   cell: number;
   at: number;
-  outcome: Outcome;
+  outcome: WorkOutcome;
 }
 
-export const WHOLE_JOB = -1;
+export const WHOLE_JOB_CELL = -1;
 
 /**
  * Hash of all effects of this part so far: hex SHA-256 over the texts `JSON.stringify(effects)` +
@@ -162,7 +162,7 @@ export interface JournalEffects {
 /**
  * Serializes the effects of one event for the journal's hash, against which a replay is checked.
  */
-export function hashedText(effects: readonly Effect[]): string {
+export function effectsTextForHash(effects: readonly SchedulerEffect[]): string {
   const decided = effects.filter(({ kind }) => kind !== 'fact');
   const hasWait = decided.some((each) => each.kind === 'reply' && each.execution.wait);
   return `${JSON.stringify(decided, hasWait ? withoutExplanation : undefined)}\n`;
@@ -180,7 +180,10 @@ function withoutExplanation(key: string, value: unknown): unknown {
 /**
  * Builds the journal line for an event, with the host requests, cell starts and replies it caused.
  */
-export function eventLine(event: Event, effects: readonly Effect[]): JournalEvent {
+export function eventLine(
+  event: SchedulerEvent,
+  effects: readonly SchedulerEffect[],
+): JournalEvent {
   const decided = decisionsIn(effects);
   return decided.length === 0 ? { t: 'event', event } : { t: 'event', event, decided };
 }
@@ -189,12 +192,15 @@ export function eventLine(event: Event, effects: readonly Effect[]): JournalEven
  * Whether the effects of a replayed event contain exactly the host requests, cell starts and
  * replies that the journal recorded for the event.
  */
-export function decidesAs({ decided = [] }: JournalEvent, effects: readonly Effect[]): boolean {
+export function matchesRecordedDecisions(
+  { decided = [] }: JournalEvent,
+  effects: readonly SchedulerEffect[],
+): boolean {
   return JSON.stringify(decisionsIn(effects)) === JSON.stringify(decided);
 }
 
-function decisionsIn(effects: readonly Effect[]): Decision[] {
-  const decided: Decision[] = [];
+function decisionsIn(effects: readonly SchedulerEffect[]): JournalDecision[] {
+  const decided: JournalDecision[] = [];
   for (const effect of effects)
     if (effect.kind === 'provision-host')
       decided.push({ kind: 'provision', host: effect.host, type: effect.type });
@@ -204,8 +210,8 @@ function decisionsIn(effects: readonly Effect[]): Decision[] {
   return decided;
 }
 
-function replyDecision({ session, cell, status, execution }: Reply): ReplyDecision {
-  const steps = STEPS.map((step, index) => [step, execution.steps[index]!] as const);
+function replyDecision({ session, cell, status, execution }: ReplyToCell): ReplyDecision {
+  const steps = CELL_STEPS.map((step, index) => [step, execution.steps[index]!] as const);
   return {
     kind: 'reply',
     session,

@@ -1,5 +1,5 @@
-import type { Event, ExecutionReleased } from '../events.ts';
-import { STEP } from '../state/execution.ts';
+import type { ExecutionReleased, SchedulerEvent } from '../events.ts';
+import { CELL_STEP_INDEX } from '../state/execution.ts';
 import type { PastCell } from './history.ts';
 
 /**
@@ -71,7 +71,7 @@ export class RunMatcher {
     return this.#open.size;
   }
 
-  event(event: Event): void {
+  event(event: SchedulerEvent): void {
     switch (event.kind) {
       case 'execution-released':
         this.#released(event);
@@ -79,8 +79,8 @@ export class RunMatcher {
       case 'execution-replied': {
         const open = this.#open.get(event.execution);
         if (open?.isReleased !== true) break;
-        open.cell.steps[STEP.state_commit]! += event.stateCommitMs;
-        open.cell.steps[STEP.reply] = event.replyMs;
+        open.cell.steps[CELL_STEP_INDEX.state_commit]! += event.stateCommitMs;
+        open.cell.steps[CELL_STEP_INDEX.reply] = event.replyMs;
         this.#answer(open, 'completed', '', event.at);
         break;
       }
@@ -88,14 +88,15 @@ export class RunMatcher {
         const open = this.#open.get(event.execution);
         if (open === undefined) break;
         if (this.#isInDoubt && !open.isReleased) this.uncertain++;
-        this.#abort(open, STEP.lost, 'aborted-executor-lost', event.at);
+        this.#abort(open, CELL_STEP_INDEX.lost, 'aborted-executor-lost', event.at);
         break;
       }
       case 'cell-cancelled': {
         const open = this.#waiting().find(
           ({ cell }) => cell.session === event.session && cell.cell === event.cell,
         );
-        if (open !== undefined) this.#abort(open, STEP.queue, 'aborted-cancelled', event.at);
+        if (open !== undefined)
+          this.#abort(open, CELL_STEP_INDEX.queue, 'aborted-cancelled', event.at);
         break;
       }
       case 'host-lost':
@@ -123,14 +124,14 @@ export class RunMatcher {
     if (open === undefined) return;
     open.isReleased = true;
     const { steps, submittedAt } = open.cell;
-    const waitedMs = startedAt - submittedAt - steps[STEP.gateway]!;
-    steps[STEP.queue] = waitedMs > START_SLACK_MS ? waitedMs : 0;
-    steps[STEP.state_read] = stateReadMs;
-    steps[STEP.election] = electionMs;
-    steps[STEP.device_load] = deviceLoadMs;
-    steps[STEP.run] = runMs;
-    steps[STEP.device_unload] = deviceUnloadMs;
-    steps[STEP.state_commit] = stateCommitMs;
+    const waitedMs = startedAt - submittedAt - steps[CELL_STEP_INDEX.gateway]!;
+    steps[CELL_STEP_INDEX.queue] = waitedMs > START_SLACK_MS ? waitedMs : 0;
+    steps[CELL_STEP_INDEX.state_read] = stateReadMs;
+    steps[CELL_STEP_INDEX.election] = electionMs;
+    steps[CELL_STEP_INDEX.device_load] = deviceLoadMs;
+    steps[CELL_STEP_INDEX.run] = runMs;
+    steps[CELL_STEP_INDEX.device_unload] = deviceUnloadMs;
+    steps[CELL_STEP_INDEX.state_commit] = stateCommitMs;
   }
 
   /** Finds the cell that most likely began to run in this execution slot at `startedAt`. */
@@ -186,8 +187,8 @@ export class RunMatcher {
    */
   #abort(open: Open, step: number, reason: string, at: number): void {
     const { steps, submittedAt } = open.cell;
-    steps.fill(0, STEP.gateway + 1);
-    steps[step] = at - submittedAt - steps[STEP.gateway]!;
+    steps.fill(0, CELL_STEP_INDEX.gateway + 1);
+    steps[step] = at - submittedAt - steps[CELL_STEP_INDEX.gateway]!;
     this.#answer(open, 'aborted', reason, at);
   }
 

@@ -1,13 +1,13 @@
-import { hasCuda, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
+import { hasCudaStarted, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import { chargeProcess } from '../state/share.ts';
-import type { State } from '../state/state.ts';
+import type { SchedulerState } from '../state/state.ts';
+import { chargeProcess } from '../state/user-share.ts';
 
 /**
  * The thousandths of a GPU that a process is charged for shared GPUs. Each GPU is split equally
  * among the processes that work on it, also between cells. The charge is 0 until CUDA has started.
  */
-export function sharedGpuMillis(state: State, host: Host, proc: TrackedProcess): number {
+export function sharedGpuMillis(state: SchedulerState, host: Host, proc: TrackedProcess): number {
   // A cell has all of a GPU that cannot be shared, whether it uses it or not.
   if (proc.claim !== undefined && !isShareable(host.gpus[proc.cards[0]!])) return 1000;
   if (!isAtWork(state, proc)) return 0;
@@ -21,15 +21,15 @@ export function sharedGpuMillis(state: State, host: Host, proc: TrackedProcess):
   return gpuMillis;
 }
 
-function isAtWork({ executions, sessions }: State, proc: TrackedProcess): boolean {
-  if (proc.claim !== undefined) return hasCuda(proc);
+function isAtWork({ executions, sessions }: SchedulerState, proc: TrackedProcess): boolean {
+  if (proc.claim !== undefined) return hasCudaStarted(proc);
   if (proc.isWorking !== true || !isOnGpu(proc)) return false;
   // A cell with whole GPUs is already charged for them.
   return (executions.slots[sessions[proc.session]!.active]?.devices ?? 0) === 0;
 }
 
 /** Updates what the host's shared GPUs add to their users' fair-share usage. */
-export function chargeSharers(state: State, host: Host): void {
+export function chargeSharedGpuUsers(state: SchedulerState, host: Host): void {
   for (const proc of host.processes) {
     if (!proc.charged && proc.claim === undefined && !proc.isWorking) continue;
     const session = state.sessions[proc.session]!;

@@ -1,13 +1,13 @@
 import type { Execution } from './execution.ts';
 import type { Session } from './session.ts';
-import { type Share, userOf } from './share.ts';
+import { fairShareUserOf, type UserShare } from './user-share.ts';
 
 /**
  * Tracks which users have a cell in progress and which of those cells are not running, so that
  * fair-share ranking need not visit running cells. The data is rebuilt when a snapshot is restored,
  * so no result may depend on the order of insertion.
  */
-export class Contenders {
+export class ContendingUsers {
   /** each kernel's current cell, unless that cell is in the state `running` or `suspending` */
   readonly notRunning = new Set<Execution>();
   private readonly cellsByUser = new Map<number, number>();
@@ -16,22 +16,22 @@ export class Contenders {
    * would accumulate rounding errors.
    */
   private readonly usersByWeight = new Map<number, number>();
-  private readonly shares: ReadonlyMap<number, Share>;
+  private readonly shares: ReadonlyMap<number, UserShare>;
 
-  constructor(shares: ReadonlyMap<number, Share>) {
+  constructor(shares: ReadonlyMap<number, UserShare>) {
     this.shares = shares;
   }
 
   /** Registers a cell that has become its kernel's current cell, and counts its user as active. */
   add(session: Session, execution: Execution): void {
-    const user = userOf(session);
+    const user = fairShareUserOf(session);
     if (execution.state !== 'running' && execution.state !== 'suspending')
       this.notRunning.add(execution);
     if (count(this.cellsByUser, user, 1) === 1) count(this.usersByWeight, this.weightOf(user), 1);
   }
 
   remove(session: Session, execution: Execution): void {
-    const user = userOf(session);
+    const user = fairShareUserOf(session);
     this.notRunning.delete(execution);
     if (count(this.cellsByUser, user, -1) === 0) count(this.usersByWeight, this.weightOf(user), -1);
   }

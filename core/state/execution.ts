@@ -1,18 +1,20 @@
 import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
 import { assert } from '../errors.ts';
-import type { JobFacts } from '../job-facts.ts';
-import type { Reason } from '../reasons.ts';
-import type { MemoryClaim, Repeat } from './gpu.ts';
-import type { Lease } from './host.ts';
-import type { Nomination, Wait } from './plan.ts';
-import { type ResourceVector, ZERO } from './resources.ts';
-import type { Turn } from './share.ts';
+import type { JobMetadata } from '../job-metadata.ts';
+import type { DelayReason } from '../reasons.ts';
+import type { MemoryClaim, RerunCause } from './gpu.ts';
+import type { DeviceLease } from './host.ts';
+import type { CellWait, Nomination } from './plan.ts';
+import { type ResourceVector, ZERO_RESOURCES } from './resources.ts';
+import type { FairShareState } from './user-share.ts';
 
 /** Names of the steps that `Execution.steps` times, in the order of the columns of cells.csv. */
-export const STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;
-/** Maps the name of each timed phase of a cell, such as `queue`, to its index in `STEPS`. */
-export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])) as {
-  readonly [K in (typeof STEPS)[number]]: number;
+export const CELL_STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;
+/** Maps the name of each timed phase of a cell, such as `queue`, to its index in `CELL_STEPS`. */
+export const CELL_STEP_INDEX = Object.fromEntries(
+  CELL_STEPS.map((step, index) => [step, index]),
+) as {
+  readonly [K in (typeof CELL_STEPS)[number]]: number;
 };
 
 /**
@@ -27,7 +29,7 @@ export const STEP = Object.fromEntries(STEPS.map((step, index) => [step, index])
  * - `replying`: the GPUs are free and the reply is on its way
  * - `done`: answered
  */
-export type ExecutionState =
+export type ExecutionStage =
   | 'new'
   | 'kernel-wait'
   | 'gpu-wait'
@@ -40,16 +42,16 @@ export type ExecutionState =
   | 'done';
 
 /** The resources and container that an execution holds on one host. */
-export interface Part extends Lease {
+export interface HostAllocation extends DeviceLease {
   readonly host: number;
   readonly need: Readonly<ResourceVector>;
   container: number;
 }
 
 /** What matters only for a cell that may share a GPU. */
-export interface Sharing {
+export interface GpuSharingState {
   /** see `CellSubmitted` */
-  repeat: Repeat | undefined;
+  repeat: RerunCause | undefined;
   readonly sweep: string | undefined;
   readonly leavesGpu?: true | undefined;
   /** the sessions on its GPU, as a policy's own `giveWay` sorted them when the cell started */
@@ -60,14 +62,14 @@ export interface Sharing {
  * The scheduler's record of one submitted cell, from its submission to its reply. Plain data. After
  * the reply, the object is reused for another cell.
  */
-export interface Execution extends Lease {
+export interface Execution extends DeviceLease {
   /** index in `ExecutionTable.slots`; effects and events call this number `execution` */
   readonly slot: number;
   /** unique id, higher for later arrivals; breaks ties in the wait queue */
   id: number;
   session: number;
   cell: number;
-  state: ExecutionState;
+  state: ExecutionStage;
   /**
    * Id of the cell's current run, or 0 if there is none. An event that reports on a run with
    * another id is outdated, and the scheduler ignores the event.
@@ -82,11 +84,11 @@ export interface Execution extends Lease {
    * behind the previous one
    */
   idleMs: number;
-  /** time in ms that the cell has spent in each step so far, in the order of `STEPS` */
+  /** time in ms that the cell has spent in each step so far, in the order of `CELL_STEPS` */
   readonly steps: number[];
   /**
    * the phase, such as queueing, that the cell has been in since `stepSince`, as an index in
-   * `STEPS`
+   * `CELL_STEPS`
    */
   step: number;
   stepSince: number;
@@ -102,7 +104,7 @@ export interface Execution extends Lease {
   ranOn: number;
   replica: number;
   container: number;
-  reason: Reason;
+  reason: DelayReason;
   immediate: boolean;
   reused: boolean;
   /**
@@ -147,26 +149,26 @@ export interface Execution extends Lease {
    * Set for a gang, a job with more GPUs than any host has: the parts of its latest attempt. `host`
    * and `container` are then those of the first part.
    */
-  parts: readonly Part[] | undefined;
-  job: JobFacts | undefined;
+  parts: readonly HostAllocation[] | undefined;
+  job: JobMetadata | undefined;
   /**
    * The cell's queue rank and suspension state. Set under fair sharing, and for a suspended cell
    * that was taken over from an earlier scheduler.
    */
-  turn: Turn | undefined;
+  turn: FairShareState | undefined;
   /** undefined if the cell must have its GPUs to itself; see `sharesGpu` */
-  sharing: Sharing | undefined;
+  sharing: GpuSharingState | undefined;
   /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
   claim: MemoryClaim | undefined;
   /** why the planner last let the cell wait; undefined once it has had a plan */
-  wait: Wait | undefined;
+  wait: CellWait | undefined;
   nomination: Nomination | undefined;
 }
 
 /**
  * The execution's allocation on each of its hosts. A single-host execution is its own only part.
  */
-export function partsOf(execution: Execution): readonly Part[] {
+export function hostAllocationsOf(execution: Execution): readonly HostAllocation[] {
   return execution.parts ?? [execution];
 }
 
@@ -189,13 +191,13 @@ export function newExecution(slot: number): Execution {
     cell: -1,
     state: 'done',
     ticket: 0,
-    need: ZERO,
+    need: ZERO_RESOURCES,
     gpuType: '',
     submittedAt: 0,
     expectedMs: -1,
     idleMs: 0,
-    steps: STEPS.map(() => 0),
-    step: STEP.queue,
+    steps: CELL_STEPS.map(() => 0),
+    step: CELL_STEP_INDEX.queue,
     stepSince: 0,
     attempt: 0,
     suspensions: 0,
@@ -300,34 +302,34 @@ export function freeExecution(table: ExecutionTable, execution: Execution): void
 
 /**
  * Adds the time up to `at` to the cell's current phase (such as queueing), and starts timing the
- * phase `step`, an index in `STEPS`.
+ * phase `step`, an index in `CELL_STEPS`.
  */
 export function enterStep(execution: Execution, step: number, at: number): void {
   execution.steps[execution.step]! += at - execution.stepSince;
   execution.stepSince = at;
   // After a cell's first suspension, all its waiting counts as time in suspension.
-  execution.step = execution.started ? STEP.suspended : step;
+  execution.step = execution.started ? CELL_STEP_INDEX.suspended : step;
 }
 
 /** Time in ms from a cell's submission until its code started, including runs lost to faults. */
-export function delayOf(execution: { readonly steps: readonly number[] }): number {
+export function startDelayMs(execution: { readonly steps: readonly number[] }): number {
   let sum = 0;
   for (let step = 0; step < DELAY_STEPS.length; step++) sum += execution.steps[step]!;
   return sum;
 }
 
 /** Whether the cell began without GPUs, called CUDA, and has not been suspended for others. */
-export function isLeasedLate({ reason }: Execution): boolean {
+export function gotGpusMidRun({ reason }: Execution): boolean {
   return reason === 'needed-gpus';
 }
 
 /** Whether the cell waits because the policy's `gpu` has said so. */
-export function isDeferred({ wait }: Execution): boolean {
+export function isDeferredByPolicy({ wait }: Execution): boolean {
   return wait?.reason === 'policy';
 }
 
 /** Total time, in ms, for which the cell has been paused during its current run. */
-export function stoodStillMs({ turn }: Execution, now: number): number {
+export function totalSuspendedMs({ turn }: Execution, now: number): number {
   if (turn === undefined) return 0;
   return turn.suspendedMs + (turn.pause === undefined ? 0 : now - turn.pause.since);
 }
@@ -337,6 +339,6 @@ export function holdsGpus({ state, need }: Execution): boolean {
 }
 
 /** How long the cell's current run has lasted, without the time for which its code stood still. */
-export function servedMs({ now }: { readonly now: number }, execution: Execution): number {
-  return now - execution.executedAt - stoodStillMs(execution, now);
+export function activeRunMs({ now }: { readonly now: number }, execution: Execution): number {
+  return now - execution.executedAt - totalSuspendedMs(execution, now);
 }

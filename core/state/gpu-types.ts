@@ -1,7 +1,7 @@
 import type { HostType } from '../config/options.ts';
 import type { Execution } from './execution.ts';
 import { countBits, type Host } from './host.ts';
-import type { State } from './state.ts';
+import type { SchedulerState } from './state.ts';
 
 /**
  * Matches the `gpuType` of a session or cell with GPUs. In the simulator it is a label, which must
@@ -25,7 +25,7 @@ function minMbOf(word: string): number | undefined {
 }
 
 /** Rewrites a GPU size such as "40 GB", as host lists show it, to the single word "40GB". */
-export function withJoinedSizes(text: string): string {
+export function normalizeGpuSizes(text: string): string {
   return text.replaceAll(/(\d) ([GM]i?B)\b/gi, '$1$2');
 }
 
@@ -46,8 +46,8 @@ function isNamed(model: string, word: string): boolean {
 /** The bit set of the GPUs for which every word of `gpuType` holds. */
 export function matchingGpus(gpus: Gpus, gpuType: string): number {
   const { gpuModels = [], gpuSizesMb = [], gpuLabel = '' } = gpus;
-  const labels = withJoinedSizes(gpuLabel).split(' ');
-  const words = withJoinedSizes(gpuType)
+  const labels = normalizeGpuSizes(gpuLabel).split(' ');
+  const words = normalizeGpuSizes(gpuType)
     .split(' ')
     .filter((word) => word !== '' && !labels.includes(word));
   let matching = 0;
@@ -77,7 +77,7 @@ export function hasGpuType(
 
 /** Whether the host has the type of GPU that a session or cell asks for. */
 export function isOfGpuType(
-  state: State,
+  state: SchedulerState,
   host: Host,
   { gpuType, need }: Pick<Execution, 'gpuType' | 'need'>,
 ): boolean {
@@ -88,7 +88,7 @@ export function isOfGpuType(
 }
 
 /** The bit set of the host's GPUs that the cell may get. */
-export function allowedGpus(state: State, host: Host, cell: Execution): number {
+export function allowedGpus(state: SchedulerState, host: Host, cell: Execution): number {
   if (cell.gpuType === '' || state.site === undefined || cell.need.gpuMillis === 0) return ANY_GPU;
   if (!isOfGpuType(state, host, cell)) return 0;
   const type = state.hostTypes[host.type]!;
@@ -97,19 +97,24 @@ export function allowedGpus(state: State, host: Host, cell: Execution): number {
 }
 
 /** Whether enough of the GPUs in the bit set `free` have the type that the cell asks for. */
-export function hasAllowedGpus(state: State, host: Host, cell: Execution, free: number): boolean {
+export function hasAllowedGpus(
+  state: SchedulerState,
+  host: Host,
+  cell: Execution,
+  free: number,
+): boolean {
   const allowed = allowedGpus(state, host, cell);
   return allowed === ANY_GPU || countBits(allowed & free) * 1000 >= cell.need.gpuMillis;
 }
 
 /** Combines several requests for a GPU type or size into one that requires all of them. */
-export function allGpuTypes(...gpuTypes: readonly (string | undefined)[]): string {
+export function combineGpuTypes(...gpuTypes: readonly (string | undefined)[]): string {
   return gpuTypes.filter(Boolean).join(' ');
 }
 
 /** A `gpuType` in words that follow "GPU", such as "of type A100 with at least 40 GB". */
 export function gpuTypeText(gpuType: string): string {
-  const words = [...new Set(withJoinedSizes(gpuType).split(' '))];
+  const words = [...new Set(normalizeGpuSizes(gpuType).split(' '))];
   const name = words.filter((word) => !SIZE.test(word)).join(' ');
   const sizes = words.filter((word) => SIZE.test(word));
   const [largest = ''] = sizes.sort((a, b) => minMbOf(b)! - minMbOf(a)!);

@@ -14,12 +14,12 @@ export interface GpuMemory {
 }
 
 /** The scheduler's record of a GPU that cells can share. Plain data. */
-export interface Gpu extends GpuMemory {
+export interface SharedGpuRecord extends GpuMemory {
   /** the number of cells that share it now; while there are any, it counts as one allocated GPU */
   cells: number;
 }
 
-export function newGpu(memoryMb: number): Gpu {
+export function newGpu(memoryMb: number): SharedGpuRecord {
   return { memoryMb, outsideMb: 0, isExclusive: false, cells: 0 };
 }
 
@@ -47,7 +47,7 @@ export interface MemoryClaim {
  * Why a cell is run again: it `failed` after using CUDA, or it is known to have `lacked-memory`.
  * Either way it gets a turn with all of a GPU.
  */
-export type Repeat = 'failed' | 'lacked-memory';
+export type RerunCause = 'failed' | 'lacked-memory';
 
 /**
  * - `unbound`: CUDA is not known to have started; `cards` lists the GPUs of the latest lease
@@ -56,11 +56,11 @@ export type Repeat = 'failed' | 'lacked-memory';
  * - `stuck`: resident, and its host reports that it can be neither parked nor restarted
  * - `parked`: its GPU state is in host memory
  */
-export type ProcessState = 'unbound' | 'ended' | 'resident' | 'stuck' | 'parked';
+export type GpuProcessState = 'unbound' | 'ended' | 'resident' | 'stuck' | 'parked';
 
 /** A kernel's process that uses GPUs, and keeps their memory between cells. */
 export interface GpuProcess {
-  state: ProcessState;
+  state: GpuProcessState;
   /** the process's GPUs, in the order in which it sees them */
   cards: readonly number[];
   /** a cell is in progress in the process, which therefore must not be ended */
@@ -69,7 +69,7 @@ export interface GpuProcess {
   claim: MemoryClaim | undefined;
   /** the process's memory on all its GPUs, including CUDA contexts */
   keptMb: number;
-  /** see `KeptGpus` */
+  /** see `IdleGpuState` */
   cacheMb?: number | undefined;
   keepLevel?: number | undefined;
   canPark: boolean;
@@ -86,7 +86,7 @@ export function isOnGpu({ state }: GpuProcess): boolean {
 }
 
 /** Whether CUDA has started in the process, which binds the process to its GPUs. */
-export function hasCuda(proc: GpuProcess | undefined): boolean {
+export function hasCudaStarted(proc: GpuProcess | undefined): boolean {
   return proc !== undefined && proc.state !== 'unbound' && proc.state !== 'ended';
 }
 
@@ -113,7 +113,7 @@ export interface TrackedProcess extends GpuProcess {
   usedAt?: number;
   /** how long that cell ran */
   ranMs?: number;
-  /** see `KeptGpus` */
+  /** see `IdleGpuState` */
   isWorking?: true | undefined;
   /** thousandths of a GPU that its work on a shared GPU now adds to its user's usage */
   charged?: number;
@@ -126,7 +126,7 @@ export interface TrackedProcess extends GpuProcess {
 }
 
 /** How full a host is of notebooks in use. */
-export interface Crowd {
+export interface HostCrowding {
   /** the process of median size */
   readonly typical: TrackedProcess;
   /** the most memory that any one GPU has uncommitted */
@@ -140,21 +140,21 @@ export interface Crowd {
 }
 
 /** Ids in a bit set of devices. */
-export function devicesIn(bits: number): number[] {
+export function deviceIdsInBits(bits: number): number[] {
   const devices: number[] = [];
   for (let rest = bits; rest !== 0; rest &= rest - 1) devices.push(31 - Math.clz32(rest & -rest));
   return devices;
 }
 
 /** The first `count` of these devices, as a bit set. */
-export function bitsOf(devices: readonly number[], count = devices.length): number {
+export function deviceBitsOf(devices: readonly number[], count = devices.length): number {
   let bits = 0;
   for (let at = 0; at < count && at < devices.length; at++) bits |= 1 << devices[at]!;
   return bits;
 }
 
 /** Finds the host's record of the GPU-using process in this container, if there is one. */
-export function processIn(
+export function processInContainer(
   { processes }: { readonly processes: readonly TrackedProcess[] },
   container: number,
 ): TrackedProcess | undefined {
@@ -170,7 +170,7 @@ export interface GpuOccupancy<P = GpuProcess> {
 }
 
 /** The memory of a GPU that a process should find, including what it holds there. */
-export interface Demand {
+export interface GpuMemoryDemand {
   /** idle neighbours are trimmed and parked for this much */
   readonly wantedMb: number;
   /** idle neighbours are ended for this much, and running ones are waited for */

@@ -1,7 +1,13 @@
 import type { HostType } from '../config/options.ts';
 import { assert } from '../errors.ts';
-import type { Gpu, TrackedProcess } from './gpu.ts';
-import { addInto, copyVector, type ResourceVector, subtractFrom, vector } from './resources.ts';
+import type { SharedGpuRecord, TrackedProcess } from './gpu.ts';
+import {
+  addInto,
+  copyVector,
+  type ResourceVector,
+  resourceVector,
+  subtractFrom,
+} from './resources.ts';
 
 /**
  * Maximum number of GPUs per host that can be tracked individually, as bits of a 32-bit integer.
@@ -12,7 +18,7 @@ export const MAX_DEVICES = 31;
  * The stages of a host's life: booting (`pending`), in service (`up`), being emptied (`draining`),
  * being returned to its provider (`releasing`), and out of the cluster (`gone`).
  */
-export type HostState = 'pending' | 'up' | 'draining' | 'releasing' | 'gone';
+export type HostLifecycleState = 'pending' | 'up' | 'draining' | 'releasing' | 'gone';
 
 interface FailedStarts {
   count: number;
@@ -31,12 +37,12 @@ export interface Host {
   requestedType?: number;
   /** The host belongs to the site, so the autoscaler never releases it. */
   isOwn?: true;
-  state: HostState;
+  state: HostLifecycleState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
-  /** set while the host reaches the gateway but not other hosts; see `HostApart` */
+  /** set while the host reaches the gateway but not other hosts; see `HostPartitioned` */
   isApart?: true | undefined;
-  /** the container starts that have failed since the last one succeeded; see hosts/failing.ts */
+  /** the container starts that have failed since the last one succeeded; see hosts/start-failures.ts */
   failedStarts?: FailedStarts | undefined;
   /**
    * true if an operator ordered this host to be emptied; a failed migration then does not put the
@@ -63,7 +69,7 @@ export interface Host {
   /** bit set of the GPUs that no cell leases, but that a process occupies and cannot free */
   heldDevices: number;
   /** the host's GPUs with their memory; empty unless cells share GPUs */
-  readonly gpus: Gpu[];
+  readonly gpus: SharedGpuRecord[];
   /** see `GpusMeasured` */
   parkableMb?: number | undefined;
   /** when the host's latest `sharing` timer fires */
@@ -124,7 +130,7 @@ export interface Host {
 }
 
 export function newHost(id: number, typeIndex: number, type: HostType, at: number): Host {
-  const spec = vector(type.cpuMillis, type.memoryMb, type.gpus * 1000, type.vramMb);
+  const spec = resourceVector(type.cpuMillis, type.memoryMb, type.gpus * 1000, type.vramMb);
   return {
     id,
     type: typeIndex,
@@ -134,8 +140,8 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     drainOrdered: false,
     spec,
     idle: copyVector(spec),
-    allocated: vector(0, 0, 0, 0),
-    subscribed: vector(0, 0, 0, 0),
+    allocated: resourceVector(0, 0, 0, 0),
+    subscribed: resourceVector(0, 0, 0, 0),
     // Shift instead of using `**`, whose float result would make V8 box this field in every host.
     freeDevices: type.gpus > MAX_DEVICES ? 0 : ~(-1 << type.gpus),
     excludedDevices: 0,
@@ -154,7 +160,7 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     poolClass: 0,
     reservedFor: -1,
     reservedForSession: -1,
-    nominated: vector(0, 0, 0, 0),
+    nominated: resourceVector(0, 0, 0, 0),
     leaf: -1,
     requestedAt: at,
     upAt: -1,
@@ -176,7 +182,7 @@ export type Allocations = Pick<
 >;
 
 /** The GPU devices that an execution or replica holds on a host, if device ids are tracked. */
-export interface Lease {
+export interface DeviceLease {
   /** bit set of the GPUs that are leased as a whole */
   devices: number;
   /** id of the GPU of which a fraction is leased; -1 for none */
@@ -184,7 +190,7 @@ export interface Lease {
 }
 
 /** Every device that `lease` uses, whole or a share, as a bit set. */
-export function devicesOf({ devices, sharedDevice }: Lease): number {
+export function devicesOf({ devices, sharedDevice }: DeviceLease): number {
   return sharedDevice === -1 ? devices : devices | (1 << sharedDevice);
 }
 
@@ -214,7 +220,7 @@ export function wholeIdleGpus(host: Host): number {
  * Whether the host's individual GPUs can hold a request of `gpuMillis`. A fraction needs room on a
  * single GPU; a request for one GPU or more needs entirely free GPUs.
  */
-export function devicesServe(host: Allocations, gpuMillis: number): boolean {
+export function devicesCanHold(host: Allocations, gpuMillis: number): boolean {
   if (gpuMillis === 0) return true;
   if (gpuMillis >= 1000) return countBits(host.freeDevices) * 1000 >= gpuMillis;
   return host.freeDevices !== 0 || bestSharedDevice(host, gpuMillis) !== -1;
@@ -262,7 +268,7 @@ function lowestOf(devices: number): number {
  * Takes GPUs from the host and records them in `lease`. `wanted` is a bit set of specific GPUs to
  * take, or 0 for any.
  */
-function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number): void {
+function takeDevices(host: Host, gpuMillis: number, lease: DeviceLease, wanted: number): void {
   lease.devices = 0;
   lease.sharedDevice = -1;
   if (gpuMillis === 0) return;
@@ -286,7 +292,7 @@ function takeDevices(host: Host, gpuMillis: number, lease: Lease, wanted: number
   lease.devices = taken;
 }
 
-function returnDevices(host: Allocations, gpuMillis: number, lease: Lease): void {
+function returnDevices(host: Allocations, gpuMillis: number, lease: DeviceLease): void {
   if (lease.sharedDevice !== -1) {
     const device = lease.sharedDevice;
     host.sharedMillis[device]! -= gpuMillis;
@@ -305,7 +311,7 @@ function returnDevices(host: Allocations, gpuMillis: number, lease: Lease): void
 export function allocateOn(
   host: Host,
   need: Readonly<ResourceVector>,
-  lease: Lease,
+  lease: DeviceLease,
   deviceIds: boolean,
   wanted = 0,
 ): void {
@@ -319,7 +325,7 @@ export function allocateOn(
 export function releaseOn(
   host: Allocations,
   need: Readonly<ResourceVector>,
-  lease: Lease,
+  lease: DeviceLease,
   deviceIds: boolean,
 ): void {
   addInto(host.idle, need);
@@ -357,7 +363,7 @@ export function excludedGpuMillis(host: Host): number {
  * Updates the host's GPU-time accounting when a cell takes GPUs or, if `gpuMillis` is negative,
  * gives them back.
  */
-export function countBound(host: Host, gpuMillis: number, at: number): void {
+export function accountBoundGpus(host: Host, gpuMillis: number, at: number): void {
   host.boundGpuMs += host.boundGpuMillis * (at - host.boundSince);
   host.boundSince = at;
   host.boundGpuMillis += gpuMillis;

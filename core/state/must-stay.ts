@@ -1,11 +1,11 @@
 import type { Session } from './session.ts';
-import type { State } from './state.ts';
+import type { SchedulerState } from './state.ts';
 
 /**
  * Whether nothing may take the kernel away from the replica that ran its latest cell, because
  * values would be lost. Its cells then run on that replica even while the host is draining.
  */
-export function mustStay(state: State, session: Session): boolean {
+export function mustStayOnReplica(state: SchedulerState, session: Session): boolean {
   if (session.stays === 'required') return true;
   if (session.stays !== 'tied') return false;
   const last = session.replicas[session.lastReplica];

@@ -16,7 +16,7 @@ export interface PlacementRequest {
 }
 
 /** The hosts among which a placement chooses. */
-export interface Hosts {
+export interface PlacementHosts {
   readonly config: { readonly seed: number };
   readonly hosts: readonly Host[];
   /** ids of the hosts that are up */
@@ -29,7 +29,7 @@ export interface Hosts {
 }
 
 /** A strategy for choosing among the hosts that match a request. Must be pure. */
-export interface Placement {
+export interface PlacementStrategy {
   readonly name: string;
   readonly summary: string;
   /** the order in which `choose` searches hosts if the placement allocates no GPUs */
@@ -41,5 +41,5 @@ export interface Placement {
    * execution, and leaves the pool when it is idle again.
    */
   readonly poolOf?: (gpuMillis: number) => number;
-  readonly choose: (hosts: Hosts, request: PlacementRequest) => Host | undefined;
+  readonly choose: (hosts: PlacementHosts, request: PlacementRequest) => Host | undefined;
 }

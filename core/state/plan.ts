@@ -3,7 +3,7 @@ import type { MemoryClaim } from './gpu.ts';
 /** The planner's answers. Plain data. */
 
 /** Where a cell can run now. */
-export interface Plan {
+export interface CellPlan {
   readonly kind: 'plan';
   readonly host: number;
   /** the replica that runs the cell; -1 if one must migrate to the host first */
@@ -22,7 +22,7 @@ export interface Plan {
 }
 
 /** The rule that keeps a cell from starting. `wait-text.ts` has the message for each cause. */
-export type Cause =
+export type PlannerWaitCause =
   /** no host that the cell can use has enough idle GPUs */
   | 'no-gpus'
   /** the cell is suspended, and its host cannot resume it yet */
@@ -48,19 +48,19 @@ export type Cause =
   | 'stuck'
   | 'busy'
   | 'just-used'
-  /** admission control holds the cell back, because the host is full; see `overflowAt` */
+  /** admission control holds the cell back, because the host is full; see `admissionAt` */
   | 'crowded'
   /** the job may not yet join its user's other jobs on the GPU; see `sweepReadyAt` */
   | 'sweep-unmeasured'
   | 'sweep-full'
-  /** the notebook may not move to another GPU yet; see `leaveAt` */
+  /** the notebook may not move to another GPU yet; see `earliestMoveAt` */
   | 'before-move';
 
 /**
  * The reasons why a running cell is not suspended for a waiting cell, ordered from the
  * shortest-lived reason to the longest-lived.
  */
-export const OBJECTIONS = [
+export const PREEMPTION_OBJECTIONS = [
   'under-way',
   'time-slice',
   'slow-to-park',
@@ -77,10 +77,10 @@ export const OBJECTIONS = [
   'unparkable',
   'no-turns',
 ] as const;
-export type Objection = (typeof OBJECTIONS)[number];
+export type PreemptionObjection = (typeof PREEMPTION_OBJECTIONS)[number];
 
 /** How much memory a waiting cell needs on a shared GPU, and how much is available. */
-export interface Shortage {
+export interface GpuMemoryShortage {
   readonly host: number;
   readonly gpu: number;
   /** the total memory that the cell needs, including memory that its process already holds there */
@@ -96,7 +96,7 @@ export interface Shortage {
  * Why a cell cannot run now. `reason` tells the scheduler what to try next, and `cause` selects the
  * message for users.
  */
-export type Wait = { readonly kind: 'wait'; readonly cause: Cause } & (
+export type CellWait = { readonly kind: 'wait'; readonly cause: PlannerWaitCause } & (
   | {
       /**
        * `own-gpus`: the cell waits for the GPUs or the replica that already hold its kernel's state
@@ -106,7 +106,7 @@ export type Wait = { readonly kind: 'wait'; readonly cause: Cause } & (
   /** No GPU that the cell could share has room, or making room costs more than waiting. */
   | {
       readonly reason: 'memory';
-      readonly shortage: Shortage;
+      readonly shortage: GpuMemoryShortage;
       readonly plannedAt: number;
       /** bit set of the GPUs on which freed memory would help */
       readonly gpus: number;
@@ -120,9 +120,9 @@ export type Wait = { readonly kind: 'wait'; readonly cause: Cause } & (
  * suspended for the waiting cell.
  */
 export interface WaitReport {
-  readonly cause: Cause;
-  readonly shortage?: Shortage | undefined;
-  readonly objection?: Objection | undefined;
+  readonly cause: PlannerWaitCause;
+  readonly shortage?: GpuMemoryShortage | undefined;
+  readonly objection?: PreemptionObjection | undefined;
   /** the cell waits for the GPUs that its kernel's process uses, and another cell runs on them */
   readonly awaitsOwnGpus?: boolean;
   /** the cell cannot use other GPUs, because its kernel's process cannot be moved */
@@ -131,7 +131,7 @@ export interface WaitReport {
 
 /** A waiting cell's reservation of GPUs: the plan that holds once its victims have left. */
 export interface Nomination {
-  readonly plan: Plan;
+  readonly plan: CellPlan;
   /** the tickets of the running cells that are in the way */
   readonly victims: readonly number[];
   /** bit set of the reserved GPUs: the plan's and the victims' */
@@ -143,11 +143,11 @@ export interface Nomination {
   readonly isDue: boolean;
 }
 
-export const WAIT = {
+export const CELL_WAITS = {
   noGpus: { kind: 'wait', reason: 'no-gpus', cause: 'no-gpus' },
   ownGpus: { kind: 'wait', reason: 'own-gpus', cause: 'no-gpus' },
   ownGpusTaken: { kind: 'wait', reason: 'paused', cause: 'no-gpus' },
   paused: { kind: 'wait', reason: 'paused', cause: 'paused' },
   quota: { kind: 'wait', reason: 'paused', cause: 'quota' },
   policy: { kind: 'wait', reason: 'policy', cause: 'policy' },
-} as const satisfies Record<string, Wait>;
+} as const satisfies Record<string, CellWait>;

@@ -10,7 +10,7 @@ export interface ResourceVector {
   vramMb: number;
 }
 
-export function vector(
+export function resourceVector(
   cpuMillis: number,
   memoryMb: number,
   gpuMillis: number,
@@ -32,10 +32,10 @@ function unboxed(value: number): number {
   return (value | 0) === value ? value | 0 : value;
 }
 
-export const ZERO: Readonly<ResourceVector> = Object.freeze(vector(0, 0, 0, 0));
+export const ZERO_RESOURCES: Readonly<ResourceVector> = Object.freeze(resourceVector(0, 0, 0, 0));
 
 export function copyVector(v: Readonly<ResourceVector>): ResourceVector {
-  return vector(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
+  return resourceVector(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
 }
 
 /** Adds `v` to `into`, in place. */
@@ -66,7 +66,7 @@ export function fitsIn(need: Readonly<ResourceVector>, have: Readonly<ResourceVe
 
 /** The smallest vector that both `a` and `b` fit in. */
 export function maxOf(a: Readonly<ResourceVector>, b: Readonly<ResourceVector>): ResourceVector {
-  return vector(
+  return resourceVector(
     Math.max(a.cpuMillis, b.cpuMillis),
     Math.max(a.memoryMb, b.memoryMb),
     Math.max(a.gpuMillis, b.gpuMillis),
@@ -93,5 +93,5 @@ export function isNonNegative(v: Readonly<ResourceVector>): boolean {
  */
 export function vectorForGpus(gpuMillis: number): ResourceVector {
   const share = Math.max(1000, gpuMillis);
-  return vector(4 * share, 16 * share, gpuMillis, 16 * gpuMillis);
+  return resourceVector(4 * share, 16 * share, gpuMillis, 16 * gpuMillis);
 }

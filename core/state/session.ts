@@ -1,5 +1,5 @@
-import type { Reason } from '../reasons.ts';
-import type { Lease } from './host.ts';
+import type { DelayReason } from '../reasons.ts';
+import type { DeviceLease } from './host.ts';
 import type { ResourceVector } from './resources.ts';
 
 export type ReplicaState = 'missing' | 'starting' | 'joining' | 'recovering' | 'ready';
@@ -9,7 +9,7 @@ export type ReplicaState = 'missing' | 'starting' | 'joining' | 'recovering' | '
  * `missing` replica has no container and waits for a host. A `recovering` replica votes in the Raft
  * log, but its process is down.
  */
-export interface Replica extends Lease {
+export interface KernelReplicaSlot extends DeviceLease {
   container: number;
   host: number;
   state: ReplicaState;
@@ -25,7 +25,7 @@ export interface Migration {
 }
 
 /** A host that failed to start a container of the session, and has started none since. */
-export interface Avoided {
+export interface AvoidedHost {
   readonly host: number;
   failures: number;
   until: number;
@@ -42,10 +42,10 @@ interface PeakRecord {
 }
 
 /** What the scheduler has observed of a notebook's cells on shared GPUs. */
-export interface GpuUse extends PeakRecord {
+export interface ObservedGpuUse extends PeakRecord {
   /** see `neededMbOf`; it outlives the process, and is absent or 0 if unknown */
   neededMb?: number | undefined;
-  /** see `KeptGpus`; absent until a host has measured it */
+  /** see `IdleGpuState`; absent until a host has measured it */
   load?: number | undefined;
   lastRunMs: number;
   /** the run time of the shorter of its last two cells */
@@ -71,7 +71,7 @@ export interface Session {
    * its replicas are on hosts or wait for hosts.
    */
   kernel: 'idle' | 'placed';
-  replicas: Replica[];
+  replicas: KernelReplicaSlot[];
   /** number of replicas that the kernel should have while it is placed */
   replicaCount: number;
   migrations: Migration[];
@@ -99,12 +99,12 @@ export interface Session {
    * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`)
    */
   stays?: 'preferred' | 'tied' | 'required' | undefined;
-  /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
+  /** the kernel must not be placed (see `KernelUnreachable`); only the live system sets this */
   isAway?: boolean;
   /** see `SessionOpened`; only the live system sets this */
   onlyHost?: number;
   /**
-   * the user's limit on GPUs held at once (see `SessionLimited`); only the live system sets this
+   * the user's limit on GPUs held at once (see `GpuQuotaChanged`); only the live system sets this
    */
   quota?: { readonly user: number; readonly gpuMillis: number };
   /**
@@ -135,13 +135,13 @@ export interface Session {
    */
   failedStarts: number;
   /** hosts that failed to start a container: skipped until `until`, and tried last afterwards */
-  avoided: Avoided[];
+  avoided: AvoidedHost[];
   /** why the kernel could not be started, for rejecting its waiting cells; '' otherwise */
-  refused: Reason | '';
+  refused: DelayReason | '';
   /** id of the booting host on which this waiting kernel is expected to be placed; -1 for none */
   nominated: number;
   migrated: number;
-  gpuUse?: GpuUse | undefined;
+  gpuUse?: ObservedGpuUse | undefined;
 }
 
 export function newSession(
@@ -187,7 +187,7 @@ export function newSession(
   };
 }
 
-export function gpuUseOf(session: Session): GpuUse {
+export function gpuUseOf(session: Session): ObservedGpuUse {
   session.gpuUse ??= {
     peakMb: 0,
     earlierPeakMb: 0,
@@ -211,7 +211,7 @@ export function avoidsHosts({ avoided, onlyHost }: Session): boolean {
   return avoided.length > 0 || onlyHost !== undefined;
 }
 
-export function isAvoided(session: Session, host: number, now: number): boolean {
+export function isHostAvoided(session: Session, host: number, now: number): boolean {
   if (session.onlyHost !== undefined && session.onlyHost !== host) return true;
   for (const each of session.avoided) if (each.host === host && now < each.until) return true;
   return false;
@@ -230,13 +230,13 @@ export function votingReplicas(session: Session): number {
 }
 
 /** Whether the kernel can run a cell: a majority of replicas vote, and at least one is ready. */
-export function isUsable(session: Session): boolean {
+export function canKernelRunCell(session: Session): boolean {
   const { length } = session.replicas;
   return readyReplicas(session) > 0 && votingReplicas(session) * 2 > length;
 }
 
 /** Whether the replica could run a cell. `yielded` is a bit set of those that have declined it. */
-export function isAvailable(session: Session, index: number, yielded = 0): boolean {
+export function isReplicaAvailable(session: Session, index: number, yielded = 0): boolean {
   const isReady = session.replicas[index]!.state === 'ready';
   return isReady && !isBeingMoved(session, index) && (yielded & (1 << index)) === 0;
 }

@@ -1,13 +1,13 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
+import type { DirtyMarks } from './dirty-marks.ts';
 import { type Execution, isUnderWay, newExecution } from './execution.ts';
 import type { Host } from './host.ts';
-import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
-import type { Share } from './share.ts';
-import type { PoolEstimate, Scaling, State } from './state.ts';
-import type { Totals } from './totals.ts';
+import type { AutoscalerState, PoolEstimate, SchedulerState } from './state.ts';
+import type { ClusterTotals } from './totals.ts';
+import type { UserShare } from './user-share.ts';
 
 /**
  * Version of the snapshot format. Only this version can be restored: a journal with another one
@@ -16,7 +16,7 @@ import type { Totals } from './totals.ts';
 export const SNAPSHOT_VERSION = 6;
 
 /** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
-export interface Snapshot {
+export interface SchedulerSnapshot {
   readonly version: number;
   readonly policy: string;
   readonly now: number;
@@ -34,24 +34,24 @@ export interface Snapshot {
     readonly nextId: number;
     readonly nextTicket: number;
   };
-  readonly totals: Totals;
-  readonly scaling: Scaling;
+  readonly totals: ClusterTotals;
+  readonly scaling: AutoscalerState;
   readonly pool: PoolEstimate;
   readonly placementQueue: readonly number[];
   readonly policyTimerArmed: boolean;
-  readonly marks: Marks;
+  readonly marks: DirtyMarks;
   readonly inBatch: boolean;
   readonly policyState: PolicyState;
   readonly reservations: number;
   /** present only on a live site */
-  readonly live?: Pick<State, 'site' | 'hostTypes' | 'bounds'>;
+  readonly live?: Pick<SchedulerState, 'site' | 'hostTypes' | 'bounds'>;
   /** the users' fair-share state; present only while users take turns */
-  readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
+  readonly turns?: { readonly shares: readonly UserShare[]; readonly isTimerArmed: boolean };
 }
 
 /** A deep copy of the state; later steps do not change it. */
-export function takeSnapshot(state: State): Snapshot {
-  const snapshot: Snapshot = {
+export function takeSnapshot(state: SchedulerState): SchedulerSnapshot {
+  const snapshot: SchedulerSnapshot = {
     version: SNAPSHOT_VERSION,
     policy: state.policy.name,
     now: state.now,
@@ -81,11 +81,11 @@ export function takeSnapshot(state: State): Snapshot {
       turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
     }),
   };
-  return JSON.parse(JSON.stringify(snapshot)) as Snapshot;
+  return JSON.parse(JSON.stringify(snapshot)) as SchedulerSnapshot;
 }
 
 /** Fills a new scheduler state from a snapshot, and rebuilds the host index and the wait queue. */
-export function restoreState(state: State, source: Snapshot): void {
+export function restoreState(state: SchedulerState, source: SchedulerSnapshot): void {
   if (source.version !== SNAPSHOT_VERSION) {
     throw new NbosError(
       'format-version',
@@ -107,7 +107,7 @@ export function restoreState(state: State, source: Snapshot): void {
       'Restore it under the options with which it was taken.',
     );
   }
-  const copy = JSON.parse(JSON.stringify(source)) as Snapshot;
+  const copy = JSON.parse(JSON.stringify(source)) as SchedulerSnapshot;
   state.now = copy.now;
   Object.assign(state, copy.live);
   state.hosts.push(...copy.hosts);

@@ -1,24 +1,29 @@
 import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
-import type { Effect, FactKind } from '../effects.ts';
-import type { Site } from '../events.ts';
-import { NO_JOB_FACTS } from '../job-facts.ts';
+import type { ReportFactKind, SchedulerEffect } from '../effects.ts';
+import type { LiveSiteInfo } from '../events.ts';
+import { NO_JOB_METADATA } from '../job-metadata.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
-import { Contenders } from './contenders.ts';
-import { type Execution, type ExecutionTable, newExecutionTable, servedMs } from './execution.ts';
-import type { Crowd } from './gpu.ts';
+import { ContendingUsers } from './contenders.ts';
+import { type DirtyMarks, newDirtyMarks } from './dirty-marks.ts';
+import {
+  activeRunMs,
+  type Execution,
+  type ExecutionTable,
+  newExecutionTable,
+} from './execution.ts';
+import type { HostCrowding } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
-import { type Marks, newMarks } from './marks.ts';
-import type { Placement } from './placement.ts';
+import type { MemoryRules } from './memory-rules.ts';
+import type { PlacementStrategy } from './placement.ts';
 import { PlacementQueue } from './placement-queue.ts';
-import type { MemoryRules } from './rules.ts';
 import { RunIndex } from './run-index.ts';
 import type { Session } from './session.ts';
-import type { Share } from './share.ts';
-import { newTotals, type Totals } from './totals.ts';
+import { type ClusterTotals, newTotals } from './totals.ts';
+import type { UserShare } from './user-share.ts';
 import {
   byExpectedTime,
   byFairShare,
@@ -29,7 +34,7 @@ import {
 } from './wait-queue.ts';
 
 /** The autoscaler's state between scaling rounds. Plain data. */
-export interface Scaling {
+export interface AutoscalerState {
   /**
    * the ratio of GPUs that open sessions ask for to GPUs in use, at recent scaling rounds; newest
    * last
@@ -71,18 +76,18 @@ export interface PoolEstimate {
 /**
  * The scheduler's whole state. Records are plain data; the index and queues are rebuilt from them.
  */
-export interface State {
+export interface SchedulerState {
   readonly config: Config;
   readonly policy: Policy;
   readonly policyState: PolicyState;
   readonly policyOptions: PolicyOptions;
-  readonly placement: Placement;
-  readonly memory: MemoryRules<State>;
+  readonly placement: PlacementStrategy;
+  readonly memory: MemoryRules<SchedulerState>;
   /** the configured types, and then those that hosts have described, which are never requested */
   hostTypes: readonly HostType[];
   bounds: HostBounds;
   /** set on a live site */
-  site: Site | undefined;
+  site: LiveSiteInfo | undefined;
   /** whether to emit `fact` effects, which describe the scheduler's decisions for reports */
   readonly facts: boolean;
   /** the cell for which to report why each host refused it; null for none */
@@ -104,7 +109,7 @@ export interface State {
   readonly takesTurns: boolean;
 
   now: number;
-  effects: Effect[];
+  effects: SchedulerEffect[];
 
   readonly hosts: Host[];
   /** ids of the hosts that are up and not draining, in the order in which they entered service */
@@ -122,19 +127,19 @@ export interface State {
    */
   changedSessions: Set<Session> | undefined;
   readonly executions: ExecutionTable;
-  readonly totals: Totals;
-  readonly scaling: Scaling;
+  readonly totals: ClusterTotals;
+  readonly scaling: AutoscalerState;
   readonly pool: PoolEstimate;
   readonly placementQueue: PlacementQueue;
   policyTimerArmed: boolean;
   /** each user's fair-share weight and GPU usage, by user id; only while users take turns */
-  readonly shares: Map<number, Share>;
+  readonly shares: Map<number, UserShare>;
   turnTimerArmed: boolean;
   /**
    * true once a per-user GPU limit has been set for any session; until then, limits are not checked
    */
   hasQuotas: boolean;
-  readonly marks: Marks;
+  readonly marks: DirtyMarks;
   /** true in the middle of a batch of events; `settle` runs only after the last one */
   inBatch: boolean;
 
@@ -147,9 +152,9 @@ export interface State {
    */
   readonly runs: RunIndex | undefined;
   /** the users and cells that compete for GPUs; only while users take turns */
-  readonly contenders: Contenders | undefined;
+  readonly contenders: ContendingUsers | undefined;
   /** a cache for one pass over the waiting cells; a host's entry is dropped when a cell starts there */
-  readonly crowds: Map<Host, Crowd | undefined>;
+  readonly crowds: Map<Host, HostCrowding | undefined>;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
   /** the waiting executions for which those hosts are reserved */
@@ -159,7 +164,7 @@ export interface State {
 }
 
 /** Settings that the simulator or gateway gives the scheduler, besides the user's configuration. */
-export interface CoreOptions {
+export interface SchedulerOptions {
   readonly facts?: boolean;
   /**
    * true if the scheduler's caller can run one cell across several hosts, as only the simulator can
@@ -172,11 +177,11 @@ export interface CoreOptions {
 export function newState(
   config: Config,
   policy: Policy,
-  placement: Placement,
-  memory: MemoryRules<State>,
-  options: CoreOptions,
-): State {
-  const policyOptions = optionsOf(policy, config.policyOptions);
+  placement: PlacementStrategy,
+  memory: MemoryRules<SchedulerState>,
+  options: SchedulerOptions,
+): SchedulerState {
+  const policyOptions = policyOptionsOf(policy, config.policyOptions);
   const policyState = policy.state?.(policyOptions) ?? {};
   const used = ordersUsed(policy, placement);
   const orders = Object.fromEntries(
@@ -184,7 +189,7 @@ export function newState(
   ) as Record<HostOrder, number>;
   const hostTypes = hostTypesOf(config);
   const takesTurns = usersTakeTurns(policy, config);
-  const shares = new Map<number, Share>();
+  const shares = new Map<number, UserShare>();
   const keepsGpus =
     policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
   const sharesGpus = keepsGpus && config.gpuSharing !== 'none';
@@ -243,13 +248,13 @@ export function newState(
     shares,
     turnTimerArmed: false,
     hasQuotas: false,
-    marks: newMarks(),
+    marks: newDirtyMarks(),
     inBatch: false,
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
-    runs: takesTurns || sharesGpus || seesCluster(policy) ? new RunIndex() : undefined,
-    contenders: takesTurns ? new Contenders(shares) : undefined,
+    runs: takesTurns || sharesGpus || policyReadsCluster(policy) ? new RunIndex() : undefined,
+    contenders: takesTurns ? new ContendingUsers(shares) : undefined,
     crowds: new Map(),
     reservations: 0,
     reservers: new Set(),
@@ -258,7 +263,7 @@ export function newState(
 }
 
 /** The host orders that the index must maintain. Each costs time whenever a host changes. */
-function ordersUsed(policy: Policy, placement: Placement): readonly HostOrder[] {
+function ordersUsed(policy: Policy, placement: PlacementStrategy): readonly HostOrder[] {
   const commits = policy.commit === 'placement';
   const own = commits ? placement.commitOrder : placement.claimOrder;
   const used = new Set<HostOrder>(own === undefined ? [] : [own]);
@@ -276,7 +281,8 @@ function queueComparator(
   if (config.queueOrder === 'fair') return byFairShare;
   let compare = config.queueOrder === 'sjf' ? byExpectedTime : bySubmission;
   if (config.queueOrder === 'policy' && order !== undefined)
-    compare = (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
+    compare = (a, b) =>
+      order(executionViewOf(a), executionViewOf(b), policyState) || bySubmission(a, b);
   return usersTakeTurns(policy, config) ? (a, b) => byPrecedence(a, b) || compare(a, b) : compare;
 }
 
@@ -293,8 +299,8 @@ export function usersTakeTurns({ takesTurns }: Policy, config: Config): boolean 
 /**
  * Builds a policy's view of an execution. If `now` is given, `servedMs` includes the current run.
  */
-export function viewOf(execution: Execution, now = -1): ExecutionView {
-  const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_FACTS;
+export function executionViewOf(execution: Execution, now = -1): ExecutionView {
+  const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_METADATA;
   const running = execution.state === 'running' && now >= 0;
   // For a suspended cell, count the run time up to the start of its pause.
   const until = running ? now : execution.turn?.pause?.since;
@@ -309,7 +315,8 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     memoryMb: execution.need.memoryMb,
     vramMb: execution.need.vramMb,
     gpuType: execution.gpuType,
-    servedMs: execution.servedMs + (until === undefined ? 0 : servedMs({ now: until }, execution)),
+    servedMs:
+      execution.servedMs + (until === undefined ? 0 : activeRunMs({ now: until }, execution)),
     // Queue comparators pass no `now`, so they see host -1 even after allocation. That keeps the
     // cell's sort position stable, which the queue needs in order to find and remove the cell.
     host: running ? execution.host : -1,
@@ -322,13 +329,13 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
 }
 
 /** The policy's own options: their defaults, and the values that a user has given. */
-export function optionsOf({ options = {} }: Policy, given: PolicyOptions): PolicyOptions {
+export function policyOptionsOf({ options = {} }: Policy, given: PolicyOptions): PolicyOptions {
   const entries = Object.entries(options);
   return Object.fromEntries(entries.map(([name, option]) => [name, given[name] ?? option.default]));
 }
 
 /** Whether the policy defines any hook that sees the cluster's hosts or notebooks. */
-export function seesCluster({
+export function policyReadsCluster({
   onTimer,
   executor,
   target,
@@ -341,20 +348,25 @@ export function seesCluster({
 }
 
 /** Whether waiting cells can suspend running ones. */
-export function mayPreempt({ takesTurns, config, keepsKernels, reserves }: State): boolean {
+export function mayPreempt({
+  takesTurns,
+  config,
+  keepsKernels,
+  reserves,
+}: SchedulerState): boolean {
   return takesTurns && config.deviceIds && keepsKernels && !reserves;
 }
 
 /** Whether a decision could depend on which sessions belong to one user. */
-export function knowsUsers({ takesTurns, policy }: State): boolean {
-  return takesTurns || seesCluster(policy);
+export function schedulingDependsOnUsers({ takesTurns, policy }: SchedulerState): boolean {
+  return takesTurns || policyReadsCluster(policy);
 }
 
 /**
  * Adds a session, new or taken over from an earlier scheduler, to the state and the cluster's
  * totals.
  */
-export function addSession(state: State, session: Session): void {
+export function addSession(state: SchedulerState, session: Session): void {
   const { totals } = state;
   state.sessions[session.id] = session;
   totals.sessionsOpen++;
@@ -363,9 +375,9 @@ export function addSession(state: State, session: Session): void {
 }
 
 /** Emits a `fact` effect, an entry for reports, if the option `facts` is on. */
-export function fact(
-  state: State,
-  kind: FactKind,
+export function emitFact(
+  state: SchedulerState,
+  kind: ReportFactKind,
   host: number,
   session: number,
   cell: number,

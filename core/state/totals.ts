@@ -2,7 +2,7 @@
  * Cluster-wide counts and their integrals over time, from which reports compute GPU-hours and
  * costs. GPUs are counted in thousandths, and integrals are counts times ms. Plain data.
  */
-export interface Totals {
+export interface ClusterTotals {
   at: number;
   // number of hosts that have come up and are not gone yet
   hosts: number;
@@ -87,7 +87,7 @@ export interface Totals {
   gpuMoves: number;
 }
 
-export function newTotals(): Totals {
+export function newTotals(): ClusterTotals {
   return {
     at: 0,
     hosts: 0,
@@ -140,7 +140,7 @@ export function newTotals(): Totals {
 }
 
 /** The GPUs that the provisioned hosts really have. */
-export function existingGpuMillis(totals: Readonly<Totals>): number {
+export function existingGpuMillis(totals: Readonly<ClusterTotals>): number {
   return totals.provisionedGpuMillis - totals.missingGpuMillis;
 }
 
@@ -148,7 +148,7 @@ export function existingGpuMillis(totals: Readonly<Totals>): number {
  * How oversubscribed the cluster is: the GPUs that all replicas request, divided by the GPUs of all
  * hosts and by the number of replicas per kernel.
  */
-export function subscriptionRatio(totals: Readonly<Totals>, replicas: number): number {
+export function subscriptionRatio(totals: Readonly<ClusterTotals>, replicas: number): number {
   const capacity = totals.provisionedGpuMillis * replicas;
   return capacity === 0 ? 0 : totals.subscribedGpuMillis / capacity;
 }
@@ -156,7 +156,7 @@ export function subscriptionRatio(totals: Readonly<Totals>, replicas: number): n
 /**
  * Advances the cluster's time integrals (host time, GPU time and cost) from `totals.at` to `at`.
  */
-export function advanceTotals(totals: Totals, at: number, replicas: number): void {
+export function advanceTotals(totals: ClusterTotals, at: number, replicas: number): void {
   const elapsed = at - totals.at;
   if (elapsed <= 0) return;
   totals.at = at;

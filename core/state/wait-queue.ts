@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
 import type { Execution } from './execution.ts';
 import type { ResourceVector } from './resources.ts';
-import { URGENCY } from './share.ts';
+import { URGENCY } from './user-share.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 
@@ -27,7 +27,7 @@ export interface WaitClass {
 }
 
 /** The result of one attempt to give an execution its GPUs. */
-export type Served =
+export type StartAttemptResult =
   | 'served'
   /** no other execution with the same need can be served either */
   | 'blocked-class'
@@ -181,7 +181,7 @@ export class WaitQueue {
    */
   pass(
     mayServe: (group: WaitClass) => boolean,
-    serve: (execution: Execution, group: WaitClass) => Served,
+    serve: (execution: Execution, group: WaitClass) => StartAttemptResult,
     strict: boolean,
     before: Execution | null = null,
     isClosed: (group: WaitClass) => boolean = () => false,
@@ -254,7 +254,10 @@ function merged(
  * The outcome for a job that would delay the first waiting one. Makes the current pass, if any,
  * skip the next jobs of its class that are no shorter, since they would too.
  */
-export function tooLong({ expectedMs, servedMs }: Execution, group: WaitClass | null): Served {
+export function rejectBackfill(
+  { expectedMs, servedMs }: Execution,
+  group: WaitClass | null,
+): StartAttemptResult {
   if (group === null || expectedMs < 0) return 'blocked-self';
   const { entries } = group;
   for (; group.cursor + 1 < entries.length; group.cursor++) {

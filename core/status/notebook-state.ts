@@ -1,6 +1,6 @@
-import { type Execution, type ExecutionState, isLeasedLate } from '../state/execution.ts';
-import { isUsable, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
+import { type Execution, type ExecutionStage, gotGpusMidRun } from '../state/execution.ts';
+import { canKernelRunCell, type Session } from '../state/session.ts';
+import type { SchedulerState } from '../state/state.ts';
 
 /**
  * What a notebook or job is doing. The toolbar, the pages and `nbos status` all show the result of
@@ -35,7 +35,7 @@ export type WaitingFor =
  * What the gateway knows of a kernel, and the scheduler does not. Journals store this, so only add
  * members.
  */
-export interface KernelFacts {
+export interface GatewayKernelFacts {
   readonly life:
     | 'starting'
     | 'awake'
@@ -62,14 +62,14 @@ export interface KernelFacts {
 /** What the scheduler knows of a notebook's first unanswered cell. */
 export interface ScheduledCell {
   readonly number: number;
-  readonly stage: ExecutionState;
+  readonly stage: ExecutionStage;
   readonly hasGpus: boolean;
   /** why the cell's code stands still, from the request to suspend it until it has resumed */
   readonly pause?: 'memory' | 'gpus' | 'other-work';
 }
 
 export function notebookState(
-  kernel: KernelFacts,
+  kernel: GatewayKernelFacts,
   scheduled: ScheduledCell | undefined,
 ): NotebookState {
   const { life, cell } = kernel;
@@ -88,7 +88,10 @@ export function notebookState(
 }
 
 /** The state of one cell, whatever else happens to its kernel. */
-export function cellState(scheduled: ScheduledCell, known: KernelFacts['cell']): NotebookState {
+export function cellState(
+  scheduled: ScheduledCell,
+  known: GatewayKernelFacts['cell'],
+): NotebookState {
   const { number, stage, hasGpus, pause } = scheduled;
   if (pause !== undefined) return pause === 'other-work' ? { is: 'suspended' } : waiting(pause);
   switch (stage) {
@@ -117,7 +120,7 @@ function waiting(what: WaitingFor): NotebookState {
 }
 
 /** Whether a notebook has work that makes no progress. */
-export function isHeldUp({ is }: NotebookState): boolean {
+export function isNotebookStalled({ is }: NotebookState): boolean {
   return is === 'waiting' || is === 'suspended';
 }
 
@@ -129,10 +132,13 @@ export function scheduledCell(execution: Readonly<Execution>): ScheduledCell {
   if (stage === 'suspending') return { ...cell, pause: 'other-work' };
   if (turn.awaitedMb !== undefined || reason === 'waited-for-memory')
     return { ...cell, pause: 'memory' };
-  return { ...cell, pause: isLeasedLate(execution) ? 'gpus' : 'other-work' };
+  return { ...cell, pause: gotGpusMidRun(execution) ? 'gpus' : 'other-work' };
 }
 
-export function firstScheduledCell(state: State, session: number): ScheduledCell | undefined {
+export function firstScheduledCell(
+  state: SchedulerState,
+  session: number,
+): ScheduledCell | undefined {
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
   return execution && scheduledCell(execution);
 }
@@ -142,10 +148,10 @@ export function firstScheduledCell(state: State, session: number): ScheduledCell
  * 3. In the latter, a kernel without processes may be hibernated or shut down.
  */
 export function factsFromScheduler(
-  state: State,
+  state: SchedulerState,
   session: Session,
   isSimulated: boolean,
-): KernelFacts {
+): GatewayKernelFacts {
   const { id, kernel, replicas } = session;
   if (!state.keepsKernels) return { life: 'awake' };
   const isAtRest = replicas.length > 0 && replicas.every((each) => each.state === 'recovering');
@@ -153,7 +159,7 @@ export function factsFromScheduler(
   const isParked = replicas.some(({ host }) =>
     state.hosts[host]?.processes.some((proc) => proc.session === id && proc.state === 'parked'),
   );
-  return { life: isUsable(session) ? 'awake' : 'starting', ...(isParked && { isParked }) };
+  return { life: canKernelRunCell(session) ? 'awake' : 'starting', ...(isParked && { isParked }) };
 }
 
 export type StateCounts = Partial<Record<NotebookState['is'], number>>;

@@ -1,5 +1,5 @@
 /** How a cell or job has ended. Journals store this, so only add members. */
-export type Outcome =
+export type WorkOutcome =
   /** `error` is the name of a cell's exception, and `exitCode` that of a job's command */
   | { readonly is: 'failed'; readonly error?: string; readonly exitCode?: number }
   /** It had begun, and the site has ended it. Old records lack `by`. */
@@ -10,7 +10,7 @@ export type Outcome =
 export type StoppedBy = 'restart' | 'shutdown' | 'server' | 'time-limit' | 'memory';
 
 /** What is known of the end of a cell or job. */
-export type Ending =
+export type WorkEndFacts =
   /** the kernel has answered the cell; `error` is the name of its exception */
   | { readonly of: 'reply'; readonly error: string | undefined }
   /** the cell has ended without an answer; `reason` is that of the ABORT entry in the kernel's log */
@@ -29,12 +29,12 @@ export type Ending =
       readonly isSimulated: boolean;
     };
 
-const BY_ERROR = new Map<string, Outcome>([
+const BY_ERROR = new Map<string, WorkOutcome>([
   ['KeyboardInterrupt', { is: 'interrupted' }],
   ['ServerStopped', { is: 'stopped', by: 'server' }],
 ]);
 
-const BY_ABORT: Readonly<Record<string, Outcome>> = {
+const BY_ABORT: Readonly<Record<string, WorkOutcome>> = {
   interrupted: { is: 'interrupted' },
   'stop-on-error': { is: 'cancelled' },
   'kernel-restarted': { is: 'stopped', by: 'restart' },
@@ -46,13 +46,13 @@ const BY_ABORT: Readonly<Record<string, Outcome>> = {
   drained: { is: 'rejected' },
 };
 
-const BY_CAUSE: Readonly<Record<string, Outcome>> = {
+const BY_CAUSE: Readonly<Record<string, WorkOutcome>> = {
   'time-limit': { is: 'stopped', by: 'time-limit' },
   memory: { is: 'stopped', by: 'memory' },
   'host-lost': { is: 'lost' },
 };
 
-export function outcomeOf(ending: Ending): Outcome {
+export function workOutcomeOf(ending: WorkEndFacts): WorkOutcome {
   switch (ending.of) {
     case 'reply': {
       const { error } = ending;
@@ -79,6 +79,6 @@ export function outcomeOf(ending: Ending): Outcome {
 }
 
 /** Whether the pages mark the outcome as a failure. A user's own interrupt is none. */
-export function isFailure({ is }: Outcome): boolean {
+export function isFailureOutcome({ is }: WorkOutcome): boolean {
   return is === 'failed' || is === 'stopped' || is === 'lost' || is === 'rejected';
 }

@@ -1,20 +1,25 @@
 import { MEASURES, type Measure, measureNamed, summaryValue } from '../../sim/record/measures.ts';
 import { barsFigure } from '../figures/index.ts';
 import type { Matrix, OptionSet } from '../matrix/matrix.ts';
-import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
-import { drawnMeasure, intervalTable } from '../report/conclude.ts';
+import {
+  comparisonsOf,
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+} from '../report/comparison.ts';
+import { intervalTable, measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  CLUSTER,
-  commandOf,
-  excerpt,
-  policies,
+  excerptTrace,
+  PAPER_CLUSTER,
+  policyEntries,
   type StudyOptions,
   seedsUpTo,
+  studyCommandOf,
 } from './workloads.ts';
 
 const SEEDS = 5;
@@ -39,9 +44,9 @@ const KINDS: readonly OptionSet[] = [
 export function faultStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
     name: 'faults',
-    traces: [excerpt(options)],
-    policies: policies('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
-    clusters: [CLUSTER],
+    traces: [excerptTrace(options)],
+    policies: policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
+    clusters: [PAPER_CLUSTER],
     options: KINDS,
     seeds: seedsUpTo(options.seeds ?? SEEDS),
     resample: true,
@@ -51,7 +56,7 @@ export function faultStudy(options: StudyOptions = {}): Study {
     name: 'faults',
     title: 'Faults',
     matrices: [matrix],
-    command: commandOf('faults', options),
+    command: studyCommandOf('faults', options),
     conclude,
   };
 }
@@ -72,8 +77,8 @@ const SHOWN = ['delay_p95_ms', 'paid_gpu_hours'];
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows, [NOT_COMPLETED, LOST, ...MEASURES]);
-  const partner = partnerFinder(rows);
-  const groups = groupsOf(rows);
+  const partner = createBaselineLookup(rows);
+  const groups = groupAcrossSeeds(rows);
   const measures = [NOT_COMPLETED, LOST, ...SHOWN.map(measureNamed)];
   const settings = KINDS.slice(1).map(({ label, config }) => `${label}: ${words(config)}`);
   return {
@@ -85,7 +90,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
         'What each kind of fault costs',
         'Each group is one kind of fault at a rate far above that of a healthy cluster. Bars are means over seeds, lines their 95 % confidence intervals.',
         measures.map((measure) => {
-          const { title, unit, scale } = drawnMeasure(measure);
+          const { title, unit, scale } = measureDisplayFormat(measure);
           const values = groups.map((group) => ({
             group: group.options,
             policy: group.policy,

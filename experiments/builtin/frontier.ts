@@ -1,16 +1,28 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
-import { durationLabel, frontierFigure, unbeaten } from '../figures/index.ts';
-import { describe, type PolicyEntry } from '../matrix/matrix.ts';
-import { comparisonsOf, type Group, groupsOf } from '../report/comparison.ts';
-import type { Findings, Table } from '../report/findings.ts';
+import { durationLabel, frontierFigure, paretoFront } from '../figures/index.ts';
+import { formatOptionSet, type PolicyEntry } from '../matrix/matrix.ts';
+import { comparisonsOf, groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
-import { delaysAfterWarmup, sumAfterWarmup, WARMUP, WARMUP_MS, withWarmup } from './warm-up.ts';
-import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './workloads.ts';
+import {
+  delaysAfterWarmup,
+  sumAfterWarmup,
+  WARMUP_MATRIX_NAME,
+  WARMUP_MS,
+  withWarmup,
+} from './warm-up.ts';
+import {
+  excerptTrace,
+  PAPER_CLUSTER,
+  type StudyOptions,
+  seedsUpTo,
+  studyCommandOf,
+} from './workloads.ts';
 
 const SEEDS = 5;
 const MINUTE_MS = 60_000;
@@ -34,7 +46,7 @@ const CULLING = product(
  * For each policy, the configurations to try, which trade GPU-hours against delay. The study also
  * runs each policy with its defaults.
  */
-export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
+export const FRONTIER_CONFIGS: Readonly<Record<string, readonly PartialConfig[]>> = {
   reservation: [],
   culling: CULLING,
   'culling-saved': CULLING,
@@ -49,9 +61,13 @@ export const SETTINGS: Readonly<Record<string, readonly PartialConfig[]>> = {
 
 /** The `frontier` study: GPU-hours against delay, over the main options of each policy. */
 export function frontierStudy(options: StudyOptions = {}): Study {
-  const policies = Object.entries(SETTINGS).flatMap(([policy, settings]) =>
+  const policies = Object.entries(FRONTIER_CONFIGS).flatMap(([policy, settings]) =>
     [{}, ...settings].map(
-      (config): PolicyEntry => ({ label: `${policy} ${describe(config)}`.trim(), policy, config }),
+      (config): PolicyEntry => ({
+        label: `${policy} ${formatOptionSet(config)}`.trim(),
+        policy,
+        config,
+      }),
     ),
   );
   const { scenario = 'paper' } = options;
@@ -60,13 +76,14 @@ export function frontierStudy(options: StudyOptions = {}): Study {
     title: `GPU-hours against delay in the scenario ${scenario}`,
     matrices: withWarmup({
       name: 'frontier',
-      traces: [excerpt(options)],
+      traces: [excerptTrace(options)],
       policies,
-      clusters: [{ ...CLUSTER, config: { ...CLUSTER.config, ...SCENARIOS[scenario] } }],
+      clusters: [{ ...PAPER_CLUSTER, config: { ...PAPER_CLUSTER.config, ...SCENARIOS[scenario] } }],
       seeds: seedsUpTo(options.seeds ?? SEEDS),
       resample: true,
     }),
-    command: commandOf('frontier', options) + (options.scenario ? ` --scenario ${scenario}` : ''),
+    command:
+      studyCommandOf('frontier', options) + (options.scenario ? ` --scenario ${scenario}` : ''),
     conclude,
   };
 }
@@ -75,7 +92,7 @@ export function frontierStudy(options: StudyOptions = {}): Study {
  * Measures one configuration of a policy, without the warm-up period. GPU-hours and state losses
  * are means over seeds; delay percentiles are over the cells of all seeds together.
  */
-async function measure({ rows }: Group, warmups: Group) {
+async function measure({ rows }: SeedGroup, warmups: SeedGroup) {
   const after = (column: string): number =>
     rows.reduce(
       (sum, row, seed) => sum + sumAfterWarmup(row, warmups.rows[seed]!, column) / rows.length,
@@ -91,7 +108,7 @@ async function measure({ rows }: Group, warmups: Group) {
   for (const row of rows) for (const ms of await delaysAfterWarmup(row)) all.push(ms);
   const delays = Float64Array.from(all).sort();
   const { policy, config } = rows[0]!.policy;
-  const options = describe(config);
+  const options = formatOptionSet(config);
   return {
     policy: String(policy),
     options,
@@ -110,9 +127,9 @@ async function measure({ rows }: Group, warmups: Group) {
 type Setting = Awaited<ReturnType<typeof measure>>;
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
-  const whole = rows.filter(({ matrix }) => matrix !== WARMUP);
-  const groups = groupsOf(whole);
-  const warmups = groupsOf(rows.filter(({ matrix }) => matrix === WARMUP));
+  const whole = rows.filter(({ matrix }) => matrix !== WARMUP_MATRIX_NAME);
+  const groups = groupAcrossSeeds(whole);
+  const warmups = groupAcrossSeeds(rows.filter(({ matrix }) => matrix === WARMUP_MATRIX_NAME));
   const measured: Setting[] = [];
   for (const [at, group] of groups.entries()) measured.push(await measure(group, warmups[at]!));
   const settings = measured.filter(({ cells, boundHours }) => cells > 0 && boundHours > 0);
@@ -148,10 +165,10 @@ function cheapestWithin(ms: number, settings: readonly Setting[]): string {
 }
 
 /** Builds frontier.csv, with one row for each configuration of each policy. */
-function tableOf(settings: readonly Setting[]): Table {
+function tableOf(settings: readonly Setting[]): ResultTable {
   const best = new Set(
-    Object.keys(SETTINGS).flatMap((name) =>
-      unbeaten(settings.filter(({ policy }) => policy === name)),
+    Object.keys(FRONTIER_CONFIGS).flatMap((name) =>
+      paretoFront(settings.filter(({ policy }) => policy === name)),
     ),
   );
   return {

@@ -1,2 +1,2 @@
-export { findStudy, STUDIES } from './find.ts';
+export { findStudy, STUDIES } from './find-study.ts';
 export type { StudyOptions } from './workloads.ts';

@@ -1,35 +1,35 @@
-import { AUTO } from '../../core/auto-policy.ts';
+import { AUTO_POLICY } from '../../core/auto-policy.ts';
 import { minBy } from '../../core/min-by.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { barsFigure, type Figure, type MapField, mapFigure } from '../figures/index.ts';
-import { type Group, groupsOf } from '../report/comparison.ts';
-import type { Findings, Table } from '../report/findings.ts';
-import { type Interval, tInterval } from '../statistics.ts';
+import { barsFigure, type Figure, type WinnerMapCell, winnerMapFigure } from '../figures/index.ts';
+import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
+import { type ConfidenceInterval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  ASSUMPTIONS,
-  CULLING,
+  ASSUMPTIONS_TEXT,
+  CULLING_POLICY_NAME,
   goalText,
   intervalText,
-  LOST,
-  meanOver,
-  OURS,
-  PLAIN,
+  LOST_MINUTES_COLUMN,
+  meanOverDays,
+  OUR_POLICY_NAME,
+  PLAIN_POLICY_NAME,
   tieText,
 } from './one-server.ts';
 
 /** The names of the study's matrices. */
-export const PART = { map: 'map', rivals: 'rivals', servers: 'servers' } as const;
+export const MAP_MATRIX_NAMES = { map: 'map', rivals: 'rivals', servers: 'servers' } as const;
 
 /** A policy loses where it has more than this multiple of another's lost time or cost. */
 const LOSS = 1.2;
 const SIZED_MINUTES = 2;
 
 /** One policy's means over the seeds at one point. */
-interface Result extends Group {
-  readonly lost: Interval;
+interface Result extends SeedGroup {
+  readonly lost: ConfidenceInterval;
   readonly gpuHours: number;
 }
 
@@ -41,26 +41,28 @@ interface Point {
   readonly base: Result;
 }
 
-function resultOf(group: Group): Result {
+function resultOf(group: SeedGroup): Result {
   const { rows } = group;
   return {
     ...group,
-    lost: meanOver(rows, LOST),
-    gpuHours: meanOver(rows, 'paid_gpu_hours').mean,
+    lost: meanOverDays(rows, LOST_MINUTES_COLUMN),
+    gpuHours: meanOverDays(rows, 'paid_gpu_hours').mean,
   };
 }
 
-function placeOf({ cluster, trace, options }: Group): string {
+function placeOf({ cluster, trace, options }: SeedGroup): string {
   return `${cluster}, ${trace}, ${options}`;
 }
 
 function pointsOf(results: readonly Result[], part: string): Point[] {
   const own = results.filter((each) => each.part === part);
   return own
-    .filter(({ policy }) => policy === OURS)
+    .filter(({ policy }) => policy === OUR_POLICY_NAME)
     .map((ours) => {
       const all = own.filter((each) => placeOf(each) === placeOf(ours));
-      const rivals = all.filter(({ policy }) => policy === CULLING || policy === PLAIN);
+      const rivals = all.filter(
+        ({ policy }) => policy === CULLING_POLICY_NAME || policy === PLAIN_POLICY_NAME,
+      );
       return { all, ours, base: minBy(rivals, ({ lost }) => [lost.mean])! };
     });
 }
@@ -78,25 +80,28 @@ function exceeds(own: Result, rival: Result, column: string): boolean {
 }
 
 function isLoss({ ours, base }: Point): boolean {
-  return exceeds(ours, base, LOST) || exceeds(ours, base, 'paid_gpu_hours');
+  return exceeds(ours, base, LOST_MINUTES_COLUMN) || exceeds(ours, base, 'paid_gpu_hours');
 }
 
 /** The tables, figures and goals of the study `map`. `about` describes its clusters. */
-export function concludeMap(rows: readonly ResultRow[], about: string): Findings {
-  const results = groupsOf(rows).map(resultOf);
-  const [map, rivals] = [pointsOf(results, PART.map), pointsOf(results, PART.rivals)];
+export function analyzeMapStudy(rows: readonly ResultRow[], about: string): Findings {
+  const results = groupAcrossSeeds(rows).map(resultOf);
+  const [map, rivals] = [
+    pointsOf(results, MAP_MATRIX_NAMES.map),
+    pointsOf(results, MAP_MATRIX_NAMES.rivals),
+  ];
   const { ours, base } = rivals[0]!;
   const tables = [rivalTable(rivals), pointTable(map)];
   const losses = map.filter(isLoss);
   const fixedLosses = losses.filter((each) => each.ours.rows[0]!.config.fixed).length;
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   return {
-    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OURS}, against ${minutesText(base.lost.mean)} under ${base.policy}${tieText(ours.rows, base.rows, LOST)}. The intervals show ${OURS} to be worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
+    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OUR_POLICY_NAME}, against ${minutesText(base.lost.mean)} under ${base.policy}${tieText(ours.rows, base.rows, LOST_MINUTES_COLUMN)}. The intervals show ${OUR_POLICY_NAME} to be worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
     tables: [...tables, exactTable(results)],
     figures: [
-      mapFigure(
+      winnerMapFigure(
         'Who loses least',
-        `Columns give the size of a model and of a GPU. The numbers are the minutes lost per user and day under ${OURS} and under the better of ${PLAIN} and ${CULLING}. Policies within ${LOSS} times the least loss count as equal. A frame marks where ${OURS} has more than ${LOSS} times that rival's loss or cost. A difference counts only if its 95 % interval supports it, so few days give many ties. ${about}`,
+        `Columns give the size of a model and of a GPU. The numbers are the minutes lost per user and day under ${OUR_POLICY_NAME} and under the better of ${PLAIN_POLICY_NAME} and ${CULLING_POLICY_NAME}. Policies within ${LOSS} times the least loss count as equal. A frame marks where ${OUR_POLICY_NAME} has more than ${LOSS} times that rival's loss or cost. A difference counts only if its 95 % interval supports it, so few days give many ties. ${about}`,
         map.map(fieldOf),
       ),
       rivalFigure(rivals),
@@ -112,9 +117,9 @@ export function concludeMap(rows: readonly ResultRow[], about: string): Findings
     ],
     remarks: [
       ...(unfinished > 0 ? [`Warning: ${unfinished} runs did not complete all their cells.`] : []),
-      fewestServers(pointsOf(results, PART.servers)),
-      `Means over ${counted(ours.rows.length, 'generated day')}, with 95 % intervals. ${OURS} ${AUTO.summary}.`,
-      ASSUMPTIONS,
+      fewestServers(pointsOf(results, MAP_MATRIX_NAMES.servers)),
+      `Means over ${pluralize(ours.rows.length, 'generated day')}, with 95 % intervals. ${OUR_POLICY_NAME} ${AUTO_POLICY.summary}.`,
+      ASSUMPTIONS_TEXT,
     ],
   };
 }
@@ -129,21 +134,21 @@ function fewestServers(points: readonly Point[]): string {
     if (found === undefined) return `more than ${hostsOf(points.at(-1)!)}`;
     return `${found === points[0] ? 'at most ' : ''}${hostsOf(found)}`;
   };
-  return `For ${SIZED_MINUTES} minutes lost per user and day, a ${points[0]!.ours.trace} needs ${fewest(OURS)} servers under ${OURS}, ${fewest(PLAIN)} under ${PLAIN}, and ${fewest(CULLING)} under ${CULLING}.`;
+  return `For ${SIZED_MINUTES} minutes lost per user and day, a ${points[0]!.ours.trace} needs ${fewest(OUR_POLICY_NAME)} servers under ${OUR_POLICY_NAME}, ${fewest(PLAIN_POLICY_NAME)} under ${PLAIN_POLICY_NAME}, and ${fewest(CULLING_POLICY_NAME)} under ${CULLING_POLICY_NAME}.`;
 }
 
 function costText({ gpuHours }: Result, base: Result): string {
   return `${(gpuHours / base.gpuHours).toFixed(2)}×`;
 }
 
-function fieldOf(point: Point): MapField {
+function fieldOf(point: Point): WinnerMapCell {
   const { all, ours, base } = point;
   const { gpuSizeMb, stateMedianMb } = ours.rows[0]!.config;
   const leader = minBy(all, ({ lost }) => [lost.mean])!;
-  const best = all.filter((each) => !exceeds(each, leader, LOST));
+  const best = all.filter((each) => !exceeds(each, leader, LOST_MINUTES_COLUMN));
   const isTie = best.includes(ours) && best.includes(base);
   return {
-    panel: `${ours.trace}: minutes a day, ${OURS} vs the better rival`,
+    panel: `${ours.trace}: minutes a day, ${OUR_POLICY_NAME} vs the better rival`,
     row: ours.cluster,
     column: gpuSizeMb === 0 ? ours.options : `${stateMedianMb / 1000} on ${gpuSizeMb / 1000} GB`,
     winner: isTie
@@ -161,7 +166,7 @@ function rivalFigure(points: readonly Point[]): Figure {
   return barsFigure(
     'rivals',
     'Minutes lost per user and day',
-    `${CULLING} stops a kernel after 30 idle minutes, unless its name gives another time. With "imports", a restarted kernel first imports its libraries. Under culling, the time to make lost variables again is not counted.`,
+    `${CULLING_POLICY_NAME} stops a kernel after 30 idle minutes, unless its name gives another time. With "imports", a restarted kernel first imports its libraries. Under culling, the time to make lost variables again is not counted.`,
     points.map(({ all, ours }) => ({
       title: `A ${ours.trace} on ${ours.cluster}, ${ours.options}`,
       unit: 'minutes lost per user and day',
@@ -170,7 +175,7 @@ function rivalFigure(points: readonly Point[]): Figure {
   );
 }
 
-function rivalTable(points: readonly Point[]): Table {
+function rivalTable(points: readonly Point[]): ResultTable {
   return {
     name: 'rivals',
     title: `Minutes lost per user and day on ${points[0]!.ours.cluster}`,
@@ -180,19 +185,19 @@ function rivalTable(points: readonly Point[]): Table {
       policy,
       ...points.flatMap(({ all }) => [
         intervalText(all[at]!.lost),
-        minutesText(meanOver(all[at]!.rows, 'worst_user_daily_lost_minutes').mean),
+        minutesText(meanOverDays(all[at]!.rows, 'worst_user_daily_lost_minutes').mean),
       ]),
     ]),
   };
 }
 
-function pointTable(points: readonly Point[]): Table {
+function pointTable(points: readonly Point[]): ResultTable {
   const policies = [...new Set(points.flatMap(({ all }) => all.map(({ policy }) => policy)))];
   return {
     name: 'points',
     title: 'Minutes lost per user and day (and cost against the better rival) at each point',
     isForPeople: true,
-    columns: ['point', ...policies, `${OURS} loses`],
+    columns: ['point', ...policies, `${OUR_POLICY_NAME} loses`],
     rows: points.map((point) => [
       placeOf(point.ours),
       ...policies.map((name) => {
@@ -204,7 +209,7 @@ function pointTable(points: readonly Point[]): Table {
   };
 }
 
-function exactTable(results: readonly Result[]): Table {
+function exactTable(results: readonly Result[]): ResultTable {
   const names = ['part', 'cluster', 'trace', 'options', 'policy'] as const;
   return {
     name: 'map',
@@ -224,16 +229,16 @@ function exactTable(results: readonly Result[]): Table {
     ],
     rows: results.map(({ lost, gpuHours, rows, ...group }) => [
       ...names.map((name) => group[name]),
-      ...boundsOf(meanOver(rows, 'daily_wait_minutes')),
-      meanOver(rows, 'worst_user_daily_wait_minutes').mean,
+      ...boundsOf(meanOverDays(rows, 'daily_wait_minutes')),
+      meanOverDays(rows, 'worst_user_daily_wait_minutes').mean,
       gpuHours,
       ...boundsOf(lost),
-      meanOver(rows, 'oom_errors').mean,
+      meanOverDays(rows, 'oom_errors').mean,
       rows[0]!.config.gpuSizeMb,
     ]),
   };
 }
 
-function boundsOf({ mean, low, high }: Interval): number[] {
+function boundsOf({ mean, low, high }: ConfidenceInterval): number[] {
   return [mean, low, high];
 }

@@ -1,16 +1,23 @@
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
+import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
 import type { Matrix, OptionSet, PolicyEntry } from '../matrix/matrix.ts';
 import type { Study } from '../report/study.ts';
-import { concludeMap, PART } from './map-findings.ts';
-import { CULLING, day, heldOutSeeds, OURS, PLAIN, USUAL_SERVER } from './one-server.ts';
-import { commandOf, policies, type StudyOptions } from './workloads.ts';
+import { analyzeMapStudy, MAP_MATRIX_NAMES } from './map-findings.ts';
+import {
+  CULLING_POLICY_NAME,
+  DEFAULT_SERVER,
+  dayTraceEntry,
+  heldOutSeeds,
+  OUR_POLICY_NAME,
+  PLAIN_POLICY_NAME,
+} from './one-server.ts';
+import { policyEntries, type StudyOptions, studyCommandOf } from './workloads.ts';
 
 const SEEDS = 8;
-const { gpus: SERVER_GPUS, users: USUAL_USERS } = USUAL_SERVER;
+const { gpus: SERVER_GPUS, users: USUAL_USERS } = DEFAULT_SERVER;
 const USERS_PER_GPU = [2, 5, 8];
-const USUAL_SIZES = sizes(USUAL_SERVER.modelGb, USUAL_SERVER.gpuGb);
+const USUAL_SIZES = sizes(DEFAULT_SERVER.modelGb, DEFAULT_SERVER.gpuGb);
 const SIZES = [
   sizes(1, 24),
   USUAL_SIZES,
@@ -37,15 +44,19 @@ const WITH_IMPORTS: PartialConfig = {
 };
 
 const RIVALS: readonly PolicyEntry[] = [
-  ...policies(CULLING),
-  { label: `${CULLING}, imports`, policy: CULLING, config: WITH_IMPORTS },
-  { label: `${CULLING}, 2 min`, policy: CULLING, config: { reclaimAfterMs: 120_000 } },
+  ...policyEntries(CULLING_POLICY_NAME),
+  { label: `${CULLING_POLICY_NAME}, imports`, policy: CULLING_POLICY_NAME, config: WITH_IMPORTS },
+  {
+    label: `${CULLING_POLICY_NAME}, 2 min`,
+    policy: CULLING_POLICY_NAME,
+    config: { reclaimAfterMs: 120_000 },
+  },
   {
     label: 'culling, 1 h, imports',
     policy: 'culling',
     config: { ...WITH_IMPORTS, reclaimAfterMs: 3_600_000 },
   },
-  ...policies('notebookos', OURS, 'fair', PLAIN),
+  ...policyEntries('notebookos', OUR_POLICY_NAME, 'fair', PLAIN_POLICY_NAME),
 ];
 
 function servers(label: string, hosts: number): OptionSet {
@@ -55,7 +66,7 @@ function servers(label: string, hosts: number): OptionSet {
 function sizes(modelGb: number, gpuGb: number): OptionSet {
   return {
     label: `${modelGb} GB models`,
-    config: { ...modelsOf(modelGb), gpuSizeMb: 1000 * gpuGb },
+    config: { ...modelSizeOptions(modelGb), gpuSizeMb: 1000 * gpuGb },
   };
 }
 
@@ -76,9 +87,16 @@ export function mapStudy(options: StudyOptions = {}): Study {
   } as const;
   const row = (users: number, cluster: OptionSet): Matrix => ({
     ...usual,
-    name: PART.map,
-    traces: BUSY.map(([factor, percent]) => day(`${percent} % busy`, 'lab', users, factor)),
-    policies: policies(CULLING, 'notebookos', OURS, ...(cluster.config.fixed ? [PLAIN] : [])),
+    name: MAP_MATRIX_NAMES.map,
+    traces: BUSY.map(([factor, percent]) =>
+      dayTraceEntry(`${percent} % busy`, 'lab', users, factor),
+    ),
+    policies: policyEntries(
+      CULLING_POLICY_NAME,
+      'notebookos',
+      OUR_POLICY_NAME,
+      ...(cluster.config.fixed ? [PLAIN_POLICY_NAME] : []),
+    ),
     clusters: [cluster],
     options: SIZES,
   });
@@ -87,18 +105,18 @@ export function mapStudy(options: StudyOptions = {}): Study {
     row(CLOUD_USERS, { label: 'cloud', config: { ...SCENARIOS.cloud, minHosts: 3 } }),
     {
       ...usual,
-      name: PART.rivals,
+      name: MAP_MATRIX_NAMES.rivals,
       traces: (['lab', 'class'] as const).map((name) =>
-        day(`${name} of ${USUAL_USERS}`, name, USUAL_USERS),
+        dayTraceEntry(`${name} of ${USUAL_USERS}`, name, USUAL_USERS),
       ),
       policies: RIVALS,
       clusters: [servers(`one server of ${SERVER_GPUS} GPUs`, 1)],
     },
     {
       ...usual,
-      name: PART.servers,
-      traces: [day(`lab of ${SIZED_USERS}`, 'lab', SIZED_USERS)],
-      policies: policies(CULLING, OURS, PLAIN),
+      name: MAP_MATRIX_NAMES.servers,
+      traces: [dayTraceEntry(`lab of ${SIZED_USERS}`, 'lab', SIZED_USERS)],
+      policies: policyEntries(CULLING_POLICY_NAME, OUR_POLICY_NAME, PLAIN_POLICY_NAME),
       clusters: SIZED_SERVERS.map((hosts) => servers(`${hosts} servers`, hosts)),
     },
   ];
@@ -107,7 +125,7 @@ export function mapStudy(options: StudyOptions = {}): Study {
     name: 'map',
     title: 'Where each policy wins',
     matrices,
-    command: commandOf('map', options),
-    conclude: async (rows) => concludeMap(rows, about),
+    command: studyCommandOf('map', options),
+    conclude: async (rows) => analyzeMapStudy(rows, about),
   };
 }

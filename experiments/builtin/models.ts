@@ -1,20 +1,25 @@
-import { measureNamed, shownValue } from '../../sim/record/measures.ts';
-import { modelsOf } from '../../sim/scenarios.ts';
+import { formatMeasure, measureNamed } from '../../sim/record/measures.ts';
+import { modelSizeOptions } from '../../sim/scenarios.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import type { Matrix } from '../matrix/matrix.ts';
-import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
+import {
+  comparisonsOf,
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+} from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
-import type { Interval } from '../statistics.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  CLUSTER,
-  commandOf,
-  excerpt,
-  policies,
+  excerptTrace,
+  PAPER_CLUSTER,
+  policyEntries,
   type StudyOptions,
   seedsUpTo,
+  studyCommandOf,
 } from './workloads.ts';
 
 const SIZES_GB = [0.5, 5, 30] as const;
@@ -24,19 +29,19 @@ const SEEDS = 5;
 export function modelStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
     name: 'models',
-    traces: [excerpt(options)],
+    traces: [excerptTrace(options)],
     policies: [
-      ...policies('reservation', 'culling', 'culling-saved', 'notebookos'),
+      ...policyEntries('reservation', 'culling', 'culling-saved', 'notebookos'),
       { label: 'notebookos, no parking', policy: 'notebookos', config: { parking: false } },
-      ...policies('ahead', 'lcp'),
+      ...policyEntries('ahead', 'lcp'),
     ],
-    clusters: [CLUSTER],
-    options: SIZES_GB.map((gb) => ({ label: `${gb} GB`, config: modelsOf(gb) })),
+    clusters: [PAPER_CLUSTER],
+    options: SIZES_GB.map((gb) => ({ label: `${gb} GB`, config: modelSizeOptions(gb) })),
     seeds: seedsUpTo(options.seeds ?? SEEDS),
     resample: true,
     cells: 'none',
   };
-  const command = commandOf('models', options);
+  const command = studyCommandOf('models', options);
   return { name: 'models', title: 'By the size of models', matrices: [matrix], command, conclude };
 }
 
@@ -57,15 +62,15 @@ const SHOWN = {
  */
 const WITH_INTERVAL = ['saved_share', 'delay_p99_ms', 'waited_hours'];
 
-function textOf({ mean, low, high, count }: Interval, name: string): string {
-  const [middle, ...bounds] = [mean, low, high].map((value) => shownValue(value, name));
+function textOf({ mean, low, high, count }: ConfidenceInterval, name: string): string {
+  const [middle, ...bounds] = [mean, low, high].map((value) => formatMeasure(value, name));
   return count > 1 && WITH_INTERVAL.includes(name) ? `${middle} [${bounds.join(', ')}]` : middle!;
 }
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
-  const partner = partnerFinder(rows);
+  const partner = createBaselineLookup(rows);
   const names = Object.keys(SHOWN);
-  const means = groupsOf(rows)
+  const means = groupAcrossSeeds(rows)
     .map((group) => ({
       words: [group.options, group.policy],
       values: names.map((name) => measureGroup(group, measureNamed(name), partner).value),

@@ -1,21 +1,27 @@
-import { AUTO } from '../../core/auto-policy.ts';
+import { AUTO_POLICY } from '../../core/auto-policy.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { PARKED_SHARE } from '../../core/gpus/parking.ts';
+import { PARKED_MEMORY_FRACTION } from '../../core/gpus/parking.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { assumedModelsOf } from '../../sim/scenarios.ts';
-import type { PeopleName } from '../../traces/synthesize/people.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { assumedModelSizeOptions } from '../../sim/scenarios.ts';
+import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
 import type { TraceEntry } from '../matrix/matrix.ts';
-import { type Interval, isTie, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
+import {
+  type ConfidenceInterval,
+  isTie,
+  measureRangeOf,
+  pairedInterval,
+  tInterval,
+} from '../statistics.ts';
 import { seedsUpTo } from './workloads.ts';
 
 /** What the studies of people on one server have in common: the site, the rivals and the days. */
 
-export const OURS = AUTO.name;
-export const PLAIN = 'plain-sharing';
-export const CULLING = 'culling-saved';
+export const OUR_POLICY_NAME = AUTO_POLICY.name;
+export const PLAIN_POLICY_NAME = 'plain-sharing';
+export const CULLING_POLICY_NAME = 'culling-saved';
 
-export interface Server {
+export interface ServerSpec {
   readonly users: number;
   readonly gpus: number;
   readonly gpuGb: number;
@@ -27,13 +33,13 @@ export interface Server {
   readonly gpuLoadPercent?: number | undefined;
 }
 
-export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
-export const LESSON: PeopleName = 'class-lesson';
-export const LESSON_USERS = 24;
-export const USUAL_DAYS = 15;
+export const DEFAULT_SERVER: ServerSpec = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
+export const CLASS_PROFILE_NAME: PeopleProfileName = 'class-lesson';
+export const CLASS_USER_COUNT = 24;
+export const DEFAULT_DAY_COUNT = 15;
 
-export const LOST = 'daily_lost_minutes';
-export const ERRORS = 'oom_errors';
+export const LOST_MINUTES_COLUMN = 'daily_lost_minutes';
+export const OOM_ERRORS_COLUMN = 'oom_errors';
 
 /** The studies' seeds start above this number. Never tune a policy on them. */
 const HELD_OUT_SEEDS = 12_000;
@@ -42,7 +48,7 @@ export function heldOutSeeds(days: number): number[] {
   return seedsUpTo(days).map((seed) => HELD_OUT_SEEDS + seed);
 }
 
-export function serverConfig(server: Server): PartialConfig {
+export function serverConfig(server: ServerSpec): PartialConfig {
   const { gpus, gpuGb, modelGb, ramGb, gpuLoadPercent } = server;
   const gpuSizeMb = Math.round(1000 * gpuGb);
   return {
@@ -50,26 +56,31 @@ export function serverConfig(server: Server): PartialConfig {
     fixed: true,
     gpusPerHost: gpus,
     gpuSizeMb,
-    ...assumedModelsOf(modelGb),
+    ...assumedModelSizeOptions(modelGb),
     ...(ramGb && ramConfig(ramGb)),
     ...(gpuLoadPercent && { cellGpuLoad: gpuLoadPercent / 100 }),
   };
 }
 
 export function ramConfig(ramGb: number): PartialConfig {
-  return { parkedMb: Math.round(1000 * ramGb * PARKED_SHARE.sharedGpus) };
+  return { parkedMb: Math.round(1000 * ramGb * PARKED_MEMORY_FRACTION.sharedGpus) };
 }
 
-export function day(label: string, profile: PeopleName, users: number, runFactor = 1): TraceEntry {
+export function dayTraceEntry(
+  label: string,
+  profile: PeopleProfileName,
+  users: number,
+  runFactor = 1,
+): TraceEntry {
   return { label, spec: { synthesize: { profile, sessions: users, hours: 24, runFactor } } };
 }
 
 /** The runs of one policy, in the order of their seeds. */
-type Days = readonly { readonly summary: Summary }[];
+type Days = readonly { readonly summary: RunSummary }[];
 
 /** The mean of a column of summary.csv over days, with its 95 % interval. */
-export function meanOver(days: Days, column: string): Interval {
-  return tInterval(valuesOf(days, column), rangeOf(column));
+export function meanOverDays(days: Days, column: string): ConfidenceInterval {
+  return tInterval(valuesOf(days, column), measureRangeOf(column));
 }
 
 /** ' (a tie)' if two policies' days cannot be told apart in a column; else ''. */
@@ -81,7 +92,7 @@ function valuesOf(days: Days, column: string): number[] {
   return days.map(({ summary }) => summaryValue(summary, column));
 }
 
-export function intervalText({ mean, low, high, count }: Interval): string {
+export function intervalText({ mean, low, high, count }: ConfidenceInterval): string {
   return minutesText(mean) + (count > 1 ? ` [${minutesText(low)}, ${minutesText(high)}]` : '');
 }
 
@@ -89,5 +100,5 @@ export function goalText(rival: string, wanted: string, found: string, isMet: bo
   return `Goal against ${rival}: ${wanted}. Found: ${found}, ${isMet ? 'met' : 'MISSED'}.`;
 }
 
-export const ASSUMPTIONS =
+export const ASSUMPTIONS_TEXT =
   'Minutes lost are waiting, suspension, slowdown and repeated cells. Simulated users wait as long as it takes. Loads come from published measurements of trainings. How memory grows, how often a batch is oversized, and the times to park and restore a model are guesses.';

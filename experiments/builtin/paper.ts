@@ -1,33 +1,38 @@
 import { unitOf } from '../../core/record/columns.ts';
-import { type Measure, measureNamed, shownValue, summaryValue } from '../../sim/record/measures.ts';
+import {
+  formatMeasure,
+  type Measure,
+  measureNamed,
+  summaryValue,
+} from '../../sim/record/measures.ts';
 import { type Figure, gpuHoursFigure, moneyFigure } from '../figures/index.ts';
 import type { Matrix, OptionSet } from '../matrix/matrix.ts';
 import {
+  type BaselineLookup,
   comparisonsOf,
-  type Group,
-  groupsOf,
-  type Intervals,
+  createBaselineLookup,
+  groupAcrossSeeds,
   measureGroup,
-  type Partner,
-  partnerFinder,
+  type SeedGroup,
+  type SeedStatistics,
 } from '../report/comparison.ts';
-import { intervalTable } from '../report/conclude.ts';
-import type { Findings, Table } from '../report/findings.ts';
-import { shownInterval, workRemarksOf } from '../report/overview.ts';
+import { intervalTable } from '../report/default-analysis.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
+import { formatInterval, workRemarksOf } from '../report/overview.ts';
 import { loadRun } from '../report/run-data.ts';
 import { policyFigures } from '../report/run-figures.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
-import { cutMatrix, savingsFigure, savingsRange, savingsTable } from './savings.ts';
+import { savingsFigure, savingsRange, savingsTable, sessionSplitMatrix } from './savings.ts';
 import {
-  CLUSTER,
-  commandOf,
-  excerpt,
-  policies,
+  excerptTrace,
+  longTrace,
+  PAPER_CLUSTER,
+  policyEntries,
   type StudyOptions,
-  season,
   seedsUpTo,
+  studyCommandOf,
 } from './workloads.ts';
 
 const EXCERPT = 'excerpt';
@@ -72,12 +77,12 @@ export function paperStudy(options: StudyOptions = {}): Study {
     {
       ...shared,
       name: EXCERPT,
-      traces: [excerpt(options)],
+      traces: [excerptTrace(options)],
       policies: [
-        ...policies('reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'),
+        ...policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'),
         ...variants,
       ],
-      clusters: [CLUSTER],
+      clusters: [PAPER_CLUSTER],
       seeds: seedsUpTo(seeds),
       resample: true,
       cells: 'first-seed',
@@ -85,22 +90,22 @@ export function paperStudy(options: StudyOptions = {}): Study {
     {
       ...shared,
       name: SEASON,
-      traces: [season(options)],
-      policies: policies('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
+      traces: [longTrace(options)],
+      policies: policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
       clusters: [{ label: `${SEASON_HOSTS}x8`, config: { hosts: SEASON_HOSTS } }],
       seeds: [1],
       resample: false,
       cells: 'none',
     },
-    { ...cutMatrix(options, Math.min(CUT_SEEDS, seeds)), ...shared },
+    { ...sessionSplitMatrix(options, Math.min(CUT_SEEDS, seeds)), ...shared },
   ];
   // Only a trace's first window begins with an empty cluster, and cuts no session at its start.
   if (options.trace !== undefined)
     matrices.push({
       ...matrices[0]!,
       name: OPENING,
-      traces: [excerpt(options, { fromHours: 0 })],
-      policies: policies('reservation', 'notebookos', 'lcp'),
+      traces: [excerptTrace(options, { fromHours: 0 })],
+      policies: policyEntries('reservation', 'notebookos', 'lcp'),
       resample: false,
       cells: 'none',
     });
@@ -108,7 +113,7 @@ export function paperStudy(options: StudyOptions = {}): Study {
     name: 'paper',
     title: 'The figures of the paper beside ours',
     matrices,
-    command: commandOf('paper', options),
+    command: studyCommandOf('paper', options),
     conclude,
   };
 }
@@ -120,12 +125,12 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   const ranges = ['notebookos', 'lcp'].map((policy) => {
     const range = (measure: string): string => {
       const { low, high } = savingsRange(rows, policy, measure);
-      return `${shownValue(low, measure)} to ${shownValue(high, measure)}`;
+      return `${formatMeasure(low, measure)} to ${formatMeasure(high, measure)}`;
     };
     return `${policy} saves ${range('saved_gpu_hours')} GPU-hours (${range('saved_share')}) against reservation in 17.5 h, depending on where sessions are cut.`;
   });
   const lines = claims.map(({ claim, intervals }) => {
-    const ours = shownInterval(intervals.value, claim.measure.name);
+    const ours = formatInterval(intervals.value, claim.measure.name);
     return `${claim.figure}: paper ${paperText(claim, true)}, ours ${ours}`;
   });
   return {
@@ -213,17 +218,17 @@ function costClaim(figure: string, part: string): Claim {
 
 function paperText({ paper, about, measure }: Claim, isForPeople: boolean): string {
   if (paper === undefined) return '-';
-  return `${about} ${isForPeople ? shownValue(paper, measure.name) : paper}`.trim();
+  return `${about} ${isForPeople ? formatMeasure(paper, measure.name) : paper}`.trim();
 }
 
 interface MeasuredClaim {
   readonly claim: Claim;
-  readonly intervals: Intervals;
+  readonly intervals: SeedStatistics;
 }
 
 function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
-  const partner = partnerFinder(rows);
-  const groups = groupsOf(rows);
+  const partner = createBaselineLookup(rows);
+  const groups = groupAcrossSeeds(rows);
   return CLAIMS.flatMap((each) => {
     const [group, divisor] = [each.policy, each.dividedBy].map((name) =>
       groups.find(({ part, policy }) => part === each.part && policy === name),
@@ -235,7 +240,7 @@ function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
 }
 
 /** Divides a run's value by that of the run of `divisor` which has the same baseline. */
-function quotientOf(measure: Measure, divisor: Group, partner: Partner): Measure {
+function quotientOf(measure: Measure, divisor: SeedGroup, partner: BaselineLookup): Measure {
   const divisors = new Map(
     divisor.rows.map((row) => [partner(row), measure.of(row.summary, partner(row))]),
   );
@@ -249,7 +254,7 @@ function findingOf(claims: readonly MeasuredClaim[]): string {
     stated
       .filter((each) => isMatch(each) === wanted)
       .map(({ claim: each, intervals }) => {
-        const ours = shownValue(intervals.value.mean, each.measure.name);
+        const ours = formatMeasure(intervals.value.mean, each.measure.name);
         return `${each.figure} (ours ${ours}, paper ${paperText(each, true)})`;
       })
       .join('; ') || 'nothing';
@@ -263,7 +268,7 @@ function isMatch({ claim: { paper = 0, about }, intervals: { value } }: Measured
 }
 
 /** Builds paper.csv, in which each row compares a number from the paper with our result. */
-function claimTable(claims: readonly MeasuredClaim[]): Table {
+function claimTable(claims: readonly MeasuredClaim[]): ResultTable {
   return {
     name: 'paper',
     title: 'The figures of the paper beside ours (means over seeds, 95 % confidence intervals)',

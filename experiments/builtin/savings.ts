@@ -2,34 +2,39 @@ import { unitOf } from '../../core/record/columns.ts';
 import { measureNamed } from '../../sim/record/measures.ts';
 import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';
 import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
-import { type Group, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
-import { drawnMeasure } from '../report/conclude.ts';
-import type { Table } from '../report/findings.ts';
+import {
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+  type SeedGroup,
+} from '../report/comparison.ts';
+import { measureDisplayFormat } from '../report/default-analysis.ts';
+import type { ResultTable } from '../report/findings.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  allCuts,
-  CLUSTER,
-  type Cut,
-  cutLabel,
-  cutTraces,
-  policies,
+  allSessionSplitRules,
+  PAPER_CLUSTER,
+  policyEntries,
+  type SessionSplitRule,
   type StudyOptions,
   seedsUpTo,
+  splitRuleLabel,
+  tracesBySplitRule,
 } from './workloads.ts';
 
 /**
  * Name of the group of runs that tests how savings depend on where a trace's notebook sessions are
  * split and when they close.
  */
-export const CUTS = 'cuts';
+export const SESSION_SPLIT_MATRIX = 'cuts';
 
 /** Defines the runs that measure GPU savings for each way of splitting a trace's sessions. */
-export function cutMatrix(options: StudyOptions, seeds: number): Matrix {
+export function sessionSplitMatrix(options: StudyOptions, seeds: number): Matrix {
   return {
-    name: CUTS,
-    traces: cutTraces(options),
-    policies: policies('reservation', 'notebookos', 'lcp'),
-    clusters: [CLUSTER],
+    name: SESSION_SPLIT_MATRIX,
+    traces: tracesBySplitRule(options),
+    policies: policyEntries('reservation', 'notebookos', 'lcp'),
+    clusters: [PAPER_CLUSTER],
     options: NO_OPTIONS,
     seeds: seedsUpTo(seeds),
     resample: true,
@@ -43,7 +48,7 @@ const SAVINGS = ['saved_gpu_hours', 'saved_share', 'saved_cost_share'];
  * Builds savings.csv: each policy's savings against reservation, for each way of splitting
  * sessions.
  */
-export function savingsTable(rows: readonly ResultRow[]): Table {
+export function savingsTable(rows: readonly ResultRow[]): ResultTable {
   const { groups, partner } = cutGroups(rows);
   const lines = groups.flatMap((group) =>
     SAVINGS.map(measureNamed).map((measure) => {
@@ -89,15 +94,15 @@ export function savingsRange(
 export function savingsFigure(rows: readonly ResultRow[]): Figure {
   const { groups, partner } = cutGroups(rows);
   const saved = measureNamed('saved_share');
-  const { unit, scale } = drawnMeasure(saved);
-  const measure = (title: string, wanted: (cut: Cut) => boolean): BarMeasure => ({
+  const { unit, scale } = measureDisplayFormat(saved);
+  const measure = (title: string, wanted: (cut: SessionSplitRule) => boolean): BarMeasure => ({
     title,
     unit,
-    values: allCuts()
+    values: allSessionSplitRules()
       .filter(wanted)
       .flatMap((cut) =>
         groups
-          .filter((group) => group.trace === cutLabel(cut) && group.policy !== 'reservation')
+          .filter((group) => group.trace === splitRuleLabel(cut) && group.policy !== 'reservation')
           .map((group) => ({
             group: shortLabel(cut),
             policy: group.policy,
@@ -116,15 +121,18 @@ export function savingsFigure(rows: readonly ResultRow[]): Figure {
   );
 }
 
-function shortLabel({ splitGapHours, endPadMin }: Cut): string {
+function shortLabel({ splitGapHours, endPadMin }: SessionSplitRule): string {
   return `${splitGapHours === undefined ? 'never' : `${splitGapHours} h`} +${endPadMin}`;
 }
 
 function cutGroups(rows: readonly ResultRow[]): {
-  groups: Group[];
-  partner: ReturnType<typeof partnerFinder>;
+  groups: SeedGroup[];
+  partner: ReturnType<typeof createBaselineLookup>;
 } {
-  const mine = rows.filter((row) => row.matrix === CUTS);
-  const partner = partnerFinder(mine);
-  return { groups: groupsOf(mine).filter((group) => group.policy !== 'reservation'), partner };
+  const mine = rows.filter((row) => row.matrix === SESSION_SPLIT_MATRIX);
+  const partner = createBaselineLookup(mine);
+  return {
+    groups: groupAcrossSeeds(mine).filter((group) => group.policy !== 'reservation'),
+    partner,
+  };
 }

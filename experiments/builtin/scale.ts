@@ -1,14 +1,25 @@
 import { measureNamed } from '../../sim/record/measures.ts';
 import { curvesFigure } from '../figures/index.ts';
 import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
-import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
-import { drawnMeasure, intervalTable } from '../report/conclude.ts';
+import {
+  comparisonsOf,
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+} from '../report/comparison.ts';
+import { intervalTable, measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
-import { commandOf, GPUS_PER_HOST, policies, type StudyOptions, seedsUpTo } from './workloads.ts';
+import {
+  GPUS_PER_HOST,
+  policyEntries,
+  type StudyOptions,
+  seedsUpTo,
+  studyCommandOf,
+} from './workloads.ts';
 
 const SIZES = [15, 30, 60, 120, 240, 480] as const;
 const SEEDS = 3;
@@ -21,7 +32,7 @@ export function scaleStudy(options: StudyOptions = {}): Study {
       traces: [
         { label: `${hosts} hosts`, spec: { demo: { capacityGpus: hosts * GPUS_PER_HOST } } },
       ],
-      policies: policies('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
+      policies: policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
       clusters: [{ label: `${hosts}x${GPUS_PER_HOST}`, config: { hosts } }],
       options: NO_OPTIONS,
       seeds: seedsUpTo(options.seeds ?? SEEDS),
@@ -33,7 +44,7 @@ export function scaleStudy(options: StudyOptions = {}): Study {
     name: 'scale',
     title: 'Cluster size at constant load per host',
     matrices,
-    command: commandOf('scale', options),
+    command: studyCommandOf('scale', options),
     conclude,
   };
 }
@@ -42,10 +53,10 @@ const SHOWN = ['saved_share', 'utilization', 'immediate_share', 'delay_p99_ms'];
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows);
-  const partner = partnerFinder(rows);
-  const groups = groupsOf(rows);
+  const partner = createBaselineLookup(rows);
+  const groups = groupAcrossSeeds(rows);
   const measures = SHOWN.map(measureNamed).map((measure) => {
-    const { title, unit, scale } = drawnMeasure(measure);
+    const { title, unit, scale } = measureDisplayFormat(measure);
     const values = groups
       .filter((group) => measure.name !== 'saved_share' || group.policy !== 'reservation')
       .map((group) => ({

@@ -1,4 +1,4 @@
-import { minutesText, shownValue } from '../../sim/record/measures.ts';
+import { formatMeasure, minutesText } from '../../sim/record/measures.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
@@ -8,23 +8,29 @@ import { comparisonsOf } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
-import { type Interval, isTie, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
+import {
+  type ConfidenceInterval,
+  isTie,
+  measureRangeOf,
+  pairedInterval,
+  tInterval,
+} from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
   delaysAfterWarmup,
   sumAfterWarmup,
-  WARMUP,
+  WARMUP_MATRIX_NAME,
   waitsAfterWarmup,
   withWarmup,
 } from './warm-up.ts';
 import {
-  CLUSTER,
-  commandOf,
-  excerpt,
-  HOSTS,
-  policies,
+  excerptTrace,
+  PAPER_CLUSTER,
+  PAPER_HOST_COUNT,
+  policyEntries,
   type StudyOptions,
   seedsUpTo,
+  studyCommandOf,
 } from './workloads.ts';
 
 const SEEDS = 10;
@@ -54,9 +60,9 @@ const SHOWN = [
   'delay_p99_ms',
 ] as const;
 
-function cluster(name: ScenarioName, hosts = HOSTS): OptionSet {
+function cluster(name: ScenarioName, hosts = PAPER_HOST_COUNT): OptionSet {
   const label = name === 'lab' ? `lab, ${hosts} servers` : name;
-  return { label, config: { ...CLUSTER.config, ...SCENARIOS[name], hosts } };
+  return { label, config: { ...PAPER_CLUSTER.config, ...SCENARIOS[name], hosts } };
 }
 
 /**
@@ -66,11 +72,11 @@ function cluster(name: ScenarioName, hosts = HOSTS): OptionSet {
 export function scenarioStudy(options: StudyOptions = {}): Study {
   const matrices = withWarmup({
     name: 'scenarios',
-    traces: [excerpt(options)],
+    traces: [excerptTrace(options)],
     policies: [
-      ...policies(BASELINE),
+      ...policyEntries(BASELINE),
       { label: `${BASELINE}, 10 min`, policy: BASELINE, config: { reclaimAfterMs: 600_000 } },
-      ...policies('notebookos', 'ahead', 'fair'),
+      ...policyEntries('notebookos', 'ahead', 'fair'),
     ],
     clusters: [
       ...LAB_HOSTS.map((hosts) => cluster('lab', hosts)),
@@ -80,14 +86,16 @@ export function scenarioStudy(options: StudyOptions = {}): Study {
     seeds: seedsUpTo(options.seeds ?? SEEDS).map((seed) => HELD_OUT_SEEDS + seed),
     resample: true,
   });
-  const command = commandOf('scenarios', options);
+  const command = studyCommandOf('scenarios', options);
   return { name: 'scenarios', title: 'Policies by scenario', matrices, command, conclude };
 }
 
 /** One policy's results on one cluster, for each workload that has cells after its warm-up. */
 async function measure(rows: readonly ResultRow[], policy: string): Promise<Measured[]> {
   const runsOf = (label: string, isWarmup: boolean): ResultRow[] =>
-    rows.filter((row) => row.policy.label === label && (row.matrix === WARMUP) === isWarmup);
+    rows.filter(
+      (row) => row.policy.label === label && (row.matrix === WARMUP_MATRIX_NAME) === isWarmup,
+    );
   const sumsOf = (label: string, column: string): number[] => {
     const warmups = runsOf(label, true);
     return runsOf(label, false).map((row, at) => sumAfterWarmup(row, warmups[at]!, column));
@@ -112,10 +120,10 @@ async function measure(rows: readonly ResultRow[], policy: string): Promise<Meas
   return measured;
 }
 
-function intervalText({ mean, low, high, count }: Interval, name: string): string {
+function intervalText({ mean, low, high, count }: ConfidenceInterval, name: string): string {
   const text = (value: number): string =>
     name !== 'gpu_hours_multiple' || Number.isNaN(value)
-      ? shownValue(value, name)
+      ? formatMeasure(value, name)
       : value.toFixed(2);
   return count < 2 ? text(mean) : `${text(mean)} [${text(low)}, ${text(high)}]`;
 }
@@ -125,7 +133,7 @@ interface Result {
   readonly scenario: string;
   readonly policy: string;
   readonly days: number;
-  readonly meanOf: (name: Name) => Interval;
+  readonly meanOf: (name: Name) => ConfidenceInterval;
   readonly dailyWaitMinutes: readonly number[];
   readonly pooledP99Ms: number;
 }
@@ -141,7 +149,7 @@ async function resultsOf(rows: readonly ResultRow[]): Promise<Result[]> {
           name,
           tInterval(
             days.map((day) => day[name]),
-            rangeOf(name),
+            measureRangeOf(name),
           ),
         ]),
       );
@@ -203,7 +211,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     scenario,
     policy,
     ...SHOWN.map((name) => intervalText(meanOf(name), name)),
-    shownValue(pooledP99Ms, 'delay_p99_ms'),
+    formatMeasure(pooledP99Ms, 'delay_p99_ms'),
   ]);
   const columns = [
     'scenario',
@@ -237,7 +245,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       'Means over the workloads, each without its first 3 hours, with 95 % intervals. Waiting includes suspension. The pooled p99 is that of the cells of all days together.',
       ...workRemarksOf(
         comparisonsOf(
-          rows.filter(({ matrix }) => matrix !== WARMUP),
+          rows.filter(({ matrix }) => matrix !== WARMUP_MATRIX_NAME),
           [],
         ),
       ),

@@ -1,25 +1,30 @@
 import { OPTIONS } from '../../core/config/options.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
-import { type Effect, type Figure, tornadoFigure } from '../figures/index.ts';
+import { type Figure, type TornadoRow, tornadoFigure } from '../figures/index.ts';
 import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
-import { comparisonsOf, groupsOf, measureGroup, partnerFinder } from '../report/comparison.ts';
-import { drawnMeasure } from '../report/conclude.ts';
-import type { Findings, Table } from '../report/findings.ts';
+import {
+  comparisonsOf,
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+} from '../report/comparison.ts';
+import { measureDisplayFormat } from '../report/default-analysis.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
-import { type Interval, tInterval } from '../statistics.ts';
+import { type ConfidenceInterval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
-import { cutMatrix, savingsFigure, savingsTable } from './savings.ts';
+import { savingsFigure, savingsTable, sessionSplitMatrix } from './savings.ts';
 import { SWEEPS, sweepFigures, sweepMatrices, sweepTable } from './sweeps.ts';
-import { doubtfulVariations, optionLabel, type Variation } from './variations.ts';
+import { type OptionVariation, optionLabel, sensitivityVariations } from './variations.ts';
 import {
-  CLUSTER,
-  commandOf,
-  excerpt,
-  policies,
+  excerptTrace,
+  PAPER_CLUSTER,
+  policyEntries,
   type StudyOptions,
   seedsUpTo,
+  studyCommandOf,
 } from './workloads.ts';
 
 const OPTIONS_PART = 'options';
@@ -42,12 +47,12 @@ export function sensitivityStudy(options: StudyOptions = {}): Study {
   const seeds = options.seeds ?? SEEDS;
   const doubtful: Matrix = {
     name: OPTIONS_PART,
-    traces: [excerpt(options)],
-    policies: policies('reservation', POLICY),
-    clusters: [CLUSTER],
+    traces: [excerptTrace(options)],
+    policies: policyEntries('reservation', POLICY),
+    clusters: [PAPER_CLUSTER],
     options: [
       ...NO_OPTIONS,
-      ...doubtfulVariations().map(({ label, config }) => ({ label, config })),
+      ...sensitivityVariations().map(({ label, config }) => ({ label, config })),
     ],
     seeds: seedsUpTo(seeds),
     resample: true,
@@ -59,18 +64,18 @@ export function sensitivityStudy(options: StudyOptions = {}): Study {
     matrices: [
       doubtful,
       ...sweepMatrices(options, seeds),
-      cutMatrix(options, Math.min(CUT_SEEDS, seeds)),
+      sessionSplitMatrix(options, Math.min(CUT_SEEDS, seeds)),
     ],
-    command: commandOf('sensitivity', options),
+    command: studyCommandOf('sensitivity', options),
     conclude,
   };
 }
 
 interface MeasuredEffect {
-  readonly variation: Variation;
+  readonly variation: OptionVariation;
   readonly measure: Measure;
   readonly base: number;
-  readonly change: Interval;
+  readonly change: ConfidenceInterval;
 }
 
 async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
@@ -91,11 +96,11 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
  * the same seed, so that differences between workloads cancel.
  */
 function measureEffects(rows: readonly ResultRow[]): MeasuredEffect[] {
-  const partner = partnerFinder(rows);
-  const groups = groupsOf(rows).filter((group) => group.policy === POLICY);
+  const partner = createBaselineLookup(rows);
+  const groups = groupAcrossSeeds(rows).filter((group) => group.policy === POLICY);
   const base = groups.find((group) => group.options === '');
   if (!base) return [];
-  return doubtfulVariations().flatMap((variation) => {
+  return sensitivityVariations().flatMap((variation) => {
     const group = groups.find((each) => each.options === variation.label);
     if (!group) return [];
     return MEASURES.map((measure) => {
@@ -113,7 +118,7 @@ function measureEffects(rows: readonly ResultRow[]): MeasuredEffect[] {
 }
 
 /** Builds effects.csv: for each measure, the varied options ranked by how much they change it. */
-function effectTable(effects: readonly MeasuredEffect[]): Table {
+function effectTable(effects: readonly MeasuredEffect[]): ResultTable {
   const rows = MEASURES.flatMap((measure) => {
     const mine = effects.filter((effect) => effect.measure === measure);
     const size = (effect: MeasuredEffect) => Math.abs(effect.change.mean) || 0;
@@ -156,11 +161,11 @@ function effectTable(effects: readonly MeasuredEffect[]): Table {
 }
 
 function tornado(measure: Measure, effects: readonly MeasuredEffect[]): Figure {
-  const { unit, scale } = drawnMeasure(measure);
+  const { unit, scale } = measureDisplayFormat(measure);
   const options = [...new Set(effects.map(({ variation }) => variation.option))];
   const margin = (effect: MeasuredEffect | undefined): number =>
     effect ? scale(effect.change).high - scale(effect.change).mean : Number.NaN;
-  const bars = options.map((option): Effect => {
+  const bars = options.map((option): TornadoRow => {
     const side = (which: 'low' | 'high') =>
       effects.find(
         ({ variation, measure: of }) =>

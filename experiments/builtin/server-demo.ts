@@ -1,43 +1,48 @@
 import { join } from 'node:path';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import { minBy } from '../../core/min-by.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { curvesFigure } from '../figures/curves.ts';
-import { darkRules, drawFigures, escapeText, type Figure } from '../figures/index.ts';
-import { MEMORY_CAPTION, type MemoryCourse, memoryFigure } from '../figures/memory.ts';
+import { darkModeCss, drawFigures, escapeText, type Figure } from '../figures/index.ts';
+import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/memory.ts';
 import { writeCsv } from '../report/csv.ts';
-import type { Table } from '../report/findings.ts';
-import { readMemoryCourse } from '../report/memory-course.ts';
+import type { ResultTable } from '../report/findings.ts';
+import { readMemoryTimeline } from '../report/memory-timeline.ts';
 import { figureHtml, htmlDocument, tableHtml } from '../report/page.ts';
 import { lossText } from '../report/run-figures.ts';
 import type { RunSource } from '../run/execute.ts';
 import { simulate } from '../run/simulate.ts';
 import {
-  ASSUMPTIONS,
-  CULLING,
-  ERRORS,
+  ASSUMPTIONS_TEXT,
+  CLASS_PROFILE_NAME,
+  CULLING_POLICY_NAME,
   intervalText,
-  LESSON,
-  LOST,
-  meanOver,
-  OURS,
-  PLAIN,
-  type Server,
+  LOST_MINUTES_COLUMN,
+  meanOverDays,
+  OOM_ERRORS_COLUMN,
+  OUR_POLICY_NAME,
+  PLAIN_POLICY_NAME,
+  type ServerSpec,
   serverConfig,
   tieText,
 } from './one-server.ts';
-import { DEMO_POLICIES, type DemoServer, type Outcome, type Variant } from './server-variants.ts';
+import {
+  DEMO_POLICIES,
+  type DemoServer,
+  type ServerVariant,
+  type VariantResult,
+} from './server-variants.ts';
 
 /** The report of `nbos demo --server`: what a group of people loses on one server. */
 
 export interface ServerReport {
   /** the setting, and then the result */
   readonly finding: readonly [string, string];
-  readonly tables: readonly Table[];
+  readonly tables: readonly ResultTable[];
   /** the command that simulates this server, for readers to fill in their own numbers */
   readonly command: string;
   /** the run folder of the pictured day under NotebookOS */
@@ -45,9 +50,9 @@ export interface ServerReport {
 }
 
 const NAMES: Readonly<Record<string, string>> = {
-  [OURS]: 'NotebookOS',
-  [PLAIN]: 'Plain sharing',
-  [CULLING]: 'Reserving, with culling',
+  [OUR_POLICY_NAME]: 'NotebookOS',
+  [PLAIN_POLICY_NAME]: 'Plain sharing',
+  [CULLING_POLICY_NAME]: 'Reserving, with culling',
 };
 const WORST = 'worst_user_daily_lost_minutes';
 const RIVALS =
@@ -56,10 +61,11 @@ const RIVALS =
 /** Writes report.html, its figures, three CSV files and the runs of one day into `out`. */
 export async function writeServerReport(
   server: DemoServer,
-  outcomes: readonly Outcome[],
+  outcomes: readonly VariantResult[],
   out: string,
 ): Promise<ServerReport> {
-  const ofKind = (kind: Variant['kind']) => outcomes.filter((each) => each.variant.kind === kind);
+  const ofKind = (kind: ServerVariant['kind']) =>
+    outcomes.filter((each) => each.variant.kind === kind);
   const given = ofKind('given');
   const people = [...given, ...ofKind('people')].sort(
     (a, b) => a.variant.server.users - b.variant.server.users,
@@ -74,11 +80,11 @@ export async function writeServerReport(
       rivalsTable('people', 'With fewer people', people, (each) => `${each.server.users}`),
     ],
     command: commandOf(server),
-    day: join(out, 'day', OURS),
+    day: join(out, 'day', OUR_POLICY_NAME),
   };
   const { figures, styles } = drawFigures(
     [await typicalDay(server, given, join(out, 'day')), peopleFigure(people)],
-    { notebookos: NAMES[OURS]! },
+    { notebookos: NAMES[OUR_POLICY_NAME]! },
   );
   const [memory, curves] = figures;
   const tables = report.tables.map((table) => tableHtml(table, styles));
@@ -89,7 +95,7 @@ export async function writeServerReport(
 <p>To watch that day in the dashboard: <code>npx nbos view ${escapeText(report.day)}</code></p>
 ${tables[0]}${tables[1]}${figureHtml(curves!)}${tables[2]}
 <div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p>
-<p>${ASSUMPTIONS}
+<p>${ASSUMPTIONS_TEXT}
 <code>npx nbos experiment run sharing</code> changes these assumptions.</p></div>
 <h2>Try your own numbers</h2><p><code>${escapeText(report.command)}</code></p></main>`;
   makeFolder(join(out, 'figures'));
@@ -103,13 +109,13 @@ ${tables[0]}${tables[1]}${figureHtml(curves!)}${tables[2]}
 .panels { grid-template-columns: repeat(auto-fit, minmax(min(100%, 20rem), 1fr)); }`;
   writeWholeFile(
     join(out, 'report.html'),
-    htmlDocument('One GPU server, simulated', body, style + darkRules(body)),
+    htmlDocument('One GPU server, simulated', body, style + darkModeCss(body)),
   );
   return report;
 }
 
-function writeDays(path: string, outcomes: readonly Outcome[]): void {
-  const columns = [LOST, WORST, 'daily_wait_minutes', ERRORS];
+function writeDays(path: string, outcomes: readonly VariantResult[]): void {
+  const columns = [LOST_MINUTES_COLUMN, WORST, 'daily_wait_minutes', OOM_ERRORS_COLUMN];
   const rows = outcomes.flatMap(({ policy, variant, days }) =>
     days.map(({ seed, summary }) => {
       const values = columns.map((name) => summary[name]);
@@ -119,12 +125,12 @@ function writeDays(path: string, outcomes: readonly Outcome[]): void {
   writeCsv(path, ['policy', 'seed', ...columns, 'users', 'variant'], rows);
 }
 
-function ramGbOf(server: Server): number {
+function ramGbOf(server: ServerSpec): number {
   const [type] = hostTypesOf(resolveConfig(serverConfig(server)));
   return server.ramGb ?? Math.round(type!.memoryMb / 1000);
 }
 
-function machineText({ gpuLoadPercent }: Server): string {
+function machineText({ gpuLoadPercent }: ServerSpec): string {
   const load = gpuLoadPercent ? `${gpuLoadPercent} %` : 'on average half';
   return `A cell keeps ${load} of a GPU busy. Parking needs driver 575 or later.`;
 }
@@ -137,30 +143,36 @@ function commandOf(server: DemoServer): string {
 
 function settingOf(server: DemoServer): string {
   const { profile, users, gpus, gpuGb, modelGb } = server;
-  const work = profile === LESSON ? 'follows one lesson' : 'works on separate notebooks';
+  const work =
+    profile === CLASS_PROFILE_NAME ? 'follows one lesson' : 'works on separate notebooks';
   const sizes = profile.endsWith('-mixed') ? 'mixed sizes' : `${modelGb} GB`;
-  return `A ${profile.split('-')[0]} of ${users} ${work}, on ${counted(gpus, 'GPU')} of ${gpuGb} GB with ${ramGbOf(server)} GB of RAM. We assume models of ${sizes}.`;
+  return `A ${profile.split('-')[0]} of ${users} ${work}, on ${pluralize(gpus, 'GPU')} of ${gpuGb} GB with ${ramGbOf(server)} GB of RAM. We assume models of ${sizes}.`;
 }
 
-function resultOf([ours, plain]: readonly Outcome[], bound: Outcome): string {
-  const mean = ({ days }: Outcome, column: string) => minutesText(meanOver(days, column).mean);
+function resultOf([ours, plain]: readonly VariantResult[], bound: VariantResult): string {
+  const mean = ({ days }: VariantResult, column: string) =>
+    minutesText(meanOverDays(days, column).mean);
   const remaining =
-    meanOver(ours!.days, ERRORS).mean > 0 ? ` (${mean(ours!, ERRORS)} with NotebookOS)` : '';
+    meanOverDays(ours!.days, OOM_ERRORS_COLUMN).mean > 0
+      ? ` (${mean(ours!, OOM_ERRORS_COLUMN)} with NotebookOS)`
+      : '';
   const errorsTie =
-    meanOver(plain!.days, ERRORS).mean > 0 ? tieText(ours!.days, plain!.days, ERRORS) : '';
-  return `Each person loses ${mean(ours!, LOST)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST)} if GPU memory were unlimited${tieText(ours!.days, bound.days, LOST)}. With plain sharing, each loses ${mean(plain!, LOST)} minutes${tieText(ours!.days, plain!.days, LOST)}, and neighbours cause ${mean(plain!, ERRORS)} out-of-memory errors a day${remaining}${errorsTie}.`;
+    meanOverDays(plain!.days, OOM_ERRORS_COLUMN).mean > 0
+      ? tieText(ours!.days, plain!.days, OOM_ERRORS_COLUMN)
+      : '';
+  return `Each person loses ${mean(ours!, LOST_MINUTES_COLUMN)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST_MINUTES_COLUMN)} if GPU memory were unlimited${tieText(ours!.days, bound.days, LOST_MINUTES_COLUMN)}. With plain sharing, each loses ${mean(plain!, LOST_MINUTES_COLUMN)} minutes${tieText(ours!.days, plain!.days, LOST_MINUTES_COLUMN)}, and neighbours cause ${mean(plain!, OOM_ERRORS_COLUMN)} out-of-memory errors a day${remaining}${errorsTie}.`;
 }
 
-function givenTable(given: readonly Outcome[]): Table {
+function givenTable(given: readonly VariantResult[]): ResultTable {
   return {
     name: 'days',
-    title: `Means over ${counted(given[0]!.days.length, 'generated day')}; brackets are 95 % intervals`,
+    title: `Means over ${pluralize(given[0]!.days.length, 'generated day')}; brackets are 95 % intervals`,
     columns: ['policy', 'out-of-memory errors a day', 'minutes lost per user', 'worst-off user'],
     rows: given.map(({ variant, policy, days }) => [
       variant.kind === 'bound' ? 'Unlimited GPU memory' : NAMES[policy]!,
-      intervalText(meanOver(days, ERRORS)),
-      intervalText(meanOver(days, LOST)),
-      minutesText(meanOver(days, WORST).mean),
+      intervalText(meanOverDays(days, OOM_ERRORS_COLUMN)),
+      intervalText(meanOverDays(days, LOST_MINUTES_COLUMN)),
+      minutesText(meanOverDays(days, WORST).mean),
     ]),
   };
 }
@@ -169,10 +181,10 @@ function givenTable(given: readonly Outcome[]): Table {
 function rivalsTable(
   name: 'range' | 'people',
   title: string,
-  outcomes: readonly Outcome[],
-  labelOf: (variant: Variant) => string,
-): Table {
-  const plain = outcomes.filter(({ policy }) => policy === PLAIN);
+  outcomes: readonly VariantResult[],
+  labelOf: (variant: ServerVariant) => string,
+): ResultTable {
+  const plain = outcomes.filter(({ policy }) => policy === PLAIN_POLICY_NAME);
   return {
     name,
     title: `${title}: out-of-memory errors a day, and minutes lost per user`,
@@ -184,26 +196,26 @@ function rivalsTable(
       'minutes, plain',
     ],
     rows: outcomes
-      .filter(({ policy }) => policy === OURS)
+      .filter(({ policy }) => policy === OUR_POLICY_NAME)
       .map((ours) => {
         const rival = plain.find(({ variant }) => variant.server === ours.variant.server)!;
-        const means = [ERRORS, LOST].flatMap((column) =>
-          [ours, rival].map(({ days }) => intervalText(meanOver(days, column))),
+        const means = [OOM_ERRORS_COLUMN, LOST_MINUTES_COLUMN].flatMap((column) =>
+          [ours, rival].map(({ days }) => intervalText(meanOverDays(days, column))),
         );
         return [labelOf(ours.variant), ...means];
       }),
   };
 }
 
-function peopleFigure(people: readonly Outcome[]): Figure {
+function peopleFigure(people: readonly VariantResult[]): Figure {
   const valuesOf = (column: string) =>
     people
-      .filter(({ policy }) => policy !== CULLING)
+      .filter(({ policy }) => policy !== CULLING_POLICY_NAME)
       .map(({ policy, variant, days }) => ({
         // This name gives the line the colour that NotebookOS has in every report.
-        policy: policy === OURS ? 'notebookos' : NAMES[PLAIN]!,
+        policy: policy === OUR_POLICY_NAME ? 'notebookos' : NAMES[PLAIN_POLICY_NAME]!,
         x: variant.server.users,
-        value: meanOver(days, column),
+        value: meanOverDays(days, column),
       }));
   return curvesFigure(
     'people',
@@ -214,9 +226,9 @@ function peopleFigure(people: readonly Outcome[]): Figure {
       {
         title: 'Out-of-memory errors',
         unit: 'a day, caused by neighbours',
-        values: valuesOf(ERRORS),
+        values: valuesOf(OOM_ERRORS_COLUMN),
       },
-      { title: 'Minutes lost', unit: 'per person and day', values: valuesOf(LOST) },
+      { title: 'Minutes lost', unit: 'per person and day', values: valuesOf(LOST_MINUTES_COLUMN) },
     ],
   );
 }
@@ -226,10 +238,11 @@ function peopleFigure(people: readonly Outcome[]): Figure {
  * The distance of NotebookOS's own loss from its mean counts half as much, because readers mainly
  * compare the two pictures.
  */
-function typicalSeed([ours, plain]: readonly Outcome[]): number {
-  const aboveMean = ({ days }: Outcome): ((seed: number) => number) => {
-    const { mean } = meanOver(days, LOST);
-    return (seed) => summaryValue(days.find((day) => day.seed === seed)!.summary, LOST) - mean;
+function typicalSeed([ours, plain]: readonly VariantResult[]): number {
+  const aboveMean = ({ days }: VariantResult): ((seed: number) => number) => {
+    const { mean } = meanOverDays(days, LOST_MINUTES_COLUMN);
+    return (seed) =>
+      summaryValue(days.find((day) => day.seed === seed)!.summary, LOST_MINUTES_COLUMN) - mean;
   };
   const own = aboveMean(ours!);
   const rival = aboveMean(plain!);
@@ -241,13 +254,13 @@ function typicalSeed([ours, plain]: readonly Outcome[]): number {
 /** Draws the typical day, and leaves its runs in `folder`. */
 async function typicalDay(
   server: DemoServer,
-  given: readonly Outcome[],
+  given: readonly VariantResult[],
   folder: string,
 ): Promise<Figure> {
   const seed = typicalSeed(given);
   const request = { profile: server.profile, sessions: server.users, hours: 24, seed };
   const trace = synthesize(request);
-  const courses: MemoryCourse[] = [];
+  const courses: MemoryTimeline[] = [];
   for (const policy of DEMO_POLICIES) {
     const config = { ...serverConfig(server), seed };
     const out = join(folder, policy);
@@ -262,12 +275,15 @@ async function typicalDay(
     };
     const provenance = { source };
     const { summary } = await simulate({ trace, policy, config, out, replace: true, provenance });
-    const samples = await readMemoryCourse(out, policy === CULLING ? config.gpuSizeMb : 0);
+    const samples = await readMemoryTimeline(
+      out,
+      policy === CULLING_POLICY_NAME ? config.gpuSizeMb : 0,
+    );
     courses.push({ name: NAMES[policy]!, result: lossText(summary), samples });
   }
   return memoryFigure(
     "The GPUs' memory on a day with a typical difference",
-    `The memory that the notebooks of ${counted(trace.sessions.count, 'user')} hold or wait for. ${MEMORY_CAPTION}`,
+    `The memory that the notebooks of ${pluralize(trace.sessions.count, 'user')} hold or wait for. ${MEMORY_CAPTION}`,
     courses,
     2,
   );

@@ -1,15 +1,21 @@
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import type { PeopleName } from '../../traces/synthesize/people.ts';
-import { CULLING, LESSON, OURS, PLAIN, type Server } from './one-server.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
+import {
+  CLASS_PROFILE_NAME,
+  CULLING_POLICY_NAME,
+  OUR_POLICY_NAME,
+  PLAIN_POLICY_NAME,
+  type ServerSpec,
+} from './one-server.ts';
 
 /** What `nbos demo --server` simulates: the reader's server, and changes of one thing each. */
 
-export interface DemoServer extends Server {
-  readonly profile: PeopleName;
+export interface DemoServer extends ServerSpec {
+  readonly profile: PeopleProfileName;
 }
 
-export interface Variant {
+export interface ServerVariant {
   /**
    * `given`: the reader's server. `bound`: the same, with GPU memory that never runs out.
    * `people`: fewer people. `range`: another assumption.
@@ -25,25 +31,34 @@ export interface Variant {
 }
 
 /** The simulated days of one variant under one policy. */
-export interface Outcome {
-  readonly variant: Variant;
+export interface VariantResult {
+  readonly variant: ServerVariant;
   readonly policy: string;
-  readonly days: readonly { readonly seed: number; readonly summary: Summary }[];
+  readonly days: readonly { readonly seed: number; readonly summary: RunSummary }[];
 }
 
-export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
+export const DEMO_POLICIES = [OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME] as const;
 /** The other sizes of the group, as multiples of `--users`. */
 const PEOPLE_FACTORS = [0.5, 0.75];
 const MODELS_GB = [2, 5, 10];
 const UNLIMITED_GB = OPTIONS.gpuSizeMb.max / 1000;
 
-export function variantsOf(server: DemoServer): Variant[] {
+export function variantsOf(server: DemoServer): ServerVariant[] {
   const { profile, users, modelGb, gpuGb } = server;
-  const other = (kind: Variant['kind'], label: string, change: Partial<DemoServer>): Variant => {
-    return { kind, label, server: { ...server, ...change }, policies: [OURS, PLAIN] };
+  const other = (
+    kind: ServerVariant['kind'],
+    label: string,
+    change: Partial<DemoServer>,
+  ): ServerVariant => {
+    return {
+      kind,
+      label,
+      server: { ...server, ...change },
+      policies: [OUR_POLICY_NAME, PLAIN_POLICY_NAME],
+    };
   };
-  const without = (label: string, config: PartialConfig): Variant => {
-    return { kind: 'range', label, server, config, policies: [OURS] };
+  const without = (label: string, config: PartialConfig): ServerVariant => {
+    return { kind: 'range', label, server, config, policies: [OUR_POLICY_NAME] };
   };
   const sizes = new Set(PEOPLE_FACTORS.map((factor) => Math.ceil(factor * users)));
   const models = profile.endsWith('-mixed') ? [] : MODELS_GB;
@@ -55,14 +70,14 @@ export function variantsOf(server: DemoServer): Variant[] {
       server: { ...server, gpuGb: UNLIMITED_GB },
       // Disable oversized batches, which would fill a GPU of any size.
       config: { oversizedShare: 0 },
-      policies: [PLAIN],
+      policies: [PLAIN_POLICY_NAME],
     },
     ...[...sizes]
       .filter((size) => size !== users)
       .map((size) => other('people', String(size), { users: size })),
-    profile === LESSON
+    profile === CLASS_PROFILE_NAME
       ? other('range', 'separate notebooks', { profile: 'class-run-all' })
-      : other('range', 'one lesson for all', { profile: LESSON }),
+      : other('range', 'one lesson for all', { profile: CLASS_PROFILE_NAME }),
     ...models
       .filter((gb) => gb !== modelGb && gb <= gpuGb)
       .map((gb) => other('range', `${gb} GB models`, { modelGb: gb })),

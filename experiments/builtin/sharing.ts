@@ -2,35 +2,35 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import type { PeopleName } from '../../traces/synthesize/people.ts';
+import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
 import { barsFigure } from '../figures/index.ts';
 import type { Matrix } from '../matrix/matrix.ts';
-import { type Group, groupsOf } from '../report/comparison.ts';
-import type { Findings, Table } from '../report/findings.ts';
+import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
-import type { Interval } from '../statistics.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  ASSUMPTIONS,
-  CULLING,
-  day,
-  ERRORS,
+  ASSUMPTIONS_TEXT,
+  CLASS_PROFILE_NAME,
+  CLASS_USER_COUNT,
+  CULLING_POLICY_NAME,
+  DEFAULT_DAY_COUNT,
+  DEFAULT_SERVER,
+  dayTraceEntry,
   goalText,
   heldOutSeeds,
   intervalText,
-  LESSON,
-  LESSON_USERS,
-  LOST,
-  meanOver,
-  OURS,
-  PLAIN,
+  LOST_MINUTES_COLUMN,
+  meanOverDays,
+  OOM_ERRORS_COLUMN,
+  OUR_POLICY_NAME,
+  PLAIN_POLICY_NAME,
   ramConfig,
   serverConfig,
   tieText,
-  USUAL_DAYS,
-  USUAL_SERVER,
 } from './one-server.ts';
-import { commandOf, policies, type StudyOptions } from './workloads.ts';
+import { policyEntries, type StudyOptions, studyCommandOf } from './workloads.ts';
 
 /** A lesson should have fewer out-of-memory errors a day than this. */
 const GOAL_ERRORS = 0.1;
@@ -75,12 +75,15 @@ export function sharingStudy(options: StudyOptions = {}): Study {
       'sharing: this experiment generates its own workloads',
       'Leave --trace out, or give your trace to nbos plan or nbos compare.',
     );
-  const days = options.seeds ?? USUAL_DAYS;
-  const matrix = (name: string, profiles: PeopleName[], sets: Assumptions): Matrix => ({
+  const days = options.seeds ?? DEFAULT_DAY_COUNT;
+  const matrix = (name: string, profiles: PeopleProfileName[], sets: Assumptions): Matrix => ({
     name,
-    traces: profiles.map((profile) => day(profile, profile, LESSON_USERS)),
-    policies: name === PART.profiles ? policies(PLAIN, CULLING, OURS) : policies(PLAIN, OURS),
-    clusters: [{ label: 'one server', config: serverConfig(USUAL_SERVER) }],
+    traces: profiles.map((profile) => dayTraceEntry(profile, profile, CLASS_USER_COUNT)),
+    policies:
+      name === PART.profiles
+        ? policyEntries(PLAIN_POLICY_NAME, CULLING_POLICY_NAME, OUR_POLICY_NAME)
+        : policyEntries(PLAIN_POLICY_NAME, OUR_POLICY_NAME),
+    clusters: [{ label: 'one server', config: serverConfig(DEFAULT_SERVER) }],
     options: Object.entries(sets).map(([label, config]) => ({ label, config })),
     seeds: heldOutSeeds(days),
     resample: true,
@@ -91,21 +94,25 @@ export function sharingStudy(options: StudyOptions = {}): Study {
     name: 'sharing',
     title: 'One server against plain sharing',
     matrices: [
-      matrix(PART.profiles, [LESSON, 'lab', 'class', 'lab-run-all', 'class-run-all'], AS_ASSUMED),
+      matrix(
+        PART.profiles,
+        [CLASS_PROFILE_NAME, 'lab', 'class', 'lab-run-all', 'class-run-all'],
+        AS_ASSUMED,
+      ),
       matrix(PART.profiles, ['lab-mixed', 'class-mixed'], {
         'GPUs of 48 GB': { gpuSizeMb: 48_000 },
       }),
       matrix(PART.cramped, ['class'], CRAMPED),
-      matrix(PART.assumptions, [LESSON, 'lab-run-all'], VARIATIONS),
+      matrix(PART.assumptions, [CLASS_PROFILE_NAME, 'lab-run-all'], VARIATIONS),
     ],
-    command: commandOf('sharing', options),
+    command: studyCommandOf('sharing', options),
     conclude: async (rows) => conclude(rows),
   };
 }
 
 function conclude(rows: readonly ResultRow[]): Findings {
-  const groups = groupsOf(rows);
-  const rivalOf = ({ part, trace, options }: Group, policy: string): Group | undefined =>
+  const groups = groupAcrossSeeds(rows);
+  const rivalOf = ({ part, trace, options }: SeedGroup, policy: string): SeedGroup | undefined =>
     groups.find(
       (each) =>
         each.policy === policy &&
@@ -113,29 +120,39 @@ function conclude(rows: readonly ResultRow[]): Findings {
         each.trace === trace &&
         each.options === options,
     );
-  const ours = groups.filter(({ policy }) => policy === OURS);
-  const table: Table = {
+  const ours = groups.filter(({ policy }) => policy === OUR_POLICY_NAME);
+  const table: ResultTable = {
     name: 'sharing',
     title: 'Minutes lost per user and day, and out-of-memory errors per day',
     isForPeople: true,
-    columns: ['workload', 'days', OURS, PLAIN, CULLING, `errors, ${OURS}`, `errors, ${PLAIN}`],
+    columns: [
+      'workload',
+      'days',
+      OUR_POLICY_NAME,
+      PLAIN_POLICY_NAME,
+      CULLING_POLICY_NAME,
+      `errors, ${OUR_POLICY_NAME}`,
+      `errors, ${PLAIN_POLICY_NAME}`,
+    ],
     rows: ours.map((own) => [
       `${own.trace}, ${own.options}`,
       own.rows.length,
-      ...[OURS, PLAIN, CULLING].map((policy) => {
+      ...[OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map((policy) => {
         const rival = rivalOf(own, policy);
         return rival === undefined ? '-' : intervalText(lostBy(rival));
       }),
-      ...[own, rivalOf(own, PLAIN)!].map((each) => errorsOf(each).toFixed(2)),
+      ...[own, rivalOf(own, PLAIN_POLICY_NAME)!].map((each) => errorsOf(each).toFixed(2)),
     ]),
   };
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
-  const lesson = ours.find(({ part, trace }) => part === PART.profiles && trace === LESSON)!;
-  const plain = rivalOf(lesson, PLAIN)!;
-  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}${tieText(lesson.rows, plain.rows, ERRORS)}`;
-  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}${tieText(lesson.rows, plain.rows, LOST)}`;
+  const lesson = ours.find(
+    ({ part, trace }) => part === PART.profiles && trace === CLASS_PROFILE_NAME,
+  )!;
+  const plain = rivalOf(lesson, PLAIN_POLICY_NAME)!;
+  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}${tieText(lesson.rows, plain.rows, OOM_ERRORS_COLUMN)}`;
+  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}${tieText(lesson.rows, plain.rows, LOST_MINUTES_COLUMN)}`;
   return {
-    finding: `A lesson of ${LESSON_USERS} under ${OURS} and ${PLAIN}: ${errors}, and ${minutes}.`,
+    finding: `A lesson of ${CLASS_USER_COUNT} under ${OUR_POLICY_NAME} and ${PLAIN_POLICY_NAME}: ${errors}, and ${minutes}.`,
     tables: [table],
     figures: [
       barsFigure(
@@ -147,7 +164,7 @@ function conclude(rows: readonly ResultRow[]): Findings {
           .map((own) => ({
             title: own.trace,
             unit: 'minutes lost per user and day',
-            values: [OURS, PLAIN, CULLING].map((policy) => ({
+            values: [OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map((policy) => ({
               group: policy,
               policy,
               value: lostBy(rivalOf(own, policy)!),
@@ -159,32 +176,32 @@ function conclude(rows: readonly ResultRow[]): Findings {
       table.title,
       textTable(table.columns, table.rows),
       goalText(
-        PLAIN,
+        PLAIN_POLICY_NAME,
         `on a lesson, under ${GOAL_ERRORS} errors a day and fewer minutes lost`,
         `${errors}, and ${minutes}`,
         errorsOf(lesson) < GOAL_ERRORS && lostBy(lesson).mean < lostBy(plain).mean,
       ),
       ...ours
         .filter(({ part }) => part === PART.cramped)
-        .map((own) => crampedGoal(own, rivalOf(own, PLAIN)!)),
+        .map((own) => crampedGoal(own, rivalOf(own, PLAIN_POLICY_NAME)!)),
     ],
     remarks: [
       ...(unfinished > 0 ? [`Warning: ${unfinished} runs did not complete all their cells.`] : []),
-      ASSUMPTIONS,
+      ASSUMPTIONS_TEXT,
     ],
   };
 }
 
-function lostBy({ rows }: Group): Interval {
-  return meanOver(rows, LOST);
+function lostBy({ rows }: SeedGroup): ConfidenceInterval {
+  return meanOverDays(rows, LOST_MINUTES_COLUMN);
 }
 
-function errorsOf({ rows }: Group): number {
-  return meanOver(rows, ERRORS).mean;
+function errorsOf({ rows }: SeedGroup): number {
+  return meanOverDays(rows, OOM_ERRORS_COLUMN).mean;
 }
 
-function crampedGoal(own: Group, plain: Group): string {
+function crampedGoal(own: SeedGroup, plain: SeedGroup): string {
   const factor = lostBy(own).mean / lostBy(plain).mean;
   const wanted = `${GOAL_CRAMPED_FACTOR} times the minutes lost (${own.trace}, ${own.options})`;
-  return goalText(PLAIN, wanted, factor.toFixed(2), factor <= GOAL_CRAMPED_FACTOR);
+  return goalText(PLAIN_POLICY_NAME, wanted, factor.toFixed(2), factor <= GOAL_CRAMPED_FACTOR);
 }

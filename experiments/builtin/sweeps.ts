@@ -4,20 +4,20 @@ import { measureNamed } from '../../sim/record/measures.ts';
 import { curvesFigure, type Figure } from '../figures/index.ts';
 import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
 import {
-  type Group,
-  groupsOf,
+  type BaselineLookup,
+  createBaselineLookup,
+  groupAcrossSeeds,
   measureGroup,
-  type Partner,
-  partnerFinder,
+  type SeedGroup,
 } from '../report/comparison.ts';
-import { drawnMeasure } from '../report/conclude.ts';
-import type { Table } from '../report/findings.ts';
+import { measureDisplayFormat } from '../report/default-analysis.ts';
+import type { ResultTable } from '../report/findings.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  CLUSTER,
-  excerpt,
   excerptOfMonth,
-  policies,
+  excerptTrace,
+  PAPER_CLUSTER,
+  policyEntries,
   type StudyOptions,
   seedsUpTo,
 } from './workloads.ts';
@@ -85,7 +85,7 @@ export const SWEEPS: readonly Sweep[] = [
  * some.
  */
 export function sweepMatrices(options: StudyOptions, seeds: number): Matrix[] {
-  const shared = { clusters: [CLUSTER], seeds: seedsUpTo(seeds), resample: true } as const;
+  const shared = { clusters: [PAPER_CLUSTER], seeds: seedsUpTo(seeds), resample: true } as const;
   return SWEEPS.flatMap((sweep): Matrix[] => {
     const { name, values, config } = sweep;
     if (config === undefined) {
@@ -93,19 +93,19 @@ export function sweepMatrices(options: StudyOptions, seeds: number): Matrix[] {
         label: String(value),
         spec: excerptOfMonth(options, { gapScale: value }),
       }));
-      const names = policies('reservation', ...sweep.policies);
+      const names = policyEntries('reservation', ...sweep.policies);
       return [{ ...shared, name, traces, policies: names, options: NO_OPTIONS, cells: 'none' }];
     }
-    const traces = [excerpt(options)];
+    const traces = [excerptTrace(options)];
     const settings = values.map((value) => ({ label: String(value), config: config(value) }));
-    const base = policies('reservation');
+    const base = policyEntries('reservation');
     return [
       { ...shared, name, traces, policies: base, options: NO_OPTIONS, cells: 'none' },
       {
         ...shared,
         name,
         traces,
-        policies: policies(...sweep.policies),
+        policies: policyEntries(...sweep.policies),
         options: settings,
         cells: 'none',
       },
@@ -119,8 +119,8 @@ const MEASURES = ['saved_share', 'immediate_share', 'delay_p50_ms', 'delay_p95_m
 
 interface Measured {
   readonly sweep: Sweep;
-  readonly groups: readonly Group[];
-  readonly partner: Partner;
+  readonly groups: readonly SeedGroup[];
+  readonly partner: BaselineLookup;
 }
 
 function measured(rows: readonly ResultRow[]): Measured[] {
@@ -128,18 +128,18 @@ function measured(rows: readonly ResultRow[]): Measured[] {
     const mine = rows.filter((row) => row.matrix === sweep.name);
     return {
       sweep,
-      groups: groupsOf(mine).filter((group) => group.policy !== 'reservation'),
-      partner: partnerFinder(mine, sweep.config === undefined),
+      groups: groupAcrossSeeds(mine).filter((group) => group.policy !== 'reservation'),
+      partner: createBaselineLookup(mine, sweep.config === undefined),
     };
   });
 }
 
-function settingOf({ sweep }: Measured, group: Group): number {
+function settingOf({ sweep }: Measured, group: SeedGroup): number {
   return Number(sweep.config === undefined ? group.trace : group.options);
 }
 
 /** sweeps.csv: one row for each parameter, value, policy and measure. */
-export function sweepTable(rows: readonly ResultRow[]): Table {
+export function sweepTable(rows: readonly ResultRow[]): ResultTable {
   const lines = measured(rows).flatMap((part) =>
     part.groups.flatMap((group) =>
       MEASURES.map((measure) => {
@@ -167,7 +167,7 @@ export function sweepFigures(rows: readonly ResultRow[]): Figure[] {
         'All other options at their defaults. Bands are 95 % confidence intervals over seeds.',
         { label: part.sweep.axis },
         MEASURES.map((measure) => {
-          const { title, unit, scale } = drawnMeasure(measure);
+          const { title, unit, scale } = measureDisplayFormat(measure);
           const values = part.groups.map((group) => ({
             policy: group.policy,
             x: settingOf(part, group),

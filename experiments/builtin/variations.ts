@@ -1,10 +1,10 @@
-import type { NumberOption, Option } from '../../core/config/option.ts';
+import type { NumberOption, OptionDefinition } from '../../core/config/option.ts';
 import { OPTIONS, type OptionName, type PartialConfig } from '../../core/config/options.ts';
 
 /**
  * A configuration in which one option is set lower or higher, and all others keep their defaults.
  */
-export interface Variation {
+export interface OptionVariation {
   readonly option: OptionName;
   readonly side: 'low' | 'high';
   /** the option's changed value as text for tables and figures, such as 'off' or '× 2' */
@@ -18,15 +18,15 @@ export interface Variation {
  * uncertain (its `source` is 'guess' or 'summary'): a number is halved or doubled, a boolean
  * inverted. Defaults that are zero or empty are skipped.
  */
-export function doubtfulVariations(): Variation[] {
+export function sensitivityVariations(): OptionVariation[] {
   return (Object.keys(OPTIONS) as OptionName[]).flatMap((option) => {
-    const described: Option = OPTIONS[option];
+    const described: OptionDefinition = OPTIONS[option];
     const isDoubtful = described.source === 'guess' || described.source === 'summary';
     return isDoubtful ? variationsOf(option, described) : [];
   });
 }
 
-function variationsOf(name: OptionName, option: Option): Variation[] {
+function variationsOf(name: OptionName, option: OptionDefinition): OptionVariation[] {
   switch (option.type) {
     case 'integer':
     case 'number':
@@ -58,10 +58,10 @@ function numberSetting(option: NumberOption, factor: number): number {
 
 function variation(
   option: OptionName,
-  described: Option,
+  described: OptionDefinition,
   side: 'low' | 'high',
   value: unknown,
-): Variation[] {
+): OptionVariation[] {
   if (JSON.stringify(value) === JSON.stringify(described.default)) return [];
   if (Array.isArray(value) && value.length === 0) return [];
   const plain =
@@ -88,7 +88,7 @@ function scaled(value: unknown, factor: number): unknown {
 
 /** The option's label in figures, with its default and unit. */
 export function optionLabel(name: OptionName): string {
-  const { default: value, unit } = OPTIONS[name] as Option;
+  const { default: value, unit } = OPTIONS[name] as OptionDefinition;
   if (typeof value === 'object') return name;
   return `${name} (${typeof value === 'number' ? grouped(value) : value}${unit === '' ? '' : ` ${unit}`})`;
 }

@@ -10,7 +10,7 @@ import type { ResultRow } from '../store/result.ts';
  */
 export const WARMUP_MS = 3 * 3_600_000;
 /** Name of the experiment matrix whose runs stop at the end of the warm-up period. */
-export const WARMUP = 'warm-up';
+export const WARMUP_MATRIX_NAME = 'warm-up';
 
 /**
  * Defines each run of an experiment twice: once in full, and once stopped at the end of the warm-up
@@ -21,7 +21,7 @@ export function withWarmup(matrix: Omit<Matrix, 'options' | 'cells'>): Matrix[] 
     { ...matrix, options: [{ label: '', config: { warmupMs: WARMUP_MS } }], cells: 'all' },
     {
       ...matrix,
-      name: WARMUP,
+      name: WARMUP_MATRIX_NAME,
       options: [{ label: '', config: { untilMs: WARMUP_MS } }],
       cells: 'none',
     },

@@ -15,9 +15,9 @@ export interface StudyOptions {
 }
 
 /** Number of hosts in the cluster that the NotebookOS paper evaluates. */
-export const HOSTS = 30;
+export const PAPER_HOST_COUNT = 30;
 export const GPUS_PER_HOST = 8;
-const CAPACITY = HOSTS * GPUS_PER_HOST;
+const CAPACITY = PAPER_HOST_COUNT * GPUS_PER_HOST;
 const PEAK_GPUS = 0.95 * CAPACITY;
 const WINDOW_HOURS = 17.5;
 /** Length of the published AdobeTrace: 30 days. */
@@ -26,12 +26,12 @@ const MONTH_HOURS = 720;
 const SEASON_HOURS = 2208;
 const SESSIONS_PER_MONTH = 345;
 
-export const CLUSTER: OptionSet = {
-  label: `${HOSTS}x${GPUS_PER_HOST}`,
-  config: { hosts: HOSTS, gpusPerHost: GPUS_PER_HOST },
+export const PAPER_CLUSTER: OptionSet = {
+  label: `${PAPER_HOST_COUNT}x${GPUS_PER_HOST}`,
+  config: { hosts: PAPER_HOST_COUNT, gpusPerHost: GPUS_PER_HOST },
 };
 
-export function policies(...names: string[]): PolicyEntry[] {
+export function policyEntries(...names: string[]): PolicyEntry[] {
   return names.map((name) => ({ label: name, policy: name, config: {} }));
 }
 
@@ -43,7 +43,7 @@ export function seedsUpTo(count: number): number[] {
  * A 17.5-hour workload that fits the paper's cluster: a window of the user's trace if one is given,
  * else the synthetic demo workload.
  */
-export function excerpt({ trace }: StudyOptions, changes: TraceChanges = {}): TraceEntry {
+export function excerptTrace({ trace }: StudyOptions, changes: TraceChanges = {}): TraceEntry {
   if (trace === undefined) return { label: 'demo', spec: { demo: {}, ...changes } };
   const spec: TraceSpec = { path: trace, ...windowed(changes) };
   return { label: `${basename(trace)}, ${WINDOW_HOURS} h`, spec };
@@ -67,7 +67,7 @@ function month() {
 }
 
 /** The long workload of a study: the user's whole trace if given, else three synthetic months. */
-export function season({ trace }: StudyOptions): TraceEntry {
+export function longTrace({ trace }: StudyOptions): TraceEntry {
   if (trace !== undefined) return { label: basename(trace), spec: { path: trace } };
   const sessions = Math.round((SESSIONS_PER_MONTH * SEASON_HOURS) / MONTH_HOURS);
   return {
@@ -80,14 +80,14 @@ export function season({ trace }: StudyOptions): TraceEntry {
  * One rule for splitting a trace's notebook sessions and choosing when they close. Studies try
  * several rules, because the published trace does not record when notebooks were closed.
  */
-export interface Cut {
+export interface SessionSplitRule {
   readonly splitGapHours: number | undefined;
   readonly endPadMin: number;
   readonly splitOnGpuChange: boolean;
 }
 
-export function allCuts(): Cut[] {
-  const cuts: Cut[] = [];
+export function allSessionSplitRules(): SessionSplitRule[] {
+  const cuts: SessionSplitRule[] = [];
   for (const splitOnGpuChange of [false, true])
     for (const splitGapHours of [undefined, 24, 8, 2])
       for (const endPadMin of [0, 30, 120])
@@ -95,14 +95,18 @@ export function allCuts(): Cut[] {
   return cuts;
 }
 
-export function cutLabel({ splitGapHours, endPadMin, splitOnGpuChange }: Cut): string {
+export function splitRuleLabel({
+  splitGapHours,
+  endPadMin,
+  splitOnGpuChange,
+}: SessionSplitRule): string {
   const gap = splitGapHours === undefined ? 'uncut' : `cut > ${splitGapHours} h`;
   return `${gap}, pad ${endPadMin} min${splitOnGpuChange ? ', GPU split' : ''}`;
 }
 
-export function cutTraces(options: StudyOptions): TraceEntry[] {
-  return allCuts().map((cut) => ({
-    label: cutLabel(cut),
+export function tracesBySplitRule(options: StudyOptions): TraceEntry[] {
+  return allSessionSplitRules().map((cut) => ({
+    label: splitRuleLabel(cut),
     spec: excerptOfMonth(options, {
       ...(cut.splitGapHours === undefined ? {} : { splitGapHours: cut.splitGapHours }),
       ...(cut.endPadMin > 0 ? { endPadMin: cut.endPadMin } : {}),
@@ -112,7 +116,7 @@ export function cutTraces(options: StudyOptions): TraceEntry[] {
 }
 
 /** The command that repeats a study. */
-export function commandOf(name: string, { trace, seeds }: StudyOptions): string {
+export function studyCommandOf(name: string, { trace, seeds }: StudyOptions): string {
   const parts = ['nbos experiment run', name];
   if (trace !== undefined) parts.push('--trace', quote(trace));
   if (seeds !== undefined) parts.push('--seeds', String(seeds));

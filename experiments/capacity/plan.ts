@@ -2,20 +2,20 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { idealGpuUsageOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
 import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
-import { runSearches, type Search, type SearchOptions } from './searches.ts';
-import { isMet, type Target } from './target.ts';
+import { fixedConfig, simulateFixedCluster, workThatFitsCluster } from './fixed-hosts.ts';
+import { type CapacitySearch, runSearches, type SearchOptions } from './searches.ts';
+import { isTargetMet, type ServiceLevelTarget } from './target.ts';
 
 /** Options of `planHosts`, which finds the smallest cluster that meets a service-level target. */
 export interface PlanOptions extends SearchOptions {
   readonly trace: Trace;
   /** names of built-in policies, or paths of policy files */
   readonly policies: readonly string[];
-  readonly target: Target;
+  readonly target: ServiceLevelTarget;
   /** options that override each policy's defaults */
   readonly config: PartialConfig;
   /**
@@ -28,7 +28,7 @@ export interface PlanOptions extends SearchOptions {
 }
 
 /** How many hosts a policy needs. */
-export interface Plan {
+export interface HostCountPlan {
   readonly policy: string;
   /**
    * The fewest hosts on which all simulated workloads meet the service-level target; undefined if
@@ -54,7 +54,7 @@ export interface Plan {
 
 interface Result {
   /** undefined if the hosts are too few for some job */
-  readonly summary: Summary | undefined;
+  readonly summary: RunSummary | undefined;
   readonly isMet: boolean;
 }
 
@@ -64,7 +64,7 @@ const HOURS_A_WEEK = 168;
  * Finds, for each policy, the smallest fixed cluster that meets a target. Uses binary search, on
  * the assumption that more hosts never do worse.
  */
-export function planHosts(options: PlanOptions): Promise<Plan[]> {
+export function planHosts(options: PlanOptions): Promise<HostCountPlan[]> {
   const { policies, jobs, signal, onProgress, ...question } = options;
   const questions = policies.map((policy) => ({ ...question, policy }));
   return runSearches(HOSTS_SEARCH, questions, options);
@@ -72,14 +72,17 @@ export function planHosts(options: PlanOptions): Promise<Plan[]> {
 
 type HostsQuestion = Omit<PlanOptions, 'policies' | keyof SearchOptions> & { policy: string };
 
-export const HOSTS_SEARCH: Search<HostsQuestion, Plan> = { name: 'hosts', perform: planOf };
+export const HOSTS_SEARCH: CapacitySearch<HostsQuestion, HostCountPlan> = {
+  name: 'hosts',
+  perform: planOf,
+};
 
-async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<Plan> {
+async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<HostCountPlan> {
   const { policy } = await resolvePolicy(options.policy, { fixed: true });
   const { target, seeds, max, config } = options;
   const usual = fixedConfig({ policy, config, hosts: Number.MAX_SAFE_INTEGER });
   const min = policy.container === 'session' ? usual.replicas : 1;
-  const { trace } = plannedWork(options.trace, { policy, config, hosts: max });
+  const { trace } = workThatFitsCluster(options.trace, { policy, config, hosts: max });
   const traces = Array.from({ length: seeds }, (_, at) => (at === 0 ? trace : resample(trace, at)));
   const results = new Map<string, Result>();
   const run = async (hosts: number, at: number): Promise<Result> => {
@@ -87,10 +90,11 @@ async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<Pla
     const known = results.get(key);
     if (known !== undefined) return known;
     const cluster = { policy, config: { ...config, seed: usual.seed + at }, hosts };
-    const { summary, warnings = [] } = (await simulateFixed(traces[at]!, cluster, signal)) ?? {};
+    const { summary, warnings = [] } =
+      (await simulateFixedCluster(traces[at]!, cluster, signal)) ?? {};
     // A simulator warning counts as missing the target: it means that work never ended, or that
     // notebooks had to wait for others to close.
-    const isGood = summary !== undefined && warnings.length === 0 && isMet(target, summary);
+    const isGood = summary !== undefined && warnings.length === 0 && isTargetMet(target, summary);
     results.set(key, { summary, isMet: isGood });
     return results.get(key)!;
   };
@@ -101,7 +105,12 @@ async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<Pla
   const all = (hosts: number): Promise<Result[]> =>
     Promise.all(Array.from(traces.keys(), (at) => run(hosts, at)));
 
-  const hosts = await fewest(min, firstGuess(traces[0]!, usual.gpusPerHost), options, isEnough);
+  const hosts = await findFewestHosts(
+    min,
+    firstGuess(traces[0]!, usual.gpusPerHost),
+    options,
+    isEnough,
+  );
   // Every job fits these hosts, or else the most, so each run has a summary.
   const found = (await all(hosts ?? max)).map(({ summary }) => summary!);
   const values = found.map((summary) => Number(summary[target.column]));
@@ -123,7 +132,7 @@ async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<Pla
 
 /** The number of hosts that the trace's peak GPU demand would fill. */
 function firstGuess(trace: Trace, gpusPerHost: number): number {
-  const gpus = oraclePeakGpuMillis(oracleOf(trace)) / 1000;
+  const gpus = oraclePeakGpuMillis(idealGpuUsageOf(trace)) / 1000;
   return Math.ceil(gpus / Math.max(1, gpusPerHost));
 }
 
@@ -131,7 +140,7 @@ function firstGuess(trace: Trace, gpusPerHost: number): number {
  * Finds the smallest host count from `least` to `most` for which `isEnough` holds, by doubling
  * `guess` and then bisecting. Undefined if even `most` is not enough.
  */
-export async function fewest(
+export async function findFewestHosts(
   min: number,
   guess: number,
   { max }: Pick<PlanOptions, 'max'>,

@@ -1,5 +1,5 @@
 import { MAX_TIMEOUT_MS, runPool, workerScript } from '../run/pool.ts';
-import { revivedError } from '../run/worker-loop.ts';
+import { deserializeError } from '../run/worker-loop.ts';
 
 /** How the searches of a plan are carried out. Their results do not depend on it. */
 export interface SearchOptions {
@@ -10,14 +10,14 @@ export interface SearchOptions {
 }
 
 /** A kind of search. Its question and answer are plain data, and worker.ts lists it. */
-export interface Search<Question, Answer> {
+export interface CapacitySearch<Question, Answer> {
   readonly name: string;
   perform(question: Question, signal?: AbortSignal): Promise<Answer>;
 }
 
 /** Answers independent questions, in their order. Throws the error of a search that fails. */
 export async function runSearches<Question, Answer>(
-  search: Search<Question, Answer>,
+  search: CapacitySearch<Question, Answer>,
   questions: readonly Question[],
   { jobs = 0, signal, onProgress }: SearchOptions,
 ): Promise<Answer[]> {
@@ -42,7 +42,7 @@ export async function runSearches<Question, Answer>(
       answers[at] = answer;
     },
     onFailure: (_, error) => {
-      failure = revivedError(error);
+      failure = deserializeError(error);
       return false;
     },
   });

@@ -1,14 +1,14 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import { minutesText } from '../../sim/record/measures.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-import { percentText } from '../../traces/native/notes.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
+import { percentText } from '../../traces/native/import-notes.ts';
 import { escapeText } from '../figures/index.ts';
-import type { Table } from '../report/findings.ts';
+import type { ResultTable } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';
-import { MAX_GROWTH, type PolicySizing, type SitePlan, type Sizing } from './site-plan.ts';
-import type { Target } from './target.ts';
-import { APART_TEXT } from './too-little.ts';
+import { type ClusterSizing, MAX_GROWTH, type PolicySizing, type SitePlan } from './site-plan.ts';
+import { NO_OVERLAP_TEXT } from './small-workload.ts';
+import type { ServiceLevelTarget } from './target.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteReport extends SitePlan {
@@ -20,7 +20,7 @@ export interface SiteReport extends SitePlan {
     | undefined;
   /** share of the GPU-hours that --oversize has dropped or clipped for the first policy */
   readonly oversizeShare: number;
-  readonly target: Target;
+  readonly target: ServiceLevelTarget;
   /** true if the cells come from periodic samples, which miss short cells and their waits */
   readonly isLowerBound: boolean;
   readonly spanMs: number;
@@ -51,7 +51,7 @@ ul { padding-left: 1.25rem; margin: 0; }
 .bar { border-top: .75rem solid var(--link); margin-bottom: .4rem; }
 @media print { html { font-size: 9pt; } section { margin: .75rem 0; } }`;
 
-function labelOf({ name }: Sizing): string {
+function labelOf({ name }: ClusterSizing): string {
   return LABELS.get(name) ?? name;
 }
 
@@ -60,17 +60,17 @@ function within(ms: number): string {
   return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
 }
 
-function needText(sizing: Sizing, { hosts: owned, isLowerBound }: SiteReport): string {
-  const [label, servers] = [labelOf(sizing), counted(sizing.hosts, 'server')];
+function needText(sizing: ClusterSizing, { hosts: owned, isLowerBound }: SiteReport): string {
+  const [label, servers] = [labelOf(sizing), pluralize(sizing.hosts, 'server')];
   const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the cells start within ${within(sizing.delayP99Ms)}`;
   const floor =
     sizing.usefulHosts === undefined
       ? ` The search stops at ${MAX_GROWTH} times your servers (--hosts), or at the limits of hostTypes.`
-      : ` Beyond ${counted(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
+      : ` Beyond ${pluralize(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
   if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.${floor}`;
   const need =
     sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
-  const losses = counted(sizing.stateLosses, 'time');
+  const losses = pluralize(sizing.stateLosses, 'time');
   const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
   return `${label} needs ${isLowerBound ? 'at least ' : ''}${need}: ${delay}.${cost}`;
 }
@@ -83,7 +83,7 @@ function oversizeText({ oversizeShare }: SiteReport): string {
 function otherWorkText({ otherWork, hosts }: SiteReport): string {
   if (otherWork === undefined) return '';
   const { gpus, servers, isCovered } = otherWork;
-  const fact = `Work outside the log keeps up to ${counted(gpus, 'GPU')} busy`;
+  const fact = `Work outside the log keeps up to ${pluralize(gpus, 'GPU')} busy`;
   return isCovered
     ? `${fact}, and needs ${servers} of your ${servers + hosts} servers. The rest of this page counts only the other ${hosts}. `
     : `${fact}, and needs all your servers at its peak, so none can go. The rest of this page supposes that it leaves one free. `;
@@ -97,7 +97,7 @@ function answerOf(report: SiteReport): string[] {
   const main = policies[0]!;
   if (report.isApart)
     return [
-      `No answer: ${APART_TEXT}`,
+      `No answer: ${NO_OVERLAP_TEXT}`,
       'The tables only replay the notebooks at their recorded times.',
     ];
   const shared = policies.slice(1).find(({ name }) => name === 'shared');
@@ -112,8 +112,8 @@ function answerOf(report: SiteReport): string[] {
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(
-      `If you keep ${counted(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound && main.moreUsers > 0 ? 'at most ' : ''}` +
-        `${counted(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
+      `If you keep ${pluralize(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound && main.moreUsers > 0 ? 'at most ' : ''}` +
+        `${pluralize(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
     );
   const rivals = policies
     .slice(1)
@@ -122,7 +122,7 @@ function answerOf(report: SiteReport): string[] {
   const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
   if (single !== undefined && single.hosts < main.hosts)
     sentences.push(
-      `Without standby replicas, ${labelOf(main)} needs ${report.isLowerBound ? 'at least' : 'only'} ${counted(single.hosts, 'server')}.`,
+      `Without standby replicas, ${labelOf(main)} needs ${report.isLowerBound ? 'at least' : 'only'} ${pluralize(single.hosts, 'server')}.`,
     );
   return sentences;
 }
@@ -139,7 +139,7 @@ function hoursOf({
     ...(otherWork && { 'used by work outside the log': otherWork.gpuHours }),
   };
   return Object.entries(parts).map(([name, hours]) => [
-    `${shortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
+    `${formatShortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
     hours / Math.max(...Object.values(parts)),
   ]);
 }
@@ -148,11 +148,11 @@ function hoursTitle({ spanMs }: SiteReport): string {
   return `GPU-hours in the recorded ${formatDuration(spanMs)}`;
 }
 
-function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
+function tablesOf({ policies, variations, hosts }: SiteReport): ResultTable[] {
   const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
-  const missed = ({ hosts: max, usefulHosts }: Sizing): string =>
+  const missed = ({ hosts: max, usefulHosts }: ClusterSizing): string =>
     usefulHosts === undefined ? `not met on ${max}` : `not met; no gain beyond ${usefulHosts}`;
-  const cells = (sizing: Sizing): string[] => [
+  const cells = (sizing: ClusterSizing): string[] => [
     labelOf(sizing),
     sizing.isMet ? String(sizing.hosts) : missed(sizing),
     minutesText(sizing.dailyWaitMinutes),
@@ -169,9 +169,13 @@ function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
         'policy',
         ...columns,
         'variables lost',
-        `more users on ${counted(hosts, 'server')}`,
+        `more users on ${pluralize(hosts, 'server')}`,
       ],
-      rows: policies.map((each) => [...cells(each), counted(each.stateLosses, 'time'), room(each)]),
+      rows: policies.map((each) => [
+        ...cells(each),
+        pluralize(each.stateLosses, 'time'),
+        room(each),
+      ]),
     },
     {
       name: 'variations',

@@ -2,16 +2,21 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
-import { workOf } from '../../traces/native/notes.ts';
+import { totalCellWork } from '../../traces/native/import-notes.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type FixedCluster, fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
-import { fewest } from './plan.ts';
-import { runSearches, type Search, type SearchOptions } from './searches.ts';
-import { isMet, parseTarget, type Target } from './target.ts';
-import { areApart } from './too-little.ts';
+import {
+  type FixedCluster,
+  fixedConfig,
+  simulateFixedCluster,
+  workThatFitsCluster,
+} from './fixed-hosts.ts';
+import { findFewestHosts } from './plan.ts';
+import { type CapacitySearch, runSearches, type SearchOptions } from './searches.ts';
+import { notebooksNeverOverlap } from './small-workload.ts';
+import { isTargetMet, parseTarget, type ServiceLevelTarget } from './target.ts';
 import { maxThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
@@ -25,14 +30,14 @@ const DAY_MS = 86_400_000;
 const EXTRA_HOURS_PER_MS = 2 / (7 * DAY_MS);
 
 /** The input of `planSite`: a site's workload, its current servers and the service-level target. */
-export interface SiteQuestion {
+export interface SitePlanRequest {
   readonly trace: Trace;
   /** names or files; the first is the one to plan for, and the others are shown as alternatives */
   readonly policies: readonly string[];
   /** number of servers that the site has today */
   readonly hosts: number;
   readonly config: PartialConfig;
-  readonly target: Target;
+  readonly target: ServiceLevelTarget;
   readonly seeds: number;
 }
 
@@ -40,7 +45,7 @@ export interface SiteQuestion {
  * The smallest cluster that meets the service-level target. Each measure is the worst over all
  * seeds.
  */
-export interface Sizing {
+export interface ClusterSizing {
   /** the policy's name, or a description of the changed assumption, such as '50 % more users' */
   readonly name: string;
   readonly isMet: boolean;
@@ -61,7 +66,7 @@ export interface Sizing {
 }
 
 /** How many servers one policy needs, and how many more users it fits on the current servers. */
-export interface PolicySizing extends Sizing {
+export interface PolicySizing extends ClusterSizing {
   /**
    * How many more users fit on the site's current servers; null if today's users miss the target,
    * or if the plan `isApart`.
@@ -81,11 +86,11 @@ export interface SitePlan {
    * Servers that the first policy needs when one assumption, such as model size, is changed at a
    * time.
    */
-  readonly variations: readonly Sizing[];
+  readonly variations: readonly ClusterSizing[];
 }
 
 /** One search of a site's plan: for a policy, or for the first policy under a changed assumption. */
-interface SiteSearch extends Omit<SiteQuestion, 'policies'> {
+interface SiteSearch extends Omit<SitePlanRequest, 'policies'> {
   readonly policy: string;
   readonly variation?: Variation;
 }
@@ -115,10 +120,13 @@ export function serverOptions(servers: readonly number[], prices: PartialConfig)
  * Finds how many servers a site needs and how many users it can add, under each policy, and how the
  * number of servers changes with the assumptions.
  */
-export async function planSite(question: SiteQuestion, options: SearchOptions): Promise<SitePlan> {
+export async function planSite(
+  question: SitePlanRequest,
+  options: SearchOptions,
+): Promise<SitePlan> {
   const { policies, ...asked } = question;
   const users = sessionsByUser(question.trace).length;
-  const isApart = areApart(question.trace);
+  const isApart = notebooksNeverOverlap(question.trace);
   const { policy } = await resolvePolicy(policies[0]!, { fixed: true });
   const variations = variationsOf(fixedConfig({ ...asked, policy }), users).filter(
     ({ moreUsers }) => !isApart || moreUsers === undefined,
@@ -136,7 +144,7 @@ export async function planSite(question: SiteQuestion, options: SearchOptions): 
   };
 }
 
-export const SITE_SEARCH: Search<SiteSearch, Sizing | PolicySizing> = {
+export const SITE_SEARCH: CapacitySearch<SiteSearch, ClusterSizing | PolicySizing> = {
   name: 'site',
   async perform(search, signal) {
     const { policy } = await resolvePolicy(search.policy, { fixed: true });
@@ -191,7 +199,7 @@ class Trials {
   readonly #seeds: readonly number[];
   readonly #addedUsers: number;
   readonly #signal: AbortSignal | undefined;
-  readonly #summaries = new Map<string, Summary | undefined>();
+  readonly #summaries = new Map<string, RunSummary | undefined>();
 
   constructor(today: FixedCluster, { trace, seeds, variation }: SiteSearch, signal?: AbortSignal) {
     const config = { ...today.config, ...variation?.config };
@@ -201,7 +209,7 @@ class Trials {
     this.maxHosts = this.#cluster.hosts;
     const factor = variation?.modelFactor;
     const scaled = factor === undefined ? trace : scaleGpuMemory(trace, factor);
-    this.#trace = plannedWork(scaled, this.#cluster).trace;
+    this.#trace = workThatFitsCluster(scaled, this.#cluster).trace;
     this.#seeds = Array.from({ length: seeds }, (_, at) => seed + at);
     this.#addedUsers = variation?.moreUsers ?? 0;
     this.#signal = signal;
@@ -211,11 +219,17 @@ class Trials {
   hostsForMeanLoad(): number {
     const gpus = Math.max(1, ...hostTypesOf(fixedConfig(this.#cluster)).map((type) => type.gpus));
     const growth = 1 + this.#addedUsers / sessionsByUser(this.#trace).length;
-    return Math.ceil((growth * workOf(this.#trace)) / 1000 / Math.max(1, this.#trace.endMs) / gpus);
+    return Math.ceil(
+      (growth * totalCellWork(this.#trace)) / 1000 / Math.max(1, this.#trace.endMs) / gpus,
+    );
   }
 
   /** Whether every seed's run is good. Stops at the first that is not. */
-  async every(hosts: number, isGood: (run: Summary) => boolean, moreUsers = 0): Promise<boolean> {
+  async every(
+    hosts: number,
+    isGood: (run: RunSummary) => boolean,
+    moreUsers = 0,
+  ): Promise<boolean> {
     for (const seed of this.#seeds) {
       const summary = await this.#run(hosts, seed, moreUsers);
       if (summary === undefined || Number(summary['rejected']) > 0 || !isGood(summary))
@@ -225,24 +239,24 @@ class Trials {
   }
 
   /** The runs of all seeds; none if the hosts are too few for some job. */
-  async all(hosts: number): Promise<Summary[]> {
-    const summaries: (Summary | undefined)[] = [];
+  async all(hosts: number): Promise<RunSummary[]> {
+    const summaries: (RunSummary | undefined)[] = [];
     for (const seed of this.#seeds) summaries.push(await this.#run(hosts, seed, 0));
     return summaries.filter((summary) => summary !== undefined);
   }
 
-  async #run(hosts: number, seed: number, moreUsers: number): Promise<Summary | undefined> {
+  async #run(hosts: number, seed: number, moreUsers: number): Promise<RunSummary | undefined> {
     const key = `${hosts} ${seed} ${moreUsers}`;
     if (!this.#summaries.has(key)) {
       const trace = withMoreUsers(this.#trace, this.#addedUsers + moreUsers, seed);
       const cluster = { ...this.#cluster, config: { ...this.#cluster.config, seed }, hosts };
-      this.#summaries.set(key, (await simulateFixed(trace, cluster, this.#signal))?.summary);
+      this.#summaries.set(key, (await simulateFixedCluster(trace, cluster, this.#signal))?.summary);
     }
     return this.#summaries.get(key);
   }
 }
 
-function worstOf(summaries: readonly Summary[], column: string): number {
+function worstOf(summaries: readonly RunSummary[], column: string): number {
   return summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
 }
 
@@ -250,28 +264,31 @@ async function roomForUsers(
   { trace, hosts, target }: SiteSearch,
   trials: Trials,
 ): Promise<Pick<PolicySizing, 'moreUsers' | 'isAtLimit'>> {
-  if (areApart(trace) || !(await trials.every(hosts, (run) => isMet(target, run))))
+  if (
+    notebooksNeverOverlap(trace) ||
+    !(await trials.every(hosts, (run) => isTargetMet(target, run)))
+  )
     return { moreUsers: null, isAtLimit: false };
   // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
   // cell, and one slow cell hardly changes a delay percentile over all cells.
   const worstHours = worstOf(await trials.all(hosts), 'worst_user_waited_hours');
   const maxHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, trace.endMs);
-  const isGood = (run: Summary): boolean =>
-    isMet(target, run) && Number(run['worst_user_waited_hours']) <= maxHours;
+  const isGood = (run: RunSummary): boolean =>
+    isTargetMet(target, run) && Number(run['worst_user_waited_hours']) <= maxHours;
   const users = sessionsByUser(trace).length;
   const limit = (MAX_GROWTH - 1) * users;
   const moreUsers = await maxThatFit(users, limit, (more) => trials.every(hosts, isGood, more));
   return { moreUsers, isAtLimit: moreUsers === limit };
 }
 
-async function size(name: string, search: SiteSearch, trials: Trials): Promise<Sizing> {
+async function size(name: string, search: SiteSearch, trials: Trials): Promise<ClusterSizing> {
   const { replicas, maxHosts } = trials;
-  const fewestFor = async (target: Target): Promise<number | undefined> => {
-    const isEnough = (count: number) => trials.every(count, (run) => isMet(target, run));
+  const fewestFor = async (target: ServiceLevelTarget): Promise<number | undefined> => {
+    const isEnough = (count: number) => trials.every(count, (run) => isTargetMet(target, run));
     // Overloaded clusters take longest to simulate, so try them only if the next larger will do.
     const min = Math.min(maxHosts, Math.max(replicas, trials.hostsForMeanLoad()));
-    const found = await fewest(min, search.hosts, { max: maxHosts }, isEnough);
-    return found === min ? fewest(replicas, min, { max: min }, isEnough) : found;
+    const found = await findFewestHosts(min, search.hosts, { max: maxHosts }, isEnough);
+    return found === min ? findFewestHosts(replicas, min, { max: min }, isEnough) : found;
   };
   const hosts = await fewestFor(search.target);
   const summaries = await trials.all(hosts ?? maxHosts);

@@ -1,12 +1,12 @@
-import { DURATION_FORM, formatDuration, parseDuration } from '../../core/config/duration.ts';
+import { DURATION_FORMAT_HINT, formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { suggestion } from '../../traces/files/suggest.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { didYouMeanHint } from '../../traces/files/suggest.ts';
 
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
-export interface Target {
+export interface ServiceLevelTarget {
   readonly text: string;
   /** the metric that the service-level target limits, as the user writes it, such as `delay.p95` */
   readonly measure: string;
@@ -31,7 +31,7 @@ const MEASURES = new Map(
  * Parses the service-level target given with --target, such as `delay.p95<30s`.
  * @throws NbosError usage, which suggests a similar name if the metric is unknown
  */
-export function parseTarget(text: string): Target {
+export function parseTarget(text: string): ServiceLevelTarget {
   const [, measure = '', sign = '', limit = ''] = /^([\w.]+)\s*([<>])=?\s*(.+)$/.exec(text) ?? [];
   if (measure === '')
     throw new NbosError(
@@ -41,7 +41,7 @@ export function parseTarget(text: string): Target {
     );
   const column = MEASURES.get(measure);
   if (column === undefined) {
-    const hint = suggestion(measure, [...MEASURES.keys()], 'delay.p95 and tct.p50 are some.');
+    const hint = didYouMeanHint(measure, [...MEASURES.keys()], 'delay.p95 and tct.p50 are some.');
     throw new NbosError('usage', `--target: there is no measure "${measure}"`, hint);
   }
   const isTime = column.endsWith('_ms');
@@ -49,7 +49,7 @@ export function parseTarget(text: string): Target {
   if (value === undefined || Number.isNaN(value))
     throw new NbosError(
       'usage',
-      `--target: expected ${isTime ? DURATION_FORM : 'a number or percentage'}, found "${limit}"`,
+      `--target: expected ${isTime ? DURATION_FORMAT_HINT : 'a number or percentage'}, found "${limit}"`,
     );
   if (isTime && sign === '>')
     throw new NbosError(
@@ -74,24 +74,24 @@ export const LOCK_OUT_TEXT =
 /**
  * Whether some user is locked out. A wait of `acceptedMs`, which the operator allows, is not that.
  */
-export function locksOut(summary: Summary, acceptedMs: number): boolean {
+export function locksOutUser(summary: RunSummary, acceptedMs: number): boolean {
   const limitMs = Math.max(LOCKED_OUT_MS, acceptedMs);
   const dailyMs = MINUTE_MS * delayMinutes(summary, 'worst_user_');
   return Number(summary['delay_max_ms']) > limitMs || dailyMs > 2 * limitMs;
 }
 
 /** Whether a run meets the target. A run with unfinished cells or a locked-out user never does. */
-export function isMet(target: Target, summary: Summary): boolean {
+export function isTargetMet(target: ServiceLevelTarget, summary: RunSummary): boolean {
   const { column, isMost, value, dailyWaitMinutes = Number.POSITIVE_INFINITY } = target;
   const measured = summary[column];
   if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;
   const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
-  if (locksOut(summary, msPerUnit * value)) return false;
+  if (locksOutUser(summary, msPerUnit * value)) return false;
   if (delayMinutes(summary) > dailyWaitMinutes) return false;
   return isMost ? measured < value : measured > value;
 }
 
-export function shownValue({ column }: Target, value: number): string {
+export function formatTargetValue({ column }: ServiceLevelTarget, value: number): string {
   if (column.endsWith('_ms')) return formatDuration(value);
   return String(Math.round(value * 1000) / 1000);
 }

@@ -1,27 +1,32 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { population, sessionsByUser } from '../../traces/native/population.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { resampleUsers, sessionsByUser } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type FixedCluster, fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
-import { runSearches, type Search, type SearchOptions } from './searches.ts';
-import { isMet, locksOut, type Target } from './target.ts';
+import {
+  type FixedCluster,
+  fixedConfig,
+  simulateFixedCluster,
+  workThatFitsCluster,
+} from './fixed-hosts.ts';
+import { type CapacitySearch, runSearches, type SearchOptions } from './searches.ts';
+import { isTargetMet, locksOutUser, type ServiceLevelTarget } from './target.ts';
 
 /** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
-export interface UsersOptions extends SearchOptions {
+export interface PlanUsersOptions extends SearchOptions {
   readonly trace: Trace;
   readonly policies: readonly string[];
   readonly hosts: number;
   /** the most hours that a user may wait in a week, on average */
   readonly maxWaitHours: number;
   /** a service-level target, such as `delay.p95<30s`, to meet in addition to `maxWaitHours` */
-  readonly target?: Target | undefined;
+  readonly target?: ServiceLevelTarget | undefined;
   readonly config: PartialConfig;
   readonly seeds: number;
 }
 
 /** Simulation results for one number of users on the cluster, averaged over all seeds. */
-export interface Crowd {
+export interface UserCountResult {
   readonly users: number;
   readonly fits: boolean;
   /** hours per user and week spent waiting for cells to start or resume */
@@ -39,7 +44,7 @@ export interface UsersPlan {
   /** true if `users` is the largest number that the search tries, so even more users may fit */
   readonly isAtLimit: boolean;
   /** the results for each number of users that the search simulated, fewest users first */
-  readonly tried: readonly Crowd[];
+  readonly tried: readonly UserCountResult[];
 }
 
 const WEEK_MS = 604_800_000;
@@ -54,24 +59,27 @@ const MAX_USERS = 10_000;
  * Finds, for each policy, how many users a fixed cluster can serve within the waiting limit. The
  * simulated users are random copies of the trace's users.
  */
-export function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
+export function planUsers(options: PlanUsersOptions): Promise<UsersPlan[]> {
   const { policies, jobs, signal, onProgress, ...question } = options;
   const questions = policies.map((policy) => ({ ...question, policy }));
   return runSearches(USERS_SEARCH, questions, options);
 }
 
-type UsersQuestion = Omit<UsersOptions, 'policies' | keyof SearchOptions> & { policy: string };
+type UsersQuestion = Omit<PlanUsersOptions, 'policies' | keyof SearchOptions> & { policy: string };
 
-export const USERS_SEARCH: Search<UsersQuestion, UsersPlan> = { name: 'users', perform: usersOf };
+export const USERS_SEARCH: CapacitySearch<UsersQuestion, UsersPlan> = {
+  name: 'users',
+  perform: usersOf,
+};
 
 async function usersOf(question: UsersQuestion, signal?: AbortSignal): Promise<UsersPlan> {
   const { hosts, config } = question;
   const { policy } = await resolvePolicy(question.policy, { fixed: true });
   const cluster = { policy, config, hosts };
-  const { trace } = plannedWork(question.trace, cluster);
+  const { trace } = workThatFitsCluster(question.trace, cluster);
   const cellsEach = trace.cells.count / sessionsByUser(trace).length;
   const limit = Math.max(1, Math.min(MAX_USERS, Math.floor(MAX_CELLS / cellsEach)));
-  const tried: Crowd[] = [];
+  const tried: UserCountResult[] = [];
   const users = await maxThatFit(hosts, limit, async (count) => {
     tried.push(await crowdOf(count, cluster, { ...question, trace }, signal));
     return tried.at(-1)!.fits;
@@ -105,24 +113,24 @@ async function crowdOf(
   cluster: FixedCluster,
   options: UsersQuestion,
   signal: AbortSignal | undefined,
-): Promise<Crowd> {
+): Promise<UserCountResult> {
   const { seeds, target } = options;
   const first = fixedConfig(cluster).seed;
-  const summaries: Summary[] = [];
+  const summaries: RunSummary[] = [];
   for (let seed = first; seed < first + seeds; seed++) {
-    const trace = population(options.trace, users, seed);
+    const trace = resampleUsers(options.trace, users, seed);
     const seeded = { ...cluster, config: { ...cluster.config, seed } };
     // The trace was fitted to this very cluster, so every job fits.
-    summaries.push((await simulateFixed(trace, seeded, signal))!.summary);
+    summaries.push((await simulateFixedCluster(trace, seeded, signal))!.summary);
   }
-  const mean = (measure: (summary: Summary) => unknown): number =>
+  const mean = (measure: (summary: RunSummary) => unknown): number =>
     summaries.reduce((sum, each) => sum + Number(measure(each)), 0) / seeds;
   const userWeeks = (users * options.trace.endMs) / WEEK_MS;
   const waitHoursAWeek =
     mean((each) => Number(each['waited_hours']) + Number(each['slowed_hours'])) / userWeeks;
   const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
-  const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
-  const isLocked = summaries.some((each) => locksOut(each, options.maxWaitHours * 3_600_000));
+  const meetsTarget = target === undefined || summaries.every((each) => isTargetMet(target, each));
+  const isLocked = summaries.some((each) => locksOutUser(each, options.maxWaitHours * 3_600_000));
   return {
     users,
     fits: isDone && !isLocked && meetsTarget && waitHoursAWeek <= options.maxWaitHours,

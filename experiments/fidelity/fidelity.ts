@@ -1,34 +1,39 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { unitOf } from '../../core/record/columns.ts';
-import { isAboutBound, MEASURES, type Measure, shownValue } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import type { SharedMemory } from '../../sim/recorded/gpu-memory.ts';
+import {
+  formatMeasure,
+  isLowerBoundMeasure,
+  MEASURES,
+  type Measure,
+} from '../../sim/record/measures.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import type { MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
 import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
-import { type Workload, workloadOf } from '../../sim/recorded/workload.ts';
-import { configFor, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { recordedWorkToTrace, type TraceWithOptions } from '../../sim/recorded/workload.ts';
+import { buildRunConfig, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
-import { fittedLatencies, parkingWarnings, withoutTransfers } from './fitted.ts';
+import { fittedLatencies, noTransferTimeOptions, parkingWarnings } from './fitted-latencies.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
 import {
-  historyOf,
   type JournalPart,
-  lastRunOf,
-  policyOf,
+  joinLastRunParts,
+  journalPartHistory,
+  journalPartPolicy,
   readJournal,
-  whyNotRepeated,
+  whyReplayDiverges,
 } from './journal.ts';
-import { clusterOf, sharedMemoryOf, withFittingReplicas } from './recorded-site.ts';
+import { recordedPeakCluster, sharedGpuMemoryOf, withFittingReplicas } from './recorded-site.ts';
 import { readHistory } from './run-history.ts';
 import { type StepSamples, stepSamples } from './step-samples.ts';
-import { measure } from './write-run.ts';
+import { summarizeLiveRun } from './write-run.ts';
 
 /** One metric, such as the median delay, compared between a live run and its simulations. */
-export interface ComparedHeadline {
+export interface ComparedMetric {
   readonly name: string;
   readonly label: string;
   /** the measure's value in the live run; NaN if the run has no data for it */
@@ -46,7 +51,7 @@ export interface ComparedHeadline {
 }
 
 /** How closely simulations match a recorded live run: the result of `nbos fidelity`. */
-export interface Fidelity {
+export interface FidelityReport {
   /** whether replaying the journal through the scheduler reproduced the live run's decisions */
   readonly isSame: boolean;
   readonly compared: number;
@@ -60,19 +65,19 @@ export interface Fidelity {
   readonly warnings: readonly string[];
   readonly fitted: PartialConfig;
   readonly seeds: number;
-  readonly headlines: readonly ComparedHeadline[];
+  readonly headlines: readonly ComparedMetric[];
   /**
    * Cross-validation results: the simulator's latencies are fitted to half of the sessions, and
    * metrics such as delays are compared on the other half. Empty if there are too few sessions or
    * cells.
    */
-  readonly heldOut: readonly ComparedHeadline[];
-  readonly live: Summary;
+  readonly heldOut: readonly ComparedMetric[];
+  readonly live: RunSummary;
   /** summary of the simulation with the first seed */
-  readonly simulated: Summary;
+  readonly simulated: RunSummary;
 }
 
-/** Options of `fidelityOf`, which compares a live run with simulations of its workload. */
+/** Options of `measureFidelity`, which compares a live run with simulations of its workload. */
 export interface FidelityOptions {
   /** number of simulations, each with its own random latencies */
   readonly seeds: number;
@@ -84,10 +89,10 @@ export interface FidelityOptions {
  * @throws NbosError file-not-found, run-incomplete, journal-invalid, trace-empty; as
  * `resolvePolicy` when the policy's file is gone, since nothing can be simulated then
  */
-export async function fidelityOf(
+export async function measureFidelity(
   folder: string,
   { seeds, signal }: FidelityOptions,
-): Promise<Fidelity> {
+): Promise<FidelityReport> {
   const live = await readLiveRun(folder);
   const { part, why, measured } = live;
   const run: RecordedRun = { ...live, seeds, signal };
@@ -110,10 +115,10 @@ export async function fidelityOf(
 }
 
 /**
- * The workload and options with which `fidelityOf` simulates a live run, as the basis of a what-if.
- * @throws NbosError as `fidelityOf`
+ * The workload and options with which `measureFidelity` simulates a live run, as the basis of a
+ * what-if. @throws NbosError as `measureFidelity`
  */
-export async function basisOfLiveRun(folder: string): Promise<WhatIfBasis> {
+export async function loadLiveWhatIfBasis(folder: string): Promise<WhatIfBasis> {
   const live = await readLiveRun(folder);
   const { part, trace, measured } = live;
   const options = optionsOf(live, fittedLatencies(measured.samples()));
@@ -122,27 +127,27 @@ export async function basisOfLiveRun(folder: string): Promise<WhatIfBasis> {
 }
 
 /** A live run, with its workload as the simulator's input. */
-interface LiveRun extends Workload {
+interface LiveRun extends TraceWithOptions {
   readonly part: JournalPart;
   /** why this scheduler does not repeat the run's decisions; '' if it does */
   readonly why: string;
   readonly measured: Measured;
-  readonly memory: SharedMemory | undefined;
+  readonly memory: MeasuredGpuMemory | undefined;
   readonly warnings: readonly string[];
 }
 
 async function readLiveRun(folder: string): Promise<LiveRun> {
   readRun(folder);
-  const { part } = lastRunOf(await readJournal(folder));
+  const { part } = joinLastRunParts(await readJournal(folder));
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
-  const why = whyNotRepeated(part);
-  const memory = why === '' ? sharedMemoryOf(part) : undefined;
+  const why = whyReplayDiverges(part);
+  const memory = why === '' ? sharedGpuMemoryOf(part) : undefined;
   const measured = why === '' ? repeated(part, name, memory) : await recorded(folder, part);
-  const workload = workloadOf(measured.work, name);
+  const workload = recordedWorkToTrace(measured.work, name);
   if (workload === undefined)
     throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
   const { trace, options } = workload;
-  const site = part.config.fixed ? clusterOf(part) : {};
+  const site = part.config.fixed ? recordedPeakCluster(part) : {};
   const cluster = withFittingReplicas(site, trace);
   const warnings =
     cluster.replicas === site.replicas
@@ -159,7 +164,7 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
  */
 interface Measured {
   readonly work: RecordedWork;
-  summary(counts?: (session: number) => boolean): Summary;
+  summary(counts?: (session: number) => boolean): RunSummary;
   samples(counts?: (session: number) => boolean): StepSamples;
 }
 
@@ -167,18 +172,22 @@ interface Measured {
  * Measures a live run by replaying its journal through the scheduler. A replay also times the steps
  * that no cell waited for, such as starting containers for the prewarm pool.
  */
-function repeated(part: JournalPart, name: string, memory: SharedMemory | undefined): Measured {
-  const work = recordedWork([{ ...historyOf(part), gpuMemoryMb: memory?.sessionMb }]);
+function repeated(
+  part: JournalPart,
+  name: string,
+  memory: MeasuredGpuMemory | undefined,
+): Measured {
+  const work = recordedWork([{ ...journalPartHistory(part), gpuMemoryMb: memory?.sessionMb }]);
   return {
     work,
-    summary: (counts) => measure(part, work, name, { counts }).summary,
+    summary: (counts) => summarizeLiveRun(part, work, name, { counts }).summary,
     samples: (counts) => stepSamples(part, counts),
   };
 }
 
 async function recorded(folder: string, part: JournalPart): Promise<Measured> {
   const reports = await readHistory(folder);
-  const history = reports.hasCells && reports.hosts.length > 0 ? reports : historyOf(part);
+  const history = reports.hasCells && reports.hosts.length > 0 ? reports : journalPartHistory(part);
   return {
     work: recordedWork([history]),
     summary: (counts) =>
@@ -201,7 +210,7 @@ function optionsOf({ part, memory, options }: LiveRun, fitted: PartialConfig): P
     ...(memory || part.events.some(({ kind }) => kind === 'cards-kept')
       ? {}
       : { gpuMemory: 'reloaded' }),
-    ...(memory && { ...memory.config, ...withoutTransfers(fitted), cellGpuLoad: 0 }),
+    ...(memory && { ...memory.config, ...noTransferTimeOptions(fitted), cellGpuLoad: 0 }),
   };
   return mergeOptions(nonDefaultOptions(part.config, policy), fitted, asLive, options);
 }
@@ -211,18 +220,18 @@ async function simulations(
   run: RecordedRun,
   fitted: PartialConfig,
   counts?: (session: number) => boolean,
-): Promise<Summary[]> {
+): Promise<RunSummary[]> {
   const { part, memory, seeds, signal } = run;
-  const policy = policyOf(part);
+  const policy = journalPartPolicy(part);
   // A recorded run time includes the slowdown by neighbours, which must not be added again.
   const { cells } = run.trace;
   const utilizationPct = memory ? new Uint8Array(cells.count) : cells.utilizationPct;
   const trace = { ...run.trace, cells: { ...cells, utilizationPct } };
-  const summaries: Summary[] = [];
+  const summaries: RunSummary[] = [];
   // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
   for (let latencySeed = 0; latencySeed < seeds; latencySeed++) {
-    const config = configFor(policy, optionsOf(run, fitted), { latencySeed });
-    summaries.push((await simulate({ trace, policy, config, counts, signal })).summary);
+    const config = buildRunConfig(policy, optionsOf(run, fitted), { latencySeed });
+    summaries.push((await simulateToFolder({ trace, policy, config, counts, signal })).summary);
   }
   return summaries;
 }
@@ -237,7 +246,7 @@ const OF_CELLS = /^(delay|tct)_(p\d+|mean)_ms$|^(immediate|reuse)_share$/;
  * Cross-validation: of every four sessions, the first two are used to fit latencies, and the cells
  * of the other two are compared.
  */
-async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
+async function heldOutOf(run: RecordedRun): Promise<ComparedMetric[]> {
   const { measured, trace } = run;
   const { work } = measured;
   const numbers = [...work.sessions.keys()];
@@ -265,13 +274,13 @@ const OF_SHARING = ['parkings', 'restarts', 'suspensions', 'oom_errors'];
  */
 function headlinesOf(
   measures: readonly Measure[],
-  live: Summary,
-  simulated: readonly Summary[],
-): ComparedHeadline[] {
+  live: RunSummary,
+  simulated: readonly RunSummary[],
+): ComparedMetric[] {
   return measures
     .filter(
       ({ name, needsSameWork, isRare }) =>
-        !needsSameWork && (!isRare || OF_SHARING.includes(name)) && !isAboutBound(name),
+        !needsSameWork && (!isRare || OF_SHARING.includes(name)) && !isLowerBoundMeasure(name),
     )
     .map((measure) => headlineOf(measure, live, simulated))
     .filter((each) => !OF_SHARING.includes(each.name) || each.live > 0 || each.high > 0);
@@ -279,9 +288,9 @@ function headlinesOf(
 
 function headlineOf(
   { name, label, of }: Measure,
-  live: Summary,
-  simulated: readonly Summary[],
-): ComparedHeadline {
+  live: RunSummary,
+  simulated: readonly RunSummary[],
+): ComparedMetric {
   const was = of(live);
   const all = sortedCopy(Float64Array.from(simulated, (run) => of(run)).filter(Number.isFinite));
   const is = quantileSorted(all, 0.5);
@@ -295,7 +304,7 @@ function headlineOf(
  * Formats live against simulated measures as text tables, and says whether replaying the journal
  * reproduced the live run.
  */
-export function fidelityText(fidelity: Fidelity): string {
+export function fidelityText(fidelity: FidelityReport): string {
   const { isSame, compared, events, note, seeds, headlines, heldOut } = fidelity;
   const others =
     heldOut.length === 0
@@ -305,23 +314,23 @@ export function fidelityText(fidelity: Fidelity): string {
   const verdict = isSame ? `${checked}: the same effects as in the live run` : note;
   const many = `simulated: median, least and most of ${seeds} seeds`;
   const warnings = fidelity.warnings.map((each) => `warning: ${each}\n`).join('');
-  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n${fidelityWords(headlines)}\n${warnings}`;
+  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n${fidelitySummaryText(headlines)}\n${warnings}`;
 }
 
-export const FIDELITY_HEADS = ['measure', 'live', 'simulated', 'over seeds', 'error'];
+export const FIDELITY_COLUMN_HEADERS = ['measure', 'live', 'simulated', 'over seeds', 'error'];
 
-export function fidelityRows(headlines: readonly ComparedHeadline[]): string[][] {
+export function fidelityRows(headlines: readonly ComparedMetric[]): string[][] {
   return headlines.map(({ name, label, live, simulated, low, high, error, relative }) => [
     label,
-    shownValue(live, name),
-    shownValue(simulated, name),
-    `${shownValue(low, name)} … ${shownValue(high, name)}`,
+    formatMeasure(live, name),
+    formatMeasure(simulated, name),
+    `${formatMeasure(low, name)} … ${formatMeasure(high, name)}`,
     shownError(error, relative, name),
   ]);
 }
 
-function shownTable(headlines: readonly ComparedHeadline[]): string {
-  return textTable(FIDELITY_HEADS, fidelityRows(headlines), { right: [1, 2, 3, 4] });
+function shownTable(headlines: readonly ComparedMetric[]): string {
+  return textTable(FIDELITY_COLUMN_HEADERS, fidelityRows(headlines), { right: [1, 2, 3, 4] });
 }
 
 /**
@@ -334,8 +343,8 @@ const MAX_NAMED = 3;
 /**
  * Says in words how many simulated metrics are close to the live run's, and which are furthest off.
  */
-export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
-  const distance = ({ name, error, relative }: ComparedHeadline): number =>
+export function fidelitySummaryText(headlines: readonly ComparedMetric[]): string {
+  const distance = ({ name, error, relative }: ComparedMetric): number =>
     Math.abs(unitOf(name) === 'share' || !Number.isFinite(relative) ? error : relative);
   const told = headlines.filter((each) => Number.isFinite(each.error));
   const far = told
@@ -344,10 +353,10 @@ export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
   const close = `The simulator is within 10 % of the live run in ${told.length - far.length} of `;
   // A difference that the rounding hides is too small to be named.
   const visible = far.filter(
-    ({ name, live, simulated }) => shownValue(live, name) !== shownValue(simulated, name),
+    ({ name, live, simulated }) => formatMeasure(live, name) !== formatMeasure(simulated, name),
   );
   const named = visible.slice(0, MAX_NAMED).map(({ label, name, live, simulated }) => {
-    const [was, is] = [shownValue(live, name), shownValue(simulated, name)];
+    const [was, is] = [formatMeasure(live, name), formatMeasure(simulated, name)];
     return `${label} (${was} live, ${is} simulated)`;
   });
   const rest = named.length === 0 ? '' : ` Furthest off: ${named.join(', ')}.`;
@@ -358,7 +367,7 @@ function shownError(error: number, relative: number, name: string): string {
   if (!Number.isFinite(error)) return '-';
   const sign = error < 0 ? '-' : '+';
   if (unitOf(name) === 'share') return `${sign}${Math.abs(100 * error).toFixed(1)} points`;
-  const size = `${sign}${shownValue(Math.abs(error), name)}`;
+  const size = `${sign}${formatMeasure(Math.abs(error), name)}`;
   if (!Number.isFinite(relative)) return size;
   return `${size} (${sign}${Math.abs(100 * relative).toFixed(1)} %)`;
 }

@@ -1,8 +1,8 @@
-import { type History, type PastCell, runSpan } from '../../core/record/history.ts';
-import { STEP } from '../../core/state/execution.ts';
+import { type PastCell, type RecordedHistory, runSpan } from '../../core/record/history.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { CellStatistics } from '../../sim/record/cell-statistics.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { noSamples, type StepSamples } from './step-samples.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { emptyStepSamples, type StepSamples } from './step-samples.ts';
 
 /**
  * Computes a live run's summary and step durations directly from its recorded cells and hosts. Used
@@ -17,14 +17,19 @@ type Counts = (session: number) => boolean;
  * Computes a live run's summary.csv row from its recorded cells and hosts. Omits the columns that
  * cannot be derived from those two.
  */
-export function summaryOfRecord(history: History, counts: Counts = () => true): Summary {
+export function summaryOfRecord(history: RecordedHistory, counts: Counts = () => true): RunSummary {
   const { hosts, sessions, untilMs, policy } = history;
   const cells = [...history.cells];
   const statistics = new CellStatistics(cells.length);
   const seen = new Set<number>();
   for (const cell of cells) {
     if (cell.status !== 'completed' || !counts(cell.session)) continue;
-    statistics.add(cell, cell.need.gpuMillis, cell.steps[STEP.run]!, !seen.has(cell.session));
+    statistics.add(
+      cell,
+      cell.need.gpuMillis,
+      cell.steps[CELL_STEP_INDEX.run]!,
+      !seen.has(cell.session),
+    );
     seen.add(cell.session);
   }
   const measures = statistics.measures();
@@ -56,8 +61,11 @@ export function summaryOfRecord(history: History, counts: Counts = () => true): 
  * Collects step durations from the recorded cells. Unlike `stepSamples`, this sees only the steps
  * that a cell waited for, so it has no samples of container starts for the prewarm pool.
  */
-export function samplesOfRecord(history: History, counts: Counts = () => true): StepSamples {
-  const samples = noSamples();
+export function samplesOfRecord(
+  history: RecordedHistory,
+  counts: Counts = () => true,
+): StepSamples {
+  const samples = emptyStepSamples();
   const openedAt = new Map(history.sessions.map((each) => [each.session, each.openedAt]));
   for (const cell of history.cells) {
     if (cell.status !== 'completed' || !counts(cell.session)) continue;
@@ -76,7 +84,7 @@ export function samplesOfRecord(history: History, counts: Counts = () => true): 
 
 function addCell(samples: StepSamples, cell: PastCell, isReplicated: boolean): void {
   const { reason, reused, migrations, need } = cell;
-  const ms = (step: keyof typeof STEP): number => cell.steps[STEP[step]]!;
+  const ms = (step: keyof typeof CELL_STEP_INDEX): number => cell.steps[CELL_STEP_INDEX[step]]!;
   samples.requestHop.push(ms('gateway'));
   samples.replyHop.push(ms('reply'));
   if (need.gpuMillis > 0) samples.deviceLoad.push(ms('device_load'));

@@ -3,12 +3,12 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { recordedConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import {
-  hashedText,
+  effectsTextForHash,
   JOURNAL_FILE,
   JOURNAL_VERSION,
   type JournalEffects,
@@ -16,10 +16,10 @@ import {
   type JournalSession,
   type JournalStart,
 } from '../../core/record/journal.ts';
-import { historyOfPart, type JournalHistory } from '../../core/record/journal-history.ts';
-import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
-import { Core } from '../../core/scheduler.ts';
-import type { CoreOptions } from '../../core/state/state.ts';
+import { historyOfJournalPart, type JournalHistory } from '../../core/record/journal-history.ts';
+import { compareReplayWithJournal, REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import type { SchedulerOptions } from '../../core/state/state.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 
 /**
@@ -36,7 +36,7 @@ export interface JournalPart {
   readonly config: Config;
   /** all journal lines of this section, except for its opening `start` line */
   readonly lines: readonly JournalLine[];
-  readonly events: readonly Event[];
+  readonly events: readonly SchedulerEvent[];
   /** the journal lines that identify each notebook session, by the session number in events */
   readonly sessions: ReadonlyMap<number, JournalSession>;
   /** each host's id, by the host number that events use */
@@ -91,7 +91,7 @@ export async function parseJournal(text: string, where: string): Promise<Journal
 
 interface Mutable extends JournalPart {
   readonly lines: JournalLine[];
-  readonly events: Event[];
+  readonly events: SchedulerEvent[];
   readonly sessions: Map<number, JournalSession>;
   readonly hosts: Map<number, string>;
   readonly hashes: JournalEffects[];
@@ -137,47 +137,50 @@ function invalid(place: string, what: string): NbosError {
  * The policy that a journal part was recorded with.
  * @throws NbosError if its file cannot be loaded
  */
-export function policyOf({ policy }: JournalPart): Policy {
+export function journalPartPolicy({ policy }: JournalPart): Policy {
   if (policy instanceof NbosError) throw policy;
   return policy;
 }
 
 /** Reads the hosts, sessions and cells from a journal part, without running the scheduler. */
-export function historyOf({ start, lines }: JournalPart): JournalHistory {
-  return historyOfPart(start, lines);
+export function journalPartHistory({ start, lines }: JournalPart): JournalHistory {
+  return historyOfJournalPart(start, lines);
 }
 
 /**
  * Returns '' if this version of the scheduler makes the same decisions as the journal part records,
- * else the reason why not. `replayPart` describes the live run only if this returns ''.
+ * else the reason why not. `replayJournalPart` describes the live run only if this returns ''.
  */
-export function whyNotRepeated(part: JournalPart): string {
+export function whyReplayDiverges(part: JournalPart): string {
   if (part.policy instanceof NbosError)
     return `its policy cannot be loaded (${part.policy.message})`;
   try {
     const core = coreOf(part, {});
-    const left = compareRepetition(part.start, part.lines, ({ event }) => core.step(event));
+    const left = compareReplayWithJournal(part.start, part.lines, ({ event }) => core.step(event));
     if (typeof left !== 'object') return left ?? '';
     const hash = createHash('sha256').update(left.text).digest('hex');
-    return hash === left.hash ? '' : DECIDES_OTHERWISE;
+    return hash === left.hash ? '' : REPLAY_DIVERGED_TEXT;
   } catch {
     // Events and snapshots from another scheduler version can cause any kind of error.
-    return DECIDES_OTHERWISE;
+    return REPLAY_DIVERGED_TEXT;
   }
 }
 
-function coreOf(part: JournalPart, options: CoreOptions): Core {
+function coreOf(part: JournalPart, options: SchedulerOptions): SchedulerCore {
   const { config, start } = part;
   return start.snapshot === undefined
-    ? Core.create(config, policyOf(part), options)
-    : Core.restore(start.snapshot, config, policyOf(part), options);
+    ? SchedulerCore.create(config, journalPartPolicy(part), options)
+    : SchedulerCore.restore(start.snapshot, config, journalPartPolicy(part), options);
 }
 
 /**
  * Joins the last sections that one gateway has written, since a long run fills several files.
  * Returns only the very last if this scheduler does not repeat them all, as after lost events.
  */
-export function lastRunOf(parts: readonly JournalPart[]): { part: JournalPart; isWhole: boolean } {
+export function joinLastRunParts(parts: readonly JournalPart[]): {
+  part: JournalPart;
+  isWhole: boolean;
+} {
   const last = parts.at(-1)!;
   const first = parts.findLastIndex(
     ({ start }, at) =>
@@ -194,21 +197,21 @@ export function lastRunOf(parts: readonly JournalPart[]): { part: JournalPart; i
     sessions: new Map(own.flatMap(({ sessions }) => [...sessions])),
     hosts: new Map(own.flatMap(({ hosts }) => [...hosts])),
   };
-  return own.length > 1 && [...own, joined].every((each) => whyNotRepeated(each) === '')
+  return own.length > 1 && [...own, joined].every((each) => whyReplayDiverges(each) === '')
     ? { part: joined, isWhole: first === 0 }
     : { part: last, isWhole: parts.length === 1 };
 }
 
 /** Observes the replay of a recorded run, like the simulator's observers. */
 export interface ReplayObserver {
-  watch(state: Core['state']): void;
+  watch(state: SchedulerCore['state']): void;
   before(at: number): void;
-  after(event: Event, effects: readonly Effect[]): void;
+  after(event: SchedulerEvent, effects: readonly SchedulerEffect[]): void;
 }
 
 /** The result of replaying recorded events: the final scheduler, and whether its output matched. */
-export interface Replayed {
-  readonly core: Core;
+export interface JournalReplayResult {
+  readonly core: SchedulerCore;
   /**
    * Whether the replayed scheduler output matches every hash in the journal; true if it has no
    * hashes.
@@ -226,11 +229,11 @@ export interface Replayed {
  * rejected hosts for that cell.
  * @throws NbosError journal-invalid if the scheduler rejects a recorded event
  */
-export function replayPart(
+export function replayJournalPart(
   part: JournalPart,
   observer?: ReplayObserver,
   explain: { session: number; cell: number } | null = null,
-): Replayed {
+): JournalReplayResult {
   const core = coreOf(part, { facts: observer !== undefined, explain });
   observer?.watch(core.state);
   const digest = createHash('sha256');
@@ -240,7 +243,7 @@ export function replayPart(
   for (const [index, event] of part.events.entries()) {
     observer?.before(event.at);
     const effects = stepped(core, event, index);
-    digest.update(hashedText(effects));
+    digest.update(effectsTextForHash(effects));
     const expected = recorded.get(index + 1);
     if (expected !== undefined) {
       compared = index + 1;
@@ -251,7 +254,11 @@ export function replayPart(
   return { core, isSame, compared, hash: digest.digest('hex') };
 }
 
-function stepped(core: Core, event: Event, index: number): readonly Effect[] {
+function stepped(
+  core: SchedulerCore,
+  event: SchedulerEvent,
+  index: number,
+): readonly SchedulerEffect[] {
   try {
     return core.step(event);
   } catch (error) {

@@ -1,15 +1,15 @@
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
-import { GpuMemoryWatch, type SharedMemory } from '../../sim/recorded/gpu-memory.ts';
+import { GpuMemoryCollector, type MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type JournalPart, replayPart } from './journal.ts';
+import { type JournalPart, replayJournalPart } from './journal.ts';
 
 /** Reads from a live run's journal which hosts it had, and how much GPU memory was used. */
 
 const MAX_ADDED_HOSTS = 1_000_000;
 
 /** Options for the largest set of hosts that were up at once, as those described themselves. */
-export function clusterOf({ start, config, events }: JournalPart): PartialConfig {
+export function recordedPeakCluster({ start, config, events }: JournalPart): PartialConfig {
   const types = start.snapshot?.live?.hostTypes ?? [];
   const up = new Map<number, HostType | undefined>();
   for (const { id, type, upAt, endAt } of start.snapshot?.hosts ?? [])
@@ -55,12 +55,12 @@ export function withFittingReplicas(
  * Reads the GPU memory that a live run used; undefined if it had no shared GPU. Replaying the
  * journal must reproduce the run's decisions.
  */
-export function sharedMemoryOf(part: JournalPart): SharedMemory | undefined {
+export function sharedGpuMemoryOf(part: JournalPart): MeasuredGpuMemory | undefined {
   if (part.config.gpuSharing !== 'managed') return undefined;
-  let memory: GpuMemoryWatch | undefined;
-  replayPart(part, {
+  let memory: GpuMemoryCollector | undefined;
+  replayJournalPart(part, {
     watch: (state) => {
-      memory = new GpuMemoryWatch(state);
+      memory = new GpuMemoryCollector(state);
     },
     before: () => undefined,
     after: (event) => memory?.after(event),

@@ -4,20 +4,20 @@ import { hostTypesOf, recordedConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { type ReportName, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import {
-  type History,
-  hasSuspended,
-  type Level,
-  ORDER_UNKNOWN,
+  anyCellWasSuspended,
+  type ClusterCountsSample,
+  ORDER_UNKNOWN_TEXT,
   type PastCell,
   type PastHost,
   type PastSession,
+  type RecordedHistory,
 } from '../../core/record/history.ts';
-import { STEPS } from '../../core/state/execution.ts';
+import { CELL_STEPS } from '../../core/state/execution.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
-import type { Summary } from '../../sim/record/summary.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import {
   type ReportTable,
-  type RunRecord,
+  type RunMetadata,
   readReport,
   readRun,
 } from '../../traces/runs/run-folder.ts';
@@ -25,11 +25,11 @@ import {
 const FIRST_DATE_MS = Date.UTC(1980);
 
 /** The hosts, sessions and cells of a finished run, as read from its CSV reports. */
-export interface RunHistory extends History {
+export interface RunHistory extends RecordedHistory {
   /** false for a run without cells.csv, which experiments omit for most seeds */
   readonly hasCells: boolean;
   /** the row of summary.csv; undefined when the run has none */
-  readonly summary: Summary | undefined;
+  readonly summary: RunSummary | undefined;
 }
 
 /**
@@ -40,13 +40,13 @@ export interface RunHistory extends History {
 export async function readHistory(folder: string): Promise<RunHistory> {
   const run = readRun(folder);
   const config = recordedConfig(run['config'] as PartialConfig);
-  const cellTable = await keptReport(folder, 'cells.csv');
-  const sessions = sessionsOf(await keptReport(folder, 'sessions.csv'), cellTable);
+  const cellTable = await readReportIfPresent(folder, 'cells.csv');
+  const sessions = sessionsOf(await readReportIfPresent(folder, 'sessions.csv'), cellTable);
   const cells = { [Symbol.iterator]: () => cellsOf(cellTable, sessions) };
-  const hosts = hostsOf(await keptReport(folder, 'hosts.csv'), config);
+  const hosts = hostsOf(await readReportIfPresent(folder, 'hosts.csv'), config);
   const hasCells = cellTable !== undefined;
   const isWhole = hasCells && hosts.length > 0;
-  const levels = isWhole ? [] : levelsOf(await keptReport(folder, 'timeline.csv'));
+  const levels = isWhole ? [] : levelsOf(await readReportIfPresent(folder, 'timeline.csv'));
   const summary = await readSummary(folder);
   let untilMs = Math.max(levels.at(-1)?.at ?? 0, Number(summary?.['done_ms'] ?? 0));
   for (const { openedAt, closedAt } of sessions) untilMs = Math.max(untilMs, openedAt, closedAt);
@@ -62,7 +62,8 @@ export async function readHistory(folder: string): Promise<RunHistory> {
     sessions,
     cells,
     levels,
-    missing: isWhole && hasSuspended(cells) ? ORDER_UNKNOWN : missingText(hasCells, isWhole),
+    missing:
+      isWhole && anyCellWasSuspended(cells) ? ORDER_UNKNOWN_TEXT : missingText(hasCells, isWhole),
     isSimulated: run['live'] !== true,
     hasCells,
     summary,
@@ -78,7 +79,7 @@ function missingText(hasCells: boolean, isWhole: boolean): string {
 }
 
 /** Loads one CSV report from a run's folder; undefined if the folder lacks that file. */
-export async function keptReport(
+export async function readReportIfPresent(
   folder: string,
   name: ReportName,
 ): Promise<ReportTable | undefined> {
@@ -86,8 +87,8 @@ export async function keptReport(
   return isKept ? readReport(folder, name) : undefined;
 }
 
-async function readSummary(folder: string): Promise<Summary | undefined> {
-  const table = await keptReport(folder, 'summary.csv');
+async function readSummary(folder: string): Promise<RunSummary | undefined> {
+  const table = await readReportIfPresent(folder, 'summary.csv');
   if (table === undefined || table.rows === 0) return undefined;
   const values = SUMMARY_COLUMNS.map(({ name, kind }) => {
     const value = kind === 'text' ? table.texts(name)[0]! : table.numbers(name)[0]!;
@@ -104,7 +105,7 @@ export function epochOfOrigin(originMs: number): number {
 /**
  * The run's start time, which a gateway, `nbos replay` and the simulator store in different fields.
  */
-function epochOf(run: RunRecord): number {
+function epochOf(run: RunMetadata): number {
   const { epochMs, live, trace } = run as {
     epochMs?: number;
     live?: { startedAt?: string };
@@ -176,7 +177,7 @@ function* cellsOf(
 ): Generator<PastCell> {
   if (table === undefined) return;
   const numbers = new Map(sessions.map(({ id, session }) => [id, session]));
-  const steps = STEPS.map((step) => table.numbers(`${step}_ms`));
+  const steps = CELL_STEPS.map((step) => table.numbers(`${step}_ms`));
   for (let row = 0; row < table.rows; row++) {
     const value = (column: string): number => table.numbers(column)[row]!;
     const status = table.texts('status')[row] as PastCell['status'];
@@ -205,7 +206,7 @@ function* cellsOf(
   }
 }
 
-function levelsOf(table: ReportTable | undefined): Level[] {
+function levelsOf(table: ReportTable | undefined): ClusterCountsSample[] {
   if (table === undefined) return [];
   return Array.from(table.numbers('time_ms'), (at, row) => {
     const value = (column: string): number => table.numbers(column)[row]!;

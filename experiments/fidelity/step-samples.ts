@@ -1,14 +1,19 @@
-import type { Effect, Execute, JoinReplica, StartContainer } from '../../core/effects.ts';
 import type {
-  Event,
+  ExecuteCell,
+  JoinReplica,
+  SchedulerEffect,
+  StartContainer,
+} from '../../core/effects.ts';
+import type {
   ExecutionReleased,
   ExecutionReplied,
   ReplicaJoined,
+  SchedulerEvent,
 } from '../../core/events.ts';
-import type { GpuWork } from '../../core/state/kept.ts';
+import type { GpuHandoverWork } from '../../core/state/idle-gpu-state.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import { type JournalPart, replayPart } from './journal.ts';
-import { renewalSamples } from './renewal.ts';
+import { type JournalPart, replayJournalPart } from './journal.ts';
+import { prewarmRenewalSamples } from './prewarm-renewal.ts';
 
 /** Durations in ms, one per occurrence in a live run, of each step that the simulator models. */
 export interface StepSamples {
@@ -62,18 +67,18 @@ export interface StepSamples {
 }
 
 /** Whether a process was moved or ended for the cell. Parking for a reserve delays no cell. */
-function hasDelayed(work: GpuWork | undefined): work is GpuWork {
+function hasDelayed(work: GpuHandoverWork | undefined): work is GpuHandoverWork {
   return work !== undefined && (work.process !== 'kept' || work.parkings + work.restarts > 0);
 }
 
-function gpuStep(gpus: GpuWork | undefined): keyof StepSamples {
+function gpuStep(gpus: GpuHandoverWork | undefined): keyof StepSamples {
   if (!hasDelayed(gpus)) return 'deviceLoad';
   if (gpus.process === 'rebuilt') return 'rebuild';
   if (gpus.process === 'restored') return gpus.parkings > 0 ? 'parkAndRestore' : 'restore';
   return gpus.parkings > 0 ? 'park' : 'processEnd';
 }
 
-export function noSamples(): StepSamples {
+export function emptyStepSamples(): StepSamples {
   return {
     requestHop: [],
     replyHop: [],
@@ -109,7 +114,7 @@ export function stepSamples(
   isCounted: (session: number) => boolean = () => true,
 ): StepSamples {
   const collector = new Collector(isCounted);
-  replayPart(part, {
+  replayJournalPart(part, {
     watch: () => undefined,
     before: () => undefined,
     after: (event, effects) => {
@@ -146,7 +151,7 @@ interface SeenJoin {
  * far.
  */
 interface SeenRun {
-  readonly effect: Execute;
+  readonly effect: ExecuteCell;
   readonly changes: boolean;
   released?: ExecutionReleased;
   /** when the scheduler last asked to suspend or resume this execution */
@@ -155,7 +160,7 @@ interface SeenRun {
 
 /** Derives step durations from the events and effects of a replay. */
 class Collector {
-  readonly samples = noSamples();
+  readonly samples = emptyStepSamples();
   readonly #isCounted: (session: number) => boolean;
   readonly #starts: SeenStart[] = [];
   /** the most recent start request of each container, by container number */
@@ -177,7 +182,7 @@ class Collector {
     this.#isCounted = isCounted;
   }
 
-  effect(effect: Effect, at: number): void {
+  effect(effect: SchedulerEffect, at: number): void {
     switch (effect.kind) {
       case 'start-container':
         if (effect.start !== 'same') this.#asked(effect, at);
@@ -202,7 +207,7 @@ class Collector {
     }
   }
 
-  event(event: Event): void {
+  event(event: SchedulerEvent): void {
     switch (event.kind) {
       case 'cell-submitted':
         this.#add('requestHop', event.session, event.at - event.submittedAt);
@@ -360,7 +365,7 @@ class Collector {
     const taken = starts
       .filter(({ effect }) => this.#isCounted(effect.session))
       .map((start) => ({ ...start, isReady: !(lasted(start) > between) }));
-    this.samples.renewal.push(...renewalSamples(taken));
+    this.samples.renewal.push(...prewarmRenewalSamples(taken));
     for (const start of taken) (start.isReady ? prewarmedStart : coldStart).push(lasted(start));
   }
 }

@@ -1,27 +1,27 @@
 import { NbosError } from '../../core/errors.ts';
 import { cellRow } from '../../core/record/cell-row.ts';
 import { GpuSamples } from '../../core/record/gpu-rows.ts';
-import { fromRecordText } from '../../core/record/history.ts';
+import { notReplayedText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import { type Execution, STEP } from '../../core/state/execution.ts';
-import { counted } from '../../core/text.ts';
+import { CELL_STEP_INDEX, type Execution } from '../../core/state/execution.ts';
+import { pluralize } from '../../core/text.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
-import { type Summary, summarize } from '../../sim/record/summary.ts';
-import { Timeline } from '../../sim/record/timeline.ts';
+import { type RunSummary, summarize } from '../../sim/record/summary.ts';
+import { TimelineWriter } from '../../sim/record/timeline.ts';
 import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
-import { oracleOf } from '../../traces/inspect/oracle.ts';
+import { idealGpuUsageOf } from '../../traces/inspect/oracle.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
 import { summaryOfRecord } from './from-record.ts';
 import { indexedTrace } from './indexed-trace.ts';
 import {
-  historyOf,
   type JournalPart,
-  lastRunOf,
+  joinLastRunParts,
+  journalPartHistory,
+  journalPartPolicy,
   parseJournal,
-  policyOf,
-  replayPart,
-  whyNotRepeated,
+  replayJournalPart,
+  whyReplayDiverges,
 } from './journal.ts';
 
 /** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
@@ -46,20 +46,21 @@ export interface RecordedRun {
  */
 export async function writeRecordedRun(
   run: RecordedRun,
-): Promise<{ summary: Summary; warnings: string[] }> {
+): Promise<{ summary: RunSummary; warnings: string[] }> {
   const parts = await parseJournal(run.journal, JOURNAL_FILE);
-  const { part, isWhole } = lastRunOf(parts);
+  const { part, isWhole } = joinLastRunParts(parts);
   const folder = RunFolder.create(run.folder, { replace: run.replace });
   try {
     folder.write(JOURNAL_FILE, run.journal);
-    const why = whyNotRepeated(part);
+    const why = whyReplayDiverges(part);
     const summary = (why === '' ? writeReports : writeFromRecord)(part, run.name, folder);
-    const warnings = why === '' ? [] : [fromRecordText(why, historyOf(part)).slice(0, -1)];
+    const warnings =
+      why === '' ? [] : [notReplayedText(why, journalPartHistory(part)).slice(0, -1)];
     warnings.push(...(run.warnings ?? []));
     const others = part.sessions.size - (run.notebooks ?? part.sessions.size);
     if (others > 0)
       warnings.push(
-        `the reports include ${counted(others, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
+        `the reports include ${pluralize(others, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
       );
     if (!isWhole)
       warnings.push(`the gateway was started ${parts.length} times: reports tell the last part`);
@@ -78,14 +79,14 @@ export async function writeRecordedRun(
   }
 }
 
-function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Summary {
-  const history = historyOf(part);
+function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): RunSummary {
+  const history = journalPartHistory(part);
   const { sessions } = recordedWork([history]);
   const cells = folder.csv('cells.csv');
   for (const cell of history.cells) {
     const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
     const status = cell.status === 'unknown' ? 'unfinished' : cell.status;
-    const durationMs = cell.steps[STEP.run]!;
+    const durationMs = cell.steps[CELL_STEP_INDEX.run]!;
     const facts = {
       sessionId,
       userId,
@@ -103,17 +104,17 @@ function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Su
   return summary;
 }
 
-function writeReports(part: JournalPart, name: string, folder: RunFolder): Summary {
+function writeReports(part: JournalPart, name: string, folder: RunFolder): RunSummary {
   const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
-  const work = recordedWork([historyOf(part)]);
+  const work = recordedWork([journalPartHistory(part)]);
   const trace = indexedTrace(work, name);
-  const oracle = oracleOf(trace);
-  const timeline = new Timeline(rows, part.config.timelineMs, oracle, work.endMs);
+  const oracle = idealGpuUsageOf(trace);
+  const timeline = new TimelineWriter(rows, part.config.timelineMs, oracle, work.endMs);
   const gpuRows = folder.csv('gpus.csv');
   const gpus = new GpuSamples((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
-  const measured = measure(part, work, name, { cells, events, timeline, gpus });
+  const measured = summarizeLiveRun(part, work, name, { cells, events, timeline, gpus });
   for (const writer of [cells, events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;
   writeSessions(folder.csv('sessions.csv'), { trace, recorder, state, endMs: work.endMs });
@@ -124,19 +125,19 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
 
 /**
  * Summarizes a live run by replaying a journal part through the scheduler. First check with
- * `whyNotRepeated` that the replay reproduces the run.
+ * `whyReplayDiverges` that the replay reproduces the run.
  */
-export function measure(
+export function summarizeLiveRun(
   part: JournalPart,
   work: RecordedWork,
   name: string,
   targets: ConstructorParameters<typeof Recorder>[3] = {},
 ) {
   const { config } = part;
-  const policy = policyOf(part);
+  const policy = journalPartPolicy(part);
   const trace = indexedTrace(work, name);
   const recorder = new Recorder(trace, config, work.endMs, targets);
-  const { core } = replayPart(part, recorder);
+  const { core } = replayJournalPart(part, recorder);
   recorder.finish();
   recorder.cut(work.endMs, (execution: Execution) => work.endMs - execution.executedAt);
   const { state } = core;
@@ -145,7 +146,7 @@ export function measure(
     trace,
     policy,
     config,
-    oracle: oracleOf(trace),
+    oracle: idealGpuUsageOf(trace),
     recorder,
     state,
     traceEndMs: work.endMs,

@@ -1,10 +1,10 @@
 import * as Plot from '@observablehq/plot';
-import type { Interval } from '../statistics.ts';
-import { backdrop, drawPanel } from './drawing/document.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
+import { drawPanel, gridLines } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
-import { shortNumber, tickNumber } from './drawing/numbers.ts';
+import { formatThreeDigits, tickNumber } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
-import { INK } from './drawing/theme.ts';
+import { TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** The data of one panel of a bar chart: a metric, its unit and its bars. */
@@ -18,13 +18,13 @@ export interface BarMeasure {
 export interface BarValue {
   readonly group: string;
   readonly policy: string;
-  readonly value: Interval;
+  readonly value: ConfidenceInterval;
 }
 
 interface Bar {
   readonly color: string;
   readonly top: number;
-  readonly value: Interval;
+  readonly value: ConfidenceInterval;
 }
 
 const BAR = 13;
@@ -86,7 +86,7 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
             ticks: 5,
           },
           y: { domain: [0, y], range: [2, y + 2], axis: null },
-          marks: [...backdrop('x'), ...barMarks(bars, heads), Plot.ruleX([0])],
+          marks: [...gridLines('x'), ...barMarks(bars, heads), Plot.ruleX([0])],
         },
       },
     ],
@@ -112,13 +112,13 @@ function barMarks(
       x2: (bar: Bar) => bar.value.high,
       y1: middle,
       y2: middle,
-      stroke: INK,
+      stroke: TEXT_COLOR,
       strokeWidth: 1.3,
     }),
     Plot.text([...bars], {
       x: (bar: Bar) => Math.max(0, bar.value.mean, bar.value.high || 0),
       y: middle,
-      text: (bar: Bar) => shortNumber(bar.value.mean),
+      text: (bar: Bar) => formatThreeDigits(bar.value.mean),
       textAnchor: 'start',
       dx: 5,
       fontSize: 11,
@@ -138,6 +138,6 @@ function barMarks(
 function wordsOf(measure: BarMeasure, group: string): string {
   const values = measure.values
     .filter((each) => each.group === group)
-    .map(({ policy, value }) => `${policy} ${shortNumber(value.mean)}`);
+    .map(({ policy, value }) => `${policy} ${formatThreeDigits(value.mean)}`);
   return `${group}: ${values.join(', ')}${measure.unit ? ` (${measure.unit})` : ''}.`;
 }

@@ -1,6 +1,6 @@
-import type { Interval } from '../statistics.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import { shortNumber, spacedTicks } from './drawing/numbers.ts';
+import { formatThreeDigits, spacedTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
@@ -14,7 +14,7 @@ export interface CurveMeasure {
 export interface CurveValue {
   readonly policy: string;
   readonly x: number;
-  readonly value: Interval;
+  readonly value: ConfidenceInterval;
 }
 
 export interface CurveAxis {
@@ -38,7 +38,8 @@ export function curvesFigure(
   const x = {
     label: axis.label,
     ticks: spacedTicks(xs.map(place), 250),
-    tickFormat: (tick: number) => shortNumber(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
+    tickFormat: (tick: number) =>
+      formatThreeDigits(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
     inset: 8,
   };
   const panel = (measure: CurveMeasure, styles: SeriesStyles) =>

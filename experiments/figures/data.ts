@@ -1,5 +1,5 @@
 import { summaryValue } from '../../sim/record/measures.ts';
-import { type Interval, rangeOf, tInterval } from '../statistics.ts';
+import { type ConfidenceInterval, measureRangeOf, tInterval } from '../statistics.ts';
 import type { Point } from './drawing/document.ts';
 
 /** The columns of a run's timeline.csv that figures plot; `report/run-data.ts` loads them. */
@@ -46,13 +46,13 @@ export interface MoneyRates {
 }
 
 /** At most `limit` indexes of 0 … n - 1, evenly spread, first and last included. */
-export function thinIndexes(n: number, limit = 600): number[] {
+export function downsampleIndexes(n: number, limit = 600): number[] {
   if (n <= limit) return Array.from({ length: n }, (_, i) => i);
   return Array.from({ length: limit }, (_, i) => Math.round((i * (n - 1)) / (limit - 1)));
 }
 
 /** Downsamples a step series to at most `limit` means over equal spans, preserving its area. */
-export function thinMeans(timeMs: Float64Array, y: Float64Array, limit = 240): Point[] {
+export function downsampleMeans(timeMs: Float64Array, y: Float64Array, limit = 240): Point[] {
   const n = timeMs.length;
   const first = timeMs[0] ?? 0;
   const total = integrateHours(timeMs, y);
@@ -93,14 +93,17 @@ export function timeAxis(runs: readonly RunColumns[]): { label: string; perMs: n
 
 const DAY_MS = 86_400_000;
 
-export function numberOf(run: RunColumns, column: string): number {
+export function summaryNumberOf(run: RunColumns, column: string): number {
   const value = run.summary[column];
   return typeof value === 'number' ? value : Number.NaN;
 }
 
 /** A column's mean over a run's seeds, with its interval; undefined with fewer than two values. */
-export function spreadOf({ seeds = [] }: RunColumns, column: string): Interval | undefined {
+export function seedIntervalOf(
+  { seeds = [] }: RunColumns,
+  column: string,
+): ConfidenceInterval | undefined {
   const values = seeds.map((summary) => summaryValue(summary, column));
-  const interval = tInterval(values, rangeOf(column));
+  const interval = tInterval(values, measureRangeOf(column));
   return interval.count > 1 ? interval : undefined;
 }

@@ -1,8 +1,8 @@
 import * as Plot from '@observablehq/plot';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
-import { thinCdf } from '../statistics.ts';
-import { type RunColumns, spreadOf } from './data.ts';
-import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
+import { downsampledCdf } from '../statistics.ts';
+import { type RunColumns, seedIntervalOf } from './data.ts';
+import { drawPanel, gridLines, seriesLine } from './drawing/document.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
@@ -73,12 +73,12 @@ function curvesPanel(
   const place = (ms: number): number => Math.log10(Math.max(1, ms) / 1000);
   const curves = runs.map((run) => ({
     style: styles.get(run.label)!,
-    points: thinCdf(values(run), 160).map((p) => ({
+    points: downsampledCdf(values(run), 160).map((p) => ({
       x: place(p.x),
       y: p.y * 100,
     })),
     spreads: PERCENTILES.flatMap((y) => {
-      const spread = spreadOf(run, `${measure}_p${y}_ms`);
+      const spread = seedIntervalOf(run, `${measure}_p${y}_ms`);
       return spread
         ? [{ y, x: place(spread.mean), low: place(spread.low), high: place(spread.high) }]
         : [];
@@ -118,7 +118,7 @@ function curvesPanel(
           },
           y: { domain: [0, 100], label: 'completed cells (%)', ticks: 5 },
           marks: [
-            ...backdrop('both', ticks),
+            ...gridLines('both', ticks),
             Plot.ruleY([0]),
             ...curves.map(({ style, points }) => seriesLine(points, style, 'step-after')),
             ...curves.flatMap(({ style: { color }, spreads }, at) => {

@@ -1,8 +1,8 @@
 import {
-  type Names,
+  type PolicyDisplayNames,
   type SeriesStyles,
   seriesStylesOf,
-  withNames,
+  withDisplayNames,
 } from './drawing/series-styles.ts';
 
 /** One figure of a report: a title, a caption, and one or more panels side by side. */
@@ -29,8 +29,14 @@ export interface DrawnFigures {
 }
 
 /** Draws the figures of one report, so that a policy looks the same in all of them. */
-export function drawFigures(figures: readonly Figure[], names: Names = {}): DrawnFigures {
-  const styles = withNames(seriesStylesOf(figures.flatMap(({ policies }) => policies)), names);
+export function drawFigures(
+  figures: readonly Figure[],
+  names: PolicyDisplayNames = {},
+): DrawnFigures {
+  const styles = withDisplayNames(
+    seriesStylesOf(figures.flatMap(({ policies }) => policies)),
+    names,
+  );
   const drawn = figures.map(({ name, title, caption, draw }) => {
     return { name, title, caption, panels: draw(styles) };
   });

@@ -1,12 +1,17 @@
 import * as Plot from '@observablehq/plot';
-import { backdrop, drawPanel, type Point, seriesLine } from './drawing/document.ts';
-import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
-import { ORACLE, type SeriesStyles } from './drawing/series-styles.ts';
-import { GRID, INK, PAPER } from './drawing/theme.ts';
+import { drawPanel, gridLines, type Point, seriesLine } from './drawing/document.ts';
+import {
+  durationLabel,
+  durationTicks,
+  formatRoughDuration,
+  formatThreeDigits,
+} from './drawing/numbers.ts';
+import { ORACLE_STYLE, type SeriesStyles } from './drawing/series-styles.ts';
+import { BACKGROUND_COLOR, GRID_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** One point of the cost-delay chart: a policy's GPU-hours and delay with one configuration. */
-export interface Setting {
+export interface FrontierPoint {
   readonly policy: string;
   readonly isDefault: boolean;
   readonly gpuHours: number;
@@ -18,14 +23,16 @@ export interface Setting {
 export interface FrontierPanel {
   /** name of the delay percentile that this panel plots, such as 'p99' */
   readonly delay: string;
-  readonly settings: readonly Setting[];
+  readonly settings: readonly FrontierPoint[];
 }
 
 /**
  * The Pareto front: the policy configurations that no other beats in both GPU-hours and delay,
  * sorted by ascending delay.
  */
-export function unbeaten<S extends Pick<Setting, 'gpuHours' | 'delayMs'>>(all: readonly S[]): S[] {
+export function paretoFront<S extends Pick<FrontierPoint, 'gpuHours' | 'delayMs'>>(
+  all: readonly S[],
+): S[] {
   const kept: S[] = [];
   for (const each of all.toSorted((a, b) => a.delayMs - b.delayMs || a.gpuHours - b.gpuHours))
     if (each.gpuHours < (kept.at(-1)?.gpuHours ?? Number.POSITIVE_INFINITY)) kept.push(each);
@@ -59,7 +66,7 @@ function drawFrontier(
   styles: SeriesStyles,
 ): string {
   // Both coordinates are log10 values, plotted on linear axes. Delays below 1 ms are drawn at 1 ms.
-  const pointOf = ({ delayMs, gpuHours }: Setting): Point => ({
+  const pointOf = ({ delayMs, gpuHours }: FrontierPoint): Point => ({
     x: Math.log10(Math.max(1, delayMs) / 1000),
     y: Math.log10(gpuHours / boundHours),
   });
@@ -67,8 +74,8 @@ function drawFrontier(
   const isFar = settings.length > 2 && first!.gpuHours > OUTLIER_FACTOR * second!.gpuHours;
   const outliers = isFar ? [first!] : [];
   const shown = settings.filter((each) => !outliers.includes(each));
-  const outlierText = ({ policy, gpuHours, delayMs }: Setting): string =>
-    `off the scale: ${styles.get(policy)!.name ?? policy}, ${shortNumber(gpuHours / boundHours)}× at ${roughly(delayMs)}`;
+  const outlierText = ({ policy, gpuHours, delayMs }: FrontierPoint): string =>
+    `off the scale: ${styles.get(policy)!.name ?? policy}, ${formatThreeDigits(gpuHours / boundHours)}× at ${formatRoughDuration(delayMs)}`;
   const points = shown.map(pointOf);
   const range = (values: number[], pad: number) => [
     Math.min(...values) - pad,
@@ -82,7 +89,7 @@ function drawFrontier(
   const ticks = durationTicks(across[0]!, across[1]!, 330);
   const levels = MULTIPLES.map(Math.log10).filter((level) => level <= up[1]!);
   const own = (policy: string) => shown.filter((each) => each.policy === policy);
-  const spreadsOf = (some: readonly Setting[]) =>
+  const spreadsOf = (some: readonly FrontierPoint[]) =>
     some.flatMap((each) => {
       const { gpuHours, marginHours = 0 } = each;
       const level = (hours: number): number =>
@@ -92,12 +99,12 @@ function drawFrontier(
     });
   const marksOf = (policy: string): Plot.Markish[] => {
     const style = styles.get(policy)!;
-    const best = unbeaten(own(policy)).map(pointOf);
+    const best = paretoFront(own(policy)).map(pointOf);
     const defaults = own(policy).filter(({ isDefault }) => isDefault);
     const dots = { x: 'x', y: 'y', fill: style.color, r: 3 };
     return [
       Plot.dot(own(policy).map(pointOf), { ...dots, r: 2.5, fillOpacity: 0.35 }),
-      Plot.ruleX(spreadsOf(unbeaten(own(policy))), {
+      Plot.ruleX(spreadsOf(paretoFront(own(policy))), {
         x: 'x',
         y1: 'low',
         y2: 'high',
@@ -106,12 +113,18 @@ function drawFrontier(
       }),
       seriesLine(best, style),
       Plot.dot(best, dots),
-      Plot.dot(defaults.map(pointOf), { ...dots, r: 4.5, fill: PAPER, stroke: style.color }),
+      Plot.dot(defaults.map(pointOf), {
+        ...dots,
+        r: 4.5,
+        fill: BACKGROUND_COLOR,
+        stroke: style.color,
+      }),
     ];
   };
   const wordsOf = (policy: string): string => {
-    const told = unbeaten(settings.filter((each) => each.policy === policy)).map(
-      ({ gpuHours, delayMs }) => `${shortNumber(gpuHours)} GPU-hours at ${roughly(delayMs)}`,
+    const told = paretoFront(settings.filter((each) => each.policy === policy)).map(
+      ({ gpuHours, delayMs }) =>
+        `${formatThreeDigits(gpuHours)} GPU-hours at ${formatRoughDuration(delayMs)}`,
     );
     return `${policy}: ${told.join(', ')}.`;
   };
@@ -137,13 +150,17 @@ function drawFrontier(
             label: 'GPU-hours, as a multiple of the lower bound',
             domain: up,
             ticks: levels,
-            tickFormat: (tick: number) => `${shortNumber(10 ** tick)}×`,
+            tickFormat: (tick: number) => `${formatThreeDigits(10 ** tick)}×`,
           },
           marks: [
-            ...backdrop('x', ticks),
-            Plot.gridY(levels, { stroke: GRID, strokeOpacity: 1 }),
-            Plot.ruleY([0], { stroke: INK, strokeWidth: 1.5, strokeDasharray: ORACLE.dash }),
-            Plot.text([`lower bound: ${shortNumber(boundHours)} GPU-hours`], {
+            ...gridLines('x', ticks),
+            Plot.gridY(levels, { stroke: GRID_COLOR, strokeOpacity: 1 }),
+            Plot.ruleY([0], {
+              stroke: TEXT_COLOR,
+              strokeWidth: 1.5,
+              strokeDasharray: ORACLE_STYLE.dash,
+            }),
+            Plot.text([`lower bound: ${formatThreeDigits(boundHours)} GPU-hours`], {
               y: () => 0,
               frameAnchor: 'left',
               textAnchor: 'start',

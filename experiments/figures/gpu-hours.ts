@@ -1,9 +1,15 @@
 import * as Plot from '@observablehq/plot';
-import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } from './data.ts';
-import { backdrop, drawPanel } from './drawing/document.ts';
+import {
+  downsampleIndexes,
+  downsampleMeans,
+  integrateHours,
+  type RunColumns,
+  timeAxis,
+} from './data.ts';
+import { drawPanel, gridLines } from './drawing/document.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import { shortNumber, tickNumber } from './drawing/numbers.ts';
-import { ORACLE, renamed, type SeriesStyles } from './drawing/series-styles.ts';
+import { formatThreeDigits, tickNumber } from './drawing/numbers.ts';
+import { ORACLE_STYLE, relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** Plots the GPUs of all running hosts and the GPUs that run cells over time, one row per run. */
@@ -14,7 +20,7 @@ export function gpusFigure(runs: readonly RunColumns[]): Figure {
     title,
     caption: 'The solid area shows GPUs that run cells, and the pale area shows idle GPUs.',
     policies: runs.map((run) => run.label),
-    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
+    draw: (styles) => [rowsPanel(title, relabelRuns(runs, styles), styles)],
   };
 }
 
@@ -30,7 +36,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
   const { label, perMs } = timeAxis(runs);
   const sampled = (column: 'provisionedGpus' | 'boundGpus') =>
     runs.flatMap((run) =>
-      thinMeans(run.timeline.timeMs, run.timeline[column]).map(
+      downsampleMeans(run.timeline.timeMs, run.timeline[column]).map(
         (point): Sample => ({ label: run.label, x: point.x * perMs, y: point.y }),
       ),
     );
@@ -64,7 +70,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
           },
           fy: { domain: runs.map((run) => run.label), label: null, axis: null, padding: 0.28 },
           marks: [
-            ...backdrop('y'),
+            ...gridLines('y'),
             Plot.areaY(sampled('provisionedGpus'), { ...shape, fillOpacity: 0.35 }),
             Plot.areaY(sampled('boundGpus'), shape),
             Plot.ruleY([0]),
@@ -86,7 +92,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
 function meansOf({ label, timeline }: RunColumns): string {
   const hours = (timeline.timeMs.at(-1)! - timeline.timeMs[0]!) / 3_600_000;
   const mean = (gpus: Float64Array) =>
-    shortNumber(integrateHours(timeline.timeMs, gpus).at(-1)! / hours);
+    formatThreeDigits(integrateHours(timeline.timeMs, gpus).at(-1)! / hours);
   return `${label}: ${mean(timeline.provisionedGpus)} GPUs provisioned and ${mean(timeline.boundGpus)} bound on average.`;
 }
 
@@ -123,7 +129,7 @@ function sumsPanel(
     gpus: Float64Array,
   ) => {
     const hours = integrateHours(timeMs, gpus);
-    const points = thinIndexes(hours.length, 120).map((i) => ({
+    const points = downsampleIndexes(hours.length, 120).map((i) => ({
       x: timeMs[i]! * perMs,
       y: hours[i]!,
     }));
@@ -135,7 +141,7 @@ function sumsPanel(
   const { timeMs, oracleGpus, demandedGpus } = runs[0]!.timeline;
   if (!runs.some((run) => run.policy === 'reservation'))
     lines.unshift(series('if reserved', RESERVED, timeMs, demandedGpus));
-  if (isBounded) lines.push(series('oracle', ORACLE, timeMs, oracleGpus));
+  if (isBounded) lines.push(series('oracle', ORACLE_STYLE, timeMs, oracleGpus));
   return linesPanel({
     title,
     x: { label, zero: true },
@@ -148,4 +154,4 @@ function sumsPanel(
  * Style of the line "if reserved", which shows the GPU-hours needed if every open session held its
  * GPUs. That line is drawn only if no plotted run uses the `reservation` policy.
  */
-const RESERVED: Series['style'] = { ...ORACLE, dash: '10 4' };
+const RESERVED: Series['style'] = { ...ORACLE_STYLE, dash: '10 4' };

@@ -1,14 +1,14 @@
 import * as Plot from '@observablehq/plot';
 import { drawPanel } from './drawing/document.ts';
-import { GRID, INK, LOWERED, PAPER } from './drawing/theme.ts';
+import { BACKGROUND_COLOR, GRID_COLOR, OPTION_LOWERED_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** What becomes of GPU memory, from the bottom of the chart to its top, in the dashboard's hues. */
 const LAYERS = {
   running: { label: 'running', color: '#107f63' },
-  idle: { label: 'idle', color: GRID },
+  idle: { label: 'idle', color: GRID_COLOR },
   outside: { label: 'outside NotebookOS', color: '#8a63b8' },
-  parked: { label: 'parked in RAM', color: LOWERED },
+  parked: { label: 'parked in RAM', color: OPTION_LOWERED_COLOR },
   waiting: { label: 'waiting for memory', color: '#c83603' },
 } as const;
 
@@ -23,7 +23,7 @@ export interface MemorySample {
   readonly errors: number;
 }
 
-export interface MemoryCourse {
+export interface MemoryTimeline {
   readonly name: string;
   /** a few words on the outcome of the run */
   readonly result: string;
@@ -38,7 +38,7 @@ export const MEMORY_CAPTION =
 export function memoryFigure(
   title: string,
   caption: string,
-  runs: readonly MemoryCourse[],
+  runs: readonly MemoryTimeline[],
   alike = runs.length,
 ): Figure {
   const draw = (): string[] =>
@@ -46,7 +46,7 @@ export function memoryFigure(
   return { name: 'gpu-memory', title, caption, policies: [], draw };
 }
 
-function panel(title: string, run: MemoryCourse, peers: readonly MemoryCourse[]): string {
+function panel(title: string, run: MemoryTimeline, peers: readonly MemoryTimeline[]): string {
   const all = peers.flatMap(({ samples }) => samples);
   const highest = (value: (sample: MemorySample) => number): number =>
     all.reduce((max, sample) => Math.max(max, value(sample)), 0);
@@ -79,12 +79,12 @@ function panel(title: string, run: MemoryCourse, peers: readonly MemoryCourse[])
     y: { domain: [0, topGb], label: 'GPU memory, GB', ticks: 5 },
     marks: [
       Plot.areaY(areas, { x: 'hour', y: 'gb', fill: 'color' }),
-      Plot.line(totals, { ...total, stroke: PAPER, strokeWidth: 3 }),
+      Plot.line(totals, { ...total, stroke: BACKGROUND_COLOR, strokeWidth: 3 }),
       Plot.line(totals, { ...total, strokeDasharray: '4 3', strokeWidth: 1.5 }),
       Plot.text(['all GPUs'], { x: hours, y: totals.at(-1)!.totalGb, textAnchor: 'start', dx: 4 }),
       Plot.dot(
         shown.filter(({ errors }) => errors > 0),
-        { x: 'hour', y: 0.98 * topGb, symbol: 'times', stroke: INK, r: 4 },
+        { x: 'hour', y: 0.98 * topGb, symbol: 'times', stroke: TEXT_COLOR, r: 4 },
       ),
     ],
   };

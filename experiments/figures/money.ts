@@ -1,10 +1,16 @@
 import * as Plot from '@observablehq/plot';
-import { integrateHours, numberOf, type RunColumns, thinIndexes, timeAxis } from './data.ts';
+import {
+  downsampleIndexes,
+  integrateHours,
+  type RunColumns,
+  summaryNumberOf,
+  timeAxis,
+} from './data.ts';
 import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
-import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
+import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
 import { linesPanel } from './drawing/lines.ts';
-import { shortNumber } from './drawing/numbers.ts';
-import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
+import { formatThreeDigits } from './drawing/numbers.ts';
+import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 const TITLE = "Provider's cost, revenue and margin";
@@ -17,7 +23,7 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'Cost is host time at its price. Users pay for GPUs while cells run and a small rate for standby replicas; under reservation they pay for whole sessions. Margin is (revenue − cost) / revenue.',
     policies: runs.map((run) => run.label),
-    draw: (styles) => [totalsPanel(renamed(runs, styles), styles), ...overTime(runs, styles)],
+    draw: (styles) => [totalsPanel(relabelRuns(runs, styles), styles), ...overTime(runs, styles)],
   };
 }
 
@@ -66,18 +72,18 @@ function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TIT
 
 function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string {
   const labels = runs.map((run) => run.label);
-  const names = roomOf(labels);
+  const names = labelBoxSize(labels);
   const left = 8 + names.width;
   const rest = PANEL_WIDTH - 12 - left;
   const height = (names.height + 12) * runs.length + 8;
   const column = (title: string, measure: string, unit: '$' | '%', isFirst = false): Axes => {
     const factor = unit === '%' ? 100 : 1;
-    const value = (run: RunColumns) => factor * numberOf(run, measure);
+    const value = (run: RunColumns) => factor * summaryNumberOf(run, measure);
     const values = runs.map(value).filter(Number.isFinite);
     const shown = (run: RunColumns) =>
-      unit === '%' ? `${shortNumber(value(run))} %` : `$${shortNumber(value(run))}`;
+      unit === '%' ? `${formatThreeDigits(value(run))} %` : `$${formatThreeDigits(value(run))}`;
     const beside = { y: 'label', frameAnchor: 'left', textAnchor: 'end', dx: -6 } as const;
-    const name = (run: RunColumns) => linesOf(run.label).join('\n');
+    const name = (run: RunColumns) => wrapLabel(run.label).join('\n');
     return {
       title,
       width: Math.floor(rest / 3) + (isFirst ? left : 0),
@@ -109,7 +115,7 @@ function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string 
     };
   };
   const sums = (run: RunColumns) =>
-    `${run.label}: cost $${shortNumber(numberOf(run, 'cost'))}, revenue $${shortNumber(numberOf(run, 'revenue'))}.`;
+    `${run.label}: cost $${formatThreeDigits(summaryNumberOf(run, 'cost'))}, revenue $${formatThreeDigits(summaryNumberOf(run, 'revenue'))}.`;
   return drawPanel({
     title: TITLE,
     words: runs.map(sums).join(' '),
@@ -146,7 +152,7 @@ function moneyOverTime(run: RunColumns, perMs: number): MoneyPoint[] {
   }
   const cost = scaledTo(integrateHours(timeline.timeMs, timeline.provisionedGpus), run, 'cost');
   const revenue = scaledTo(integrateHours(timeline.timeMs, earning), run, 'revenue');
-  return thinIndexes(n, 120).map((i) => ({
+  return downsampleIndexes(n, 120).map((i) => ({
     x: timeline.timeMs[i]! * perMs,
     cost: cost[i]!,
     margin: revenue[i]! > 0 ? 100 * (1 - cost[i]! / revenue[i]!) : Number.NaN,
@@ -155,6 +161,6 @@ function moneyOverTime(run: RunColumns, perMs: number): MoneyPoint[] {
 
 function scaledTo(total: Float64Array, run: RunColumns, column: string): Float64Array {
   const end = total.at(-1) ?? 0;
-  const exact = numberOf(run, column);
+  const exact = summaryNumberOf(run, column);
   return end > 0 && Number.isFinite(exact) ? total.map((value) => (value * exact) / end) : total;
 }

@@ -1,11 +1,16 @@
 import * as Plot from '@observablehq/plot';
 import { paidGpuHours } from '../../sim/record/measures.ts';
-import { numberOf, type RunColumns, spreadOf } from './data.ts';
-import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
-import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
-import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
-import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
-import { INK, PAPER } from './drawing/theme.ts';
+import { type RunColumns, seedIntervalOf, summaryNumberOf } from './data.ts';
+import { type Axes, drawPanel, gridLines, PANEL_WIDTH } from './drawing/document.ts';
+import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
+import {
+  durationLabel,
+  durationTicks,
+  formatRoughDuration,
+  formatThreeDigits,
+} from './drawing/numbers.ts';
+import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
+import { BACKGROUND_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 const TOP = 14;
@@ -23,7 +28,7 @@ export function overviewFigure(runs: readonly RunColumns[], isBounded = true): F
     caption:
       'GPU-hours count all hosts that are up or booting. The solid part of a bar is time spent running cells, and the pale part is idle time. The delay of a cell lasts from its submission until its code runs. The dot marks the median delay, and the line ends at the 99th percentile (p99).',
     policies: runs.map(({ label }) => label),
-    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles, isBounded)],
+    draw: (styles) => [rowsPanel(title, relabelRuns(runs, styles), styles, isBounded)],
   };
 }
 
@@ -34,7 +39,7 @@ function rowsPanel(
   isBounded: boolean,
 ): string {
   const labels = runs.map(({ label }) => label);
-  const names = roomOf(labels);
+  const names = labelBoxSize(labels);
   const left = 6 + names.width;
   const width = left + Math.round((PANEL_WIDTH - left) * 0.42);
   const shared: Plot.PlotOptions = {
@@ -62,13 +67,13 @@ function hoursAxes(
   isBounded: boolean,
 ): DrawnAxes {
   const paid = (run: RunColumns) => paidGpuHours(run.summary);
-  const end = (run: RunColumns) => spreadOf(run, 'paid_gpu_hours')?.high ?? paid(run);
+  const end = (run: RunColumns) => seedIntervalOf(run, 'paid_gpu_hours')?.high ?? paid(run);
   // Policies that drop different work have different bounds, of which the least holds for all.
-  const least = Math.min(...runs.map((run) => numberOf(run, 'oracle_host_gpu_hours')));
+  const least = Math.min(...runs.map((run) => summaryNumberOf(run, 'oracle_host_gpu_hours')));
   const bound = isBounded ? [least] : [];
   // Cells that share a GPU are busy side by side, but the GPU is bound only once.
   const busy = (run: RunColumns) =>
-    Math.min(numberOf(run, 'busy_gpu_hours'), numberOf(run, 'bound_gpu_hours'));
+    Math.min(summaryNumberOf(run, 'busy_gpu_hours'), summaryNumberOf(run, 'bound_gpu_hours'));
   const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => styles.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
   return {
@@ -81,11 +86,11 @@ function hoursAxes(
       marks: [
         Plot.barX([...runs], { ...bar, x2: paid, fillOpacity: 0.35 }),
         Plot.barX([...runs], { ...bar, x2: busy }),
-        Plot.ruleX(bound, { stroke: INK, strokeDasharray: '2 2' }),
+        Plot.ruleX(bound, { stroke: TEXT_COLOR, strokeDasharray: '2 2' }),
         ...whiskers(runs, 'paid_gpu_hours', (hours) => hours),
         Plot.text(bound, {
           frameAnchor: 'bottom-left',
-          text: (hours: number) => `dashed: lower bound, ${shortNumber(hours)}`,
+          text: (hours: number) => `dashed: lower bound, ${formatThreeDigits(hours)}`,
           dx: -Number(shared.marginLeft),
           fontSize: 11,
           dy: 16,
@@ -93,14 +98,14 @@ function hoursAxes(
         Plot.text([...runs], {
           ...text,
           x: end,
-          text: (run: RunColumns) => shortNumber(paid(run)),
+          text: (run: RunColumns) => formatThreeDigits(paid(run)),
           textAnchor: 'start',
           dx: 5,
         }),
         Plot.text([...runs], {
           ...text,
           frameAnchor: 'left',
-          text: (run: RunColumns) => linesOf(run.label).join('\n'),
+          text: (run: RunColumns) => wrapLabel(run.label).join('\n'),
           textAnchor: 'end',
           dx: -6,
         }),
@@ -114,15 +119,17 @@ function delayAxes(
   styles: SeriesStyles,
   shared: Plot.PlotOptions,
 ): DrawnAxes {
-  const runs = all.filter((run) => Number.isFinite(numberOf(run, 'delay_p50_ms')));
+  const runs = all.filter((run) => Number.isFinite(summaryNumberOf(run, 'delay_p50_ms')));
   // A logarithmic axis has no zero: delays below 1 ms are drawn at 1 ms.
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
-  const half = (run: RunColumns) => place(numberOf(run, 'delay_p50_ms'));
-  const max = (run: RunColumns) => place(numberOf(run, 'delay_p99_ms'));
+  const half = (run: RunColumns) => place(summaryNumberOf(run, 'delay_p50_ms'));
+  const max = (run: RunColumns) => place(summaryNumberOf(run, 'delay_p99_ms'));
   const end = (run: RunColumns) =>
     Math.max(
       max(run),
-      ...['delay_p50_ms', 'delay_p99_ms'].map((name) => place(spreadOf(run, name)?.high ?? 0)),
+      ...['delay_p50_ms', 'delay_p99_ms'].map((name) =>
+        place(seedIntervalOf(run, name)?.high ?? 0),
+      ),
     );
   const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(end))];
   const within = (ms: number) => Math.max(domain[0]!, place(ms));
@@ -143,7 +150,7 @@ function delayAxes(
         tickFormat: (tick: number) => durationLabel(10 ** tick),
       },
       marks: [
-        ...backdrop('x', ticks),
+        ...gridLines('x', ticks),
         Plot.ruleY(runs, {
           y: 'label',
           x1: half,
@@ -158,9 +165,9 @@ function delayAxes(
         Plot.text(runs, {
           y: 'label',
           x: half,
-          text: (run: RunColumns) => roughly(numberOf(run, 'delay_p50_ms')),
-          fill: INK,
-          stroke: PAPER,
+          text: (run: RunColumns) => formatRoughDuration(summaryNumberOf(run, 'delay_p50_ms')),
+          fill: TEXT_COLOR,
+          stroke: BACKGROUND_COLOR,
           strokeWidth: 4,
           dy: -13,
           fontSize: 12,
@@ -177,15 +184,17 @@ function whiskers(
   place: (value: number) => number,
 ): Plot.Markish[] {
   const spreads = runs.flatMap((run) => {
-    const spread = spreadOf(run, column);
+    const spread = seedIntervalOf(run, column);
     return spread ? [{ label: run.label, low: place(spread.low), high: place(spread.high) }] : [];
   });
-  const line = { y: 'label', x1: 'low', x2: 'high', stroke: INK, strokeWidth: 1.3 };
+  const line = { y: 'label', x1: 'low', x2: 'high', stroke: TEXT_COLOR, strokeWidth: 1.3 };
   return spreads.length === 0 ? [] : [Plot.ruleY(spreads, line)];
 }
 
 function wordsOf(run: RunColumns): string {
-  const [half, max] = ['delay_p50_ms', 'delay_p99_ms'].map((name) => roughly(numberOf(run, name)));
-  const hours = shortNumber(paidGpuHours(run.summary));
+  const [half, max] = ['delay_p50_ms', 'delay_p99_ms'].map((name) =>
+    formatRoughDuration(summaryNumberOf(run, name)),
+  );
+  const hours = formatThreeDigits(paidGpuHours(run.summary));
   return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 99 % within ${max}.`;
 }

@@ -2,11 +2,11 @@ import * as Plot from '@observablehq/plot';
 import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { summaryValue } from '../../sim/record/measures.ts';
 import { tInterval } from '../statistics.ts';
-import { numberOf, type RunColumns } from './data.ts';
+import { type RunColumns, summaryNumberOf } from './data.ts';
 import { drawPanel } from './drawing/document.ts';
-import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
+import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
 import { durationLabel } from './drawing/numbers.ts';
-import { renamed, type SeriesStyles } from './drawing/series-styles.ts';
+import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
@@ -41,8 +41,8 @@ export function stepsFigure(all: readonly RunColumns[]): Figure {
       'Mean time per completed cell in each step between submission and reply, without the run of user code itself. The stronger the colour, the larger the share of that policy.',
     policies: all.map(({ label }) => label),
     draw: (styles) => {
-      const runs = renamed(all, styles);
-      const { width } = roomOf(runs.map(({ label }) => label));
+      const runs = relabelRuns(all, styles);
+      const { width } = labelBoxSize(runs.map(({ label }) => label));
       const fitting = Math.max(1, Math.floor(WIDTH_OF_RUNS / width));
       const parts = Math.ceil(runs.length / fitting);
       const columns = Math.ceil(runs.length / parts);
@@ -62,7 +62,7 @@ function stepsPanel(
 ): string {
   const cells = runs.flatMap(cellsOf).filter((cell) => rows.includes(cell.step));
   const left = 16 + Math.max(...rows.map((step) => textWidth(step)));
-  const top = 12 + roomOf(runs.map(({ label }) => label)).height;
+  const top = 12 + labelBoxSize(runs.map(({ label }) => label)).height;
   const wordsOf = (label: string) => {
     const mine = cells.filter((cell) => cell.label === label && cell.seconds > 0);
     return `${label}: ${mine.map(({ step, seconds }) => `${named(step)} ${durationLabel(seconds)}`).join(', ')}.`;
@@ -87,7 +87,7 @@ function stepsPanel(
               tickSize: 0,
               tickPadding: 8,
               fontSize: 11,
-              tickFormat: (label: string) => linesOf(label).join('\n'),
+              tickFormat: (label: string) => wrapLabel(label).join('\n'),
             }),
             Plot.axisY({ label: null, tickSize: 0, tickFormat: named }),
             Plot.cell(
@@ -122,7 +122,7 @@ function rowsOf(runs: readonly RunColumns[]): string[] {
 }
 
 function cellsOf(run: RunColumns): Cell[] {
-  const seconds = STEPS.map((step) => numberOf(run, `${step}_mean_ms`) / 1000 || 0);
+  const seconds = STEPS.map((step) => summaryNumberOf(run, `${step}_mean_ms`) / 1000 || 0);
   const total = seconds.reduce((sum, value) => sum + value, 0);
   const share = (value: number) => (total > 0 ? value / total : 0);
   return [

@@ -1,4 +1,4 @@
-import { type RunColumns, thinMeans, timeAxis } from './data.ts';
+import { downsampleMeans, type RunColumns, timeAxis } from './data.ts';
 import { linesPanel } from './drawing/lines.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
@@ -26,7 +26,7 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
       series: runs.map((run) => ({
         label: run.label,
         style: styles.get(run.label)!,
-        points: thinMeans(run.timeline.timeMs, run.timeline[column]).map((point) => ({
+        points: downsampleMeans(run.timeline.timeMs, run.timeline[column]).map((point) => ({
           x: point.x * perMs,
           y: point.y,
         })),

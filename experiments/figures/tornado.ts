@@ -1,11 +1,16 @@
 import * as Plot from '@observablehq/plot';
-import { backdrop, drawPanel } from './drawing/document.ts';
-import { shortNumber } from './drawing/numbers.ts';
-import { INK, LOWERED, PAPER, RAISED } from './drawing/theme.ts';
+import { drawPanel, gridLines } from './drawing/document.ts';
+import { formatThreeDigits } from './drawing/numbers.ts';
+import {
+  BACKGROUND_COLOR,
+  OPTION_LOWERED_COLOR,
+  OPTION_RAISED_COLOR,
+  TEXT_COLOR,
+} from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** One row of a tornado chart: how a metric changes when one option is lowered and raised. */
-export interface Effect {
+export interface TornadoRow {
   /** the row's label: the name of the varied option, with its default value and unit */
   readonly label: string;
   /** the option's lowered value as shown beside its bar, such as '÷ 2' or 'off' */
@@ -44,9 +49,9 @@ export function tornadoFigure(
   title: string,
   measure: string,
   unit: string,
-  effects: readonly Effect[],
+  effects: readonly TornadoRow[],
 ): Figure {
-  const size = (e: Effect) => Math.max(Math.abs(e.low) || 0, Math.abs(e.high) || 0);
+  const size = (e: TornadoRow) => Math.max(Math.abs(e.low) || 0, Math.abs(e.high) || 0);
   const largest = Math.max(0, ...effects.map(size));
   const ranked = [...effects]
     .filter((effect) => size(effect) > 0 && size(effect) >= SMALLEST * largest)
@@ -54,14 +59,14 @@ export function tornadoFigure(
     .slice(0, SHOWN);
   const bars = ranked.flatMap((effect, row): Bar[] => [
     {
-      color: LOWERED,
+      color: OPTION_LOWERED_COLOR,
       top: row * ROW + 20,
       setting: effect.lowSetting,
       value: effect.low,
       margin: effect.margins?.[0] || 0,
     },
     {
-      color: RAISED,
+      color: OPTION_RAISED_COLOR,
       top: row * ROW + 20 + BAR,
       setting: effect.highSetting,
       value: effect.high,
@@ -75,8 +80,8 @@ export function tornadoFigure(
     title,
     words: ranked.map((effect) => `${effect.label}: ${sidesOf(effect)}.`).join(' '),
     legend: [
-      { label: 'option lowered', style: { color: LOWERED, dash: '' } },
-      { label: 'option raised', style: { color: RAISED, dash: '' } },
+      { label: 'option lowered', style: { color: OPTION_LOWERED_COLOR, dash: '' } },
+      { label: 'option raised', style: { color: OPTION_RAISED_COLOR, dash: '' } },
     ],
     axes: [
       {
@@ -89,18 +94,18 @@ export function tornadoFigure(
           x: { label: `Change (${unit})`, domain: [-max, max], ticks: 5 },
           y: { domain: [0, height], range: [2, height + 2], axis: null },
           marks: [
-            ...backdrop('x'),
+            ...gridLines('x'),
             ...barMarks(bars.filter(({ value }) => Number.isFinite(value) && value !== 0)),
             Plot.ruleX([0]),
             Plot.text(ranked, {
               frameAnchor: 'left',
-              y: (_: Effect, row: number) => row * ROW + 10,
+              y: (_: TornadoRow, row: number) => row * ROW + 10,
               text: 'label',
               textAnchor: 'start',
               dx: 4,
               fontWeight: 600,
-              fill: INK,
-              stroke: PAPER,
+              fill: TEXT_COLOR,
+              stroke: BACKGROUND_COLOR,
               strokeWidth: 4,
             }),
           ],
@@ -139,7 +144,7 @@ function barMarks(bars: readonly Bar[]): Plot.Markish[] {
         x1: (bar: Bar) => bar.value - bar.margin,
         x2: (bar: Bar) => bar.value + bar.margin,
         y: label.y,
-        stroke: INK,
+        stroke: TEXT_COLOR,
         strokeWidth: 1.3,
       },
     ),
@@ -154,7 +159,7 @@ function barMarks(bars: readonly Bar[]): Plot.Markish[] {
   ];
 }
 
-function sidesOf({ lowSetting, low, highSetting, high }: Effect): string {
+function sidesOf({ lowSetting, low, highSetting, high }: TornadoRow): string {
   const sides = [
     ...(Number.isFinite(low) ? [`${lowSetting} ${signed(low)}`] : []),
     ...(Number.isFinite(high) ? [`${highSetting} ${signed(high)}`] : []),
@@ -163,5 +168,5 @@ function sidesOf({ lowSetting, low, highSetting, high }: Effect): string {
 }
 
 function signed(value: number): string {
-  return `${value > 0 ? '+' : '−'}${shortNumber(Math.abs(value))}`;
+  return `${value > 0 ? '+' : '−'}${formatThreeDigits(Math.abs(value))}`;
 }

@@ -3,14 +3,14 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { SCENARIOS, withSizesAsGiven } from '../../sim/scenarios.ts';
-import { parseConfig, readJson } from '../../traces/files/config.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { preferGivenModelSizes, SCENARIOS } from '../../sim/scenarios.ts';
+import { parseConfig, readJsonFile } from '../../traces/files/config.ts';
 import { MAX_RUNS } from './limits.ts';
 import {
-  type ExperimentShape,
+  type ExperimentDefinition,
   type ListedTrace,
-  parseExperimentShape,
+  parseExperimentDefinition,
   parseScenario,
 } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
@@ -47,7 +47,7 @@ export interface TraceEntry {
 }
 
 /** Which runs keep cells.csv, by far the largest report: none, those of the first seed, or all. */
-export type KeepCells = 'none' | 'first-seed' | 'all';
+export type CellReportRetention = 'none' | 'first-seed' | 'all';
 
 /**
  * Defines an experiment's runs: one per combination of trace, policy, cluster, options and seed.
@@ -64,7 +64,7 @@ export interface Matrix {
    * the workload as well as in latencies.
    */
   readonly resample: boolean;
-  readonly cells: KeepCells;
+  readonly cells: CellReportRetention;
   /**
    * The CSV reports that the runs with the first seed write. Default: summary.csv and timeline.csv,
    * plus cells.csv unless `cells` is 'none'.
@@ -89,7 +89,7 @@ export interface MatrixPoint {
  * `file-not-found`, `file-corrupt`, `experiment-invalid`, `config-unknown-key`, `config-bad-value`.
  */
 export function readExperiment(path: string): Matrix {
-  return parseExperiment(readJson(path), path, dirname(path));
+  return parseExperiment(readJsonFile(path), path, dirname(path));
 }
 
 /**
@@ -97,7 +97,7 @@ export function readExperiment(path: string): Matrix {
  * paths are resolved against the folder `base`.
  */
 export function parseExperiment(value: unknown, where: string, base: string): Matrix {
-  const shape = parseExperimentShape(value, where, base);
+  const shape = parseExperimentDefinition(value, where, base);
   refuseMixedScenarios(shape, where);
   const everywhere = shape.scenario && { scenario: shape.scenario };
   const seeds =
@@ -130,7 +130,7 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
 }
 
 /** A scenario sets only some options, so a second one on top of it would give a blend of both. */
-function refuseMixedScenarios(shape: ExperimentShape, where: string): void {
+function refuseMixedScenarios(shape: ExperimentDefinition, where: string): void {
   const names = (set: string | object): boolean => typeof set === 'object' && 'scenario' in set;
   const places = [
     shape.clusters.some(names) ? 'in clusters' : shape.scenario && 'for the whole file',
@@ -164,7 +164,7 @@ export function pointCount(matrices: readonly Matrix[]): number {
 /**
  * Lists all combinations of a matrix: seeds vary fastest, then options, clusters, policies, traces.
  */
-export function pointsOf(matrix: Matrix): MatrixPoint[] {
+export function matrixPoints(matrix: Matrix): MatrixPoint[] {
   const points: MatrixPoint[] = [];
   for (const trace of matrix.traces)
     for (const policy of matrix.policies)
@@ -198,7 +198,8 @@ function policyEntry(entry: string | Record<string, unknown>, where: string): Po
   const { policy, label, ...rest } = entry;
   const config = optionsOf(rest, where);
   const name = String(policy);
-  const own = typeof label === 'string' ? label : `${policyLabel(name)} ${describe(rest)}`.trim();
+  const own =
+    typeof label === 'string' ? label : `${policyLabel(name)} ${formatOptionSet(rest)}`.trim();
   return { label: own, policy: name, config };
 }
 
@@ -211,7 +212,11 @@ function optionsOf(set: Record<string, unknown>, where: string): PartialConfig {
   if (ideal !== undefined && typeof ideal !== 'boolean')
     throw new NbosError('config-bad-value', `${where}: ideal: expected true or false`);
   const assumed = SCENARIOS[parseScenario(scenario, where) ?? 'paper'];
-  return { ...assumed, ...(ideal ? IDEAL : {}), ...withSizesAsGiven(parseConfig(rest, where)) };
+  return {
+    ...assumed,
+    ...(ideal ? ZERO_OVERHEAD_OPTIONS : {}),
+    ...preferGivenModelSizes(parseConfig(rest, where)),
+  };
 }
 
 /** The label in reports of a policy given by name or path. */
@@ -223,21 +228,21 @@ function optionSet(set: Record<string, unknown>, where: string, cluster = false)
   const { label, ...rest } = set;
   const config = optionsOf(rest, where);
   if (typeof label === 'string') return { label, config };
-  return { label: cluster ? clusterLabel(rest) : describe(rest), config };
+  return { label: cluster ? clusterLabel(rest) : formatOptionSet(rest), config };
 }
 
 /** The label of a cluster in reports, such as `30x8 fixed`. */
 export function clusterLabel(set: Readonly<Record<string, unknown>>): string {
   const { hosts, gpusPerHost, fixed, ...rest } = set;
   const size = hosts === undefined ? 'default' : `${hosts}x${gpusPerHost ?? 8}`;
-  return [size, fixed === true ? 'fixed' : '', describe(rest)].filter(Boolean).join(' ');
+  return [size, fixed === true ? 'fixed' : '', formatOptionSet(rest)].filter(Boolean).join(' ');
 }
 
 /**
  * Formats options as `key=value key=value`, with objects as JSON: the default label of an option
  * set.
  */
-export function describe(set: Readonly<Record<string, unknown>>): string {
+export function formatOptionSet(set: Readonly<Record<string, unknown>>): string {
   return Object.entries(set)
     .map(([key, value]) => `${key}=${typeof value === 'object' ? JSON.stringify(value) : value}`)
     .join(' ');
@@ -247,20 +252,20 @@ function traceEntries({ spec, arrivalRates }: ListedTrace, index: number): Trace
   const label = spec.label ?? traceLabel(spec, index);
   if (arrivalRates.length === 0) return [{ label, spec }];
   return arrivalRates.map((arrivalRate) => ({
-    label: `${label} ${describe({ arrivalRate })}`,
+    label: `${label} ${formatOptionSet({ arrivalRate })}`,
     spec: { ...spec, arrivalRate },
   }));
 }
 
 /** The label that a trace shares with its copies at other arrival rates. */
 export function labelWithoutRate({ label, spec: { arrivalRate } }: TraceEntry): string {
-  return label.replace(` ${describe({ arrivalRate })}`, '');
+  return label.replace(` ${formatOptionSet({ arrivalRate })}`, '');
 }
 
 function traceLabel(spec: TraceSpec, index: number): string {
   if ('path' in spec) {
     const { path, ...rest } = spec;
-    const extra = describe(rest as Record<string, unknown>);
+    const extra = formatOptionSet(rest as Record<string, unknown>);
     return [basename(path), extra].filter(Boolean).join(' ');
   }
   const name = 'demo' in spec ? 'demo' : 'synthetic';

@@ -1,18 +1,18 @@
 import { createHash } from 'node:crypto';
-import { AUTO } from '../../core/auto-policy.ts';
+import { AUTO_POLICY } from '../../core/auto-policy.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import {
-  adoptPolicy,
-  configFor,
+  buildRunConfig,
   type ResolvedPolicy,
   resolvePolicy,
+  validateAndGuardPolicy,
 } from '../../sim/policy-file.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { codeVersion } from './code-version.ts';
-import { type Matrix, type MatrixPoint, pointCount, pointsOf } from './matrix.ts';
+import { type Matrix, type MatrixPoint, matrixPoints, pointCount } from './matrix.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
 
 /** Everything that one run needs. Plain data, unless the trace or policy is an in-memory object. */
@@ -52,17 +52,19 @@ const HASH_LENGTH = 16;
 
 /**
  * Loads and checks the policies, fills in each run's configuration, and computes the key under
- * which its result is stored. Throws what `resolvePolicy` and `configFor` throw.
+ * which its result is stored. Throws what `resolvePolicy` and `buildRunConfig` throw.
  */
 export async function planMatrices(matrices: readonly Matrix[]): Promise<PlannedPoint[]> {
   pointCount(matrices);
   const policies = new Map<string | Policy, ResolvedPolicy>();
   const planned: PlannedPoint[] = [];
   for (const matrix of matrices) {
-    for (const point of pointsOf(matrix)) {
+    for (const point of matrixPoints(matrix)) {
       const named = point.policy.policy;
       let policy =
-        named === AUTO.name ? await resolvePolicy(named, ...layersOf(point)) : policies.get(named);
+        named === AUTO_POLICY.name
+          ? await resolvePolicy(named, ...layersOf(point))
+          : policies.get(named);
       if (policy === undefined) policies.set(named, (policy = await resolved(named)));
       planned.push({ ...point, run: await planRun(point, policy) });
     }
@@ -82,7 +84,7 @@ let atHand = 0;
  */
 async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   if (typeof policy === 'string') return resolvePolicy(policy);
-  const guarded = adoptPolicy(policy);
+  const guarded = validateAndGuardPolicy(policy);
   return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}`, file: '' };
 }
 
@@ -92,7 +94,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
   const options = mergeOptions(...layersOf(point), { seed });
   let config: Config;
   try {
-    config = configFor(resolved.policy, options);
+    config = buildRunConfig(resolved.policy, options);
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     throw new NbosError(error.code, `${title}: ${error.message}`, error.hint);
@@ -152,7 +154,7 @@ function titleOf(point: MatrixPoint): string {
  * The distinct runs, grouped by trace and seed, so that a worker can reuse the trace that it has
  * loaded. The order is the same in every process.
  */
-export function runsOf(points: readonly PlannedPoint[]): PlannedRun[] {
+export function distinctRunsOf(points: readonly PlannedPoint[]): PlannedRun[] {
   const groups = new Map<string, Map<string, PlannedRun>>();
   for (const { run } of points) {
     const group = canonicalJson([run.trace, run.seed]);

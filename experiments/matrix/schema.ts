@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
-import { nearestWord, suggestion } from '../../traces/files/suggest.ts';
+import { didYouMeanHint, nearestWord } from '../../traces/files/suggest.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,
@@ -129,7 +129,7 @@ export interface ListedTrace {
   readonly arrivalRates: readonly number[];
 }
 
-export type ExperimentShape = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
+export type ExperimentDefinition = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
   readonly traces: readonly ListedTrace[];
 };
 
@@ -137,7 +137,11 @@ export type ExperimentShape = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
  * Validates an experiment's structure, and resolves its paths against `base`. Simulator options are
  * validated later, by `parseConfig`.
  */
-export function parseExperimentShape(value: unknown, where: string, base: string): ExperimentShape {
+export function parseExperimentDefinition(
+  value: unknown,
+  where: string,
+  base: string,
+): ExperimentDefinition {
   const shape = check(EXPERIMENT, value, where);
   const traces = shape.traces.map((trace, i): ListedTrace => {
     const { arrivalRate = [], ...spec } = traceSpec(trace, `${where}: traces[${i}]`, base);
@@ -205,7 +209,7 @@ function check<S extends z.ZodType>(schema: S, value: unknown, where: string): z
     throw new NbosError(
       'experiment-invalid',
       `${place}: unknown key "${key}"`,
-      suggestion(key, keysAt(schema, issue.path)),
+      didYouMeanHint(key, keysAt(schema, issue.path)),
     );
   }
   const found = issue.path.reduce<unknown>((v, step) => (v as never)?.[step as never], value);

@@ -49,7 +49,7 @@ export interface FileTrace extends TraceChanges {
 }
 
 /** An experiment's workload that is generated from a statistical profile. */
-export interface SyntheticTrace extends TraceChanges {
+export interface SyntheticTraceSpec extends TraceChanges {
   readonly synthesize: Pick<SynthesisRequest, 'profile' | 'sessions' | 'hours' | 'runFactor'> & {
     readonly seed?: number | undefined;
   };
@@ -61,7 +61,7 @@ export interface DemoTrace extends TraceChanges {
 }
 
 /** A workload that a script passes as a loaded `Trace`. Worker processes cannot use it. */
-export interface TraceAtHand extends TraceChanges {
+export interface InMemoryTraceSpec extends TraceChanges {
   readonly atHand: TraceInMemory;
 }
 
@@ -84,7 +84,7 @@ export class TraceInMemory {
  * Describes how to obtain an experiment's workload: a file, a generated trace or a loaded trace,
  * plus the transformations to apply.
  */
-export type TraceSpec = FileTrace | SyntheticTrace | DemoTrace | TraceAtHand;
+export type TraceSpec = FileTrace | SyntheticTraceSpec | DemoTrace | InMemoryTraceSpec;
 
 /**
  * Builds the trace for one run. If `again` is false, every seed gets the same trace. Otherwise each
@@ -184,7 +184,7 @@ function baseTrace(spec: TraceSpec, seed?: number): Promise<Trace> {
 }
 
 /** Loads a trace file, cached across consecutive runs in this process. */
-export function loadFile(spec: FileTrace, onProgress?: OnProgress): Promise<LoadedTrace> {
+export function loadTraceFile(spec: FileTrace, onProgress?: OnProgress): Promise<LoadedTrace> {
   const { path, format = 'auto', import: options } = spec;
   return files.get(canonicalJson([path, format, options, stampOf(path)]), () =>
     loadTrace(path, { ...options, format, onProgress }),
@@ -193,7 +193,7 @@ export function loadFile(spec: FileTrace, onProgress?: OnProgress): Promise<Load
 
 async function source(spec: TraceSpec, seed: number | undefined): Promise<Trace> {
   if ('atHand' in spec) return spec.atHand.trace;
-  if ('path' in spec) return (await loadFile(spec)).trace;
+  if ('path' in spec) return (await loadTraceFile(spec)).trace;
   if ('demo' in spec) return synthesizeDemo({ ...spec.demo, seed: seed ?? spec.demo.seed ?? 1 });
   return synthesize({ ...spec.synthesize, seed: seed ?? spec.synthesize.seed ?? 1 });
 }

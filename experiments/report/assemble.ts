@@ -1,14 +1,14 @@
 import { join } from 'node:path';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { isAboutSales } from '../../sim/record/measures.ts';
-import type { Names } from '../figures/drawing/series-styles.ts';
-import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../store/result.ts';
+import { isRevenueMeasure } from '../../sim/record/measures.ts';
+import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
+import { PARAMETER_COLUMNS, parameterValuesOf, type ResultRow } from '../store/result.ts';
 import { writeCsv } from './csv.ts';
 import { writePage } from './files.ts';
-import type { Findings, Table } from './findings.ts';
-import type { Page } from './page.ts';
-import { removeListed, writeReportIndex } from './report-index.ts';
-import { picturedGroups } from './run-figures.ts';
+import type { Findings, ResultTable } from './findings.ts';
+import type { ReportPageContent } from './page.ts';
+import { removeIndexedFiles, writeReportIndex } from './report-index.ts';
+import { groupsShownInFigures } from './run-figures.ts';
 import type { Study } from './study.ts';
 import { sweptOptions, withSweptOptions } from './swept-options.ts';
 
@@ -17,12 +17,12 @@ import { sweptOptions, withSweptOptions } from './swept-options.ts';
  * figures and report.html, and removes stale tables and figures. Files are written atomically, so
  * repeated or concurrent calls are safe.
  */
-export function writeAssembled(
+export function writeExperimentResults(
   study: Study,
   rows: readonly ResultRow[],
   findings: Findings,
   out: string,
-  names?: Names,
+  names?: PolicyDisplayNames,
 ): string[] {
   const { tables, figures, verdicts = [], remarks, finding } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
@@ -30,28 +30,28 @@ export function writeAssembled(
     const inFile = withSweptOptions(table, rows);
     files.push(writeCsv(join(out, `${table.name}.csv`), inFile.columns, inFile.rows));
   }
-  const page: Page = {
+  const page: ReportPageContent = {
     title: study.title,
     ...(finding !== undefined && { finding }),
     verdicts,
     remarks,
     tables: rows.every(({ config }) => config.fixed) ? tables.map(withoutSalesRows) : tables,
     figures,
-    runs: picturedGroups(rows).map((group) => `runs/${group.rows[0]!.key}`),
+    runs: groupsShownInFigures(rows).map((group) => `runs/${group.rows[0]!.key}`),
     settings: [
       ['command', study.command],
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),
     ],
   };
   files.push(...writePage(out, page, names));
-  removeListed(out, files);
+  removeIndexedFiles(out, files);
   writeReportIndex(out, page);
   return files;
 }
 
-function withoutSalesRows(table: Table): Table {
+function withoutSalesRows(table: ResultTable): ResultTable {
   const at = table.columns.indexOf('measure');
-  return { ...table, rows: table.rows.filter((row) => !isAboutSales(row[at])) };
+  return { ...table, rows: table.rows.filter((row) => !isRevenueMeasure(row[at])) };
 }
 
 function writeResults(path: string, rows: readonly ResultRow[]): string {
@@ -62,7 +62,7 @@ function writeResults(path: string, rows: readonly ResultRow[]): string {
     ['run', ...PARAMETER_COLUMNS, ...columns, ...swept.map(({ column }) => column)],
     rows.map((row) => [
       row.key,
-      ...parametersOf(row),
+      ...parameterValuesOf(row),
       ...columns.map((name) => row.summary[name]),
       ...swept.map((option) => option.valueIn(row)),
     ]),

@@ -1,20 +1,25 @@
 import { unitOf } from '../../core/record/columns.ts';
+import { isSameWork, type WorkRemark, workRemarks } from '../../sim/record/completed-work.ts';
 import {
   hasLowerBound,
-  isAboutBound,
+  isLowerBoundMeasure,
   MEASURES,
   type Measure,
   measureNamed,
   summaryValue,
 } from '../../sim/record/measures.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { isSameWork, type WorkRemark, workRemarks } from '../../sim/record/work.ts';
-import { type Interval, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import {
+  type ConfidenceInterval,
+  measureRangeOf,
+  pairedInterval,
+  tInterval,
+} from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import { notesOfSeeds } from './seed-notes.ts';
 
 /** The results of runs that differ only in their seed. */
-export interface Group {
+export interface SeedGroup {
   readonly part: string;
   readonly trace: string;
   readonly cluster: string;
@@ -24,7 +29,7 @@ export interface Group {
 }
 
 /** Groups an experiment's results, so that the runs of each group differ only in their seed. */
-export function groupsOf(rows: readonly ResultRow[]): Group[] {
+export function groupAcrossSeeds(rows: readonly ResultRow[]): SeedGroup[] {
   const keyOf = (row: ResultRow) => [settingKey(row), row.policy.label].join('\0');
   return grouped(rows, keyOf).map((members) => {
     const { matrix, trace, policy, cluster, options } = members[0]!;
@@ -54,17 +59,20 @@ function grouped<T>(members: readonly T[], keyOf: (member: T) => string): T[][] 
 }
 
 /** Given a run, returns the summary of the matching run of the baseline policy, if there is one. */
-export type Partner = (row: ResultRow) => Summary | undefined;
+export type BaselineLookup = (row: ResultRow) => RunSummary | undefined;
 
 /**
  * Returns a function that finds a run's baseline: the run of its matrix's first policy with the
  * same trace, cluster and seed and, unless `sameOptions` is false, the same options.
  */
-export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): Partner {
+export function createBaselineLookup(
+  rows: readonly ResultRow[],
+  sameOptions = true,
+): BaselineLookup {
   const key = ({ matrix, trace, cluster, options, seed }: ResultRow) =>
     [matrix, trace.label, cluster.label, sameOptions ? options.label : '', seed].join('\0');
   const baselines = new Map<string, string>();
-  const partners = new Map<string, Summary>();
+  const partners = new Map<string, RunSummary>();
   for (const row of rows) {
     if (!baselines.has(row.matrix)) baselines.set(row.matrix, row.policy.label);
     if (baselines.get(row.matrix) === row.policy.label) partners.set(key(row), row.summary);
@@ -73,11 +81,11 @@ export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): P
 }
 
 /** Statistics of one metric over the seeds of a policy: mean, confidence intervals and range. */
-export interface Intervals {
+export interface SeedStatistics {
   /** the metric's mean over seeds, with Student's 95 % confidence interval */
-  readonly t: Interval;
+  readonly t: ConfidenceInterval;
   /** the same, cut off where the metric cannot go */
-  readonly value: Interval;
+  readonly value: ConfidenceInterval;
   /** the metric for each seed; NaN for a run that has no value */
   readonly bySeed: readonly number[];
   readonly min: number;
@@ -88,14 +96,18 @@ export interface Intervals {
  * Computes a metric's mean, confidence intervals and range over runs that differ only in their
  * seed. Runs without a finite value are skipped.
  */
-export function measureGroup(group: Group, measure: Measure, partner: Partner): Intervals {
+export function measureGroup(
+  group: SeedGroup,
+  measure: Measure,
+  partner: BaselineLookup,
+): SeedStatistics {
   const bySeed = group.rows.map((row) => measure.of(row.summary, partner(row)));
   const values = bySeed.filter(Number.isFinite);
   const min = values.length > 0 ? Math.min(...values) : Number.NaN;
   const max = values.length > 0 ? Math.max(...values) : Number.NaN;
   return {
     t: tInterval(values),
-    value: tInterval(values, rangeOf(measure.name)),
+    value: tInterval(values, measureRangeOf(measure.name)),
     bySeed,
     min,
     max,
@@ -113,7 +125,7 @@ export interface Comparison {
   readonly baseline: string;
   readonly policies: readonly ComparedPolicy[];
   readonly seeds: number;
-  readonly varies: Varies;
+  readonly varies: SeedVariation;
   /** notes on how the trace was read and what was dropped, over all seeds */
   readonly notes: readonly string[];
 }
@@ -123,7 +135,7 @@ export interface Comparison {
  * 'nothing': there is only one seed. 'latencies': simulated latencies and the scheduler's random
  * choices. 'workloads': also which sessions the trace contains.
  */
-export type Varies = 'nothing' | 'latencies' | 'workloads';
+export type SeedVariation = 'nothing' | 'latencies' | 'workloads';
 
 /** One policy's results in a comparison: its metrics, and whether it finished the workload. */
 export interface ComparedPolicy {
@@ -140,13 +152,13 @@ export interface ComparedPolicy {
 }
 
 /** One metric of one policy in a comparison, with its difference from the baseline policy. */
-export interface ComparedMeasure extends Intervals {
+export interface ComparedMeasure extends SeedStatistics {
   readonly measure: Measure & { readonly unit: string };
   /**
    * Mean and confidence interval of this policy's value of the metric minus the baseline policy's
    * value. Runs are paired by seed.
    */
-  readonly difference: Interval;
+  readonly difference: ConfidenceInterval;
 }
 
 /** One comparison for each trace, cluster and set of options, in the order of the rows. */
@@ -154,15 +166,15 @@ export function comparisonsOf(
   rows: readonly ResultRow[],
   measures: readonly Measure[] = MEASURES,
 ): Comparison[] {
-  const partner = partnerFinder(rows);
+  const partner = createBaselineLookup(rows);
   return grouped(rows, settingKey).map((members) => {
-    const groups = groupsOf(members);
+    const groups = groupAcrossSeeds(members);
     const { trace, cluster, options, policy, rows: first } = groups[0]!;
     const seeds = first.length;
     const drawn = first[0]!.resample ? 'workloads' : 'latencies';
     const isBounded = members.every(({ summary, config }) => hasLowerBound(summary, config));
     const shown = measures.map((each) =>
-      isAboutBound(each.name) && !isBounded ? { ...each, of: () => Number.NaN } : each,
+      isLowerBoundMeasure(each.name) && !isBounded ? { ...each, of: () => Number.NaN } : each,
     );
     return {
       trace,
@@ -178,9 +190,9 @@ export function comparisonsOf(
 }
 
 function comparedPolicy(
-  group: Group,
+  group: SeedGroup,
   measures: readonly Measure[],
-  partner: Partner,
+  partner: BaselineLookup,
 ): ComparedPolicy {
   const isSame = (row: ResultRow): boolean => {
     const baseline = partner(row);
@@ -199,22 +211,26 @@ function comparedPolicy(
 }
 
 /** Mean and confidence interval of a measure's difference from the baseline, paired by seed. */
-function differenceOf({ rows }: Group, measure: Measure, partner: Partner): Interval {
+function differenceOf(
+  { rows }: SeedGroup,
+  measure: Measure,
+  partner: BaselineLookup,
+): ConfidenceInterval {
   const baselines = rows.map(partner);
   return pairedInterval(
     rows.map(({ summary }, at) => measure.of(summary, baselines[at])),
     baselines.map((baseline) => (baseline ? measure.of(baseline, baseline) : Number.NaN)),
-    rangeOf(measure.name),
+    measureRangeOf(measure.name),
   );
 }
 
 /** How bad a run is that has a remark of each kind, so that a report can quote the worst seed. */
-const SEVERITY: Record<WorkRemark['kind'], (run: Summary) => number> = {
+const SEVERITY: Record<WorkRemark['kind'], (run: RunSummary) => number> = {
   late: (run) => -measureNamed('trace_end_done_share').of(run),
   undone: (run) => -summaryValue(run, 'completed') / summaryValue(run, 'cells'),
 };
 
-function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 'remarks'> {
+function remarksOf({ policy, rows }: SeedGroup): Pick<ComparedPolicy, 'shortfall' | 'remarks'> {
   const found = rows.flatMap(({ seed, summary }) =>
     workRemarks(summary).map((remark) => ({
       ...remark,
@@ -236,7 +252,7 @@ function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 
 /**
  * Looks up a policy's result for the measure `name`, which must be one of the compared measures.
  */
-export function measured({ measures }: ComparedPolicy, name: string): ComparedMeasure {
+export function findComparedMeasure({ measures }: ComparedPolicy, name: string): ComparedMeasure {
   return measures.find(({ measure }) => measure.name === name)!;
 }
 
@@ -244,7 +260,7 @@ export function measured({ measures }: ComparedPolicy, name: string): ComparedMe
  * Merges the notes on the trace of all policies and seeds. A note that only some policies have is
  * prefixed with their names.
  */
-function notesOfPolicies(groups: readonly Group[]): string[] {
+function notesOfPolicies(groups: readonly SeedGroup[]): string[] {
   const all = groups.map(({ policy, rows }) => ({ policy, notes: notesOfSeeds(rows) }));
   return [...new Set(all.flatMap(({ notes }) => notes))].map((note) => {
     const own = all.filter(({ notes }) => notes.includes(note));

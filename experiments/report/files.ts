@@ -1,11 +1,15 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import { drawFigures, type Names } from '../figures/index.ts';
-import { type Page, reportPage } from './page.ts';
+import { drawFigures, type PolicyDisplayNames } from '../figures/index.ts';
+import { type ReportPageContent, reportPage } from './page.ts';
 
 /** Writes figures/*.svg and report.html, the page last; returns their paths. */
-export function writePage(folder: string, page: Page, names: Names = {}): string[] {
+export function writePage(
+  folder: string,
+  page: ReportPageContent,
+  names: PolicyDisplayNames = {},
+): string[] {
   const drawn = drawFigures(page.figures, names);
   makeFolder(join(folder, 'figures'));
   const files: string[] = [];

@@ -2,7 +2,7 @@ import type { Figure } from '../figures/figure.ts';
 import type { Verdict } from './verdict.ts';
 
 /** A table of an experiment's results, shown in report.html and usually also written as CSV. */
-export interface Table {
+export interface ResultTable {
   readonly title: string;
   /** name of the table's CSV file, without the extension */
   readonly name: string;
@@ -16,7 +16,7 @@ export interface Table {
 export interface Findings {
   /** the main result in words, which opens the report; by default it follows from `verdicts` */
   readonly finding?: string;
-  readonly tables: readonly Table[];
+  readonly tables: readonly ResultTable[];
   readonly figures: readonly Figure[];
   /** the headline result of each policy; absent if the experiment does not compare policies */
   readonly verdicts?: readonly Verdict[];

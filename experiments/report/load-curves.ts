@@ -2,7 +2,12 @@ import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type CurveMeasure, curvesFigure, type Figure } from '../figures/index.ts';
 import { labelWithoutRate } from '../matrix/matrix.ts';
 import type { ResultRow } from '../store/result.ts';
-import { type Group, groupsOf, measureGroup, partnerFinder } from './comparison.ts';
+import {
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+  type SeedGroup,
+} from './comparison.ts';
 
 const PANELS = { delay_mean_ms: 'Mean wait', delay_p95_ms: 'Wait, 95th percentile' };
 const TIME_UNITS = [
@@ -14,9 +19,9 @@ const CAPTION =
   'The time from the submission of a cell or job until it starts. Points are means over seeds, and bands their 95 % confidence intervals.';
 
 /** The figure of waiting against the arrival rate, or none if no trace was run at several rates. */
-export function loadFigures(rows: readonly ResultRow[]): Figure[] {
-  const settings = new Map<string, Group[]>();
-  for (const group of groupsOf(rows)) {
+export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {
+  const settings = new Map<string, SeedGroup[]>();
+  for (const group of groupAcrossSeeds(rows)) {
     const trace = labelWithoutRate(group.rows[0]!.trace);
     const setting = [trace, group.cluster, group.options].filter(Boolean).join(', ');
     settings.set(setting, [...(settings.get(setting) ?? []), group]);
@@ -32,12 +37,12 @@ export function loadFigures(rows: readonly ResultRow[]): Figure[] {
   return [curvesFigure('load', 'Waiting against load', CAPTION, axis, panels)];
 }
 
-function rateOf({ rows }: Group): number {
+function rateOf({ rows }: SeedGroup): number {
   return rows[0]!.trace.spec.arrivalRate ?? 1;
 }
 
-function panelOf(title: string, measure: Measure, groups: readonly Group[]): CurveMeasure {
-  const partner = partnerFinder(groups.flatMap(({ rows }) => rows));
+function panelOf(title: string, measure: Measure, groups: readonly SeedGroup[]): CurveMeasure {
+  const partner = createBaselineLookup(groups.flatMap(({ rows }) => rows));
   const waits = groups.map((group) => measureGroup(group, measure, partner).value);
   const longestMs = Math.max(...waits.map(({ mean }) => mean || 0));
   const { unit, ms } = TIME_UNITS.find((each) => longestMs >= 2 * each.ms) ?? TIME_UNITS[2];

@@ -1,25 +1,30 @@
 import { OPTIONS, type OptionName } from '../../core/config/options.ts';
-import { isAboutSales, MEASURES, measureNamed, shownValue } from '../../sim/record/measures.ts';
-import type { Interval } from '../statistics.ts';
+import {
+  formatMeasure,
+  isRevenueMeasure,
+  MEASURES,
+  measureNamed,
+} from '../../sim/record/measures.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
   type ComparedMeasure,
   type ComparedPolicy,
   type Comparison,
-  measured,
+  findComparedMeasure,
 } from './comparison.ts';
-import type { Table } from './findings.ts';
-import { settingOf } from './verdict.ts';
+import type { ResultTable } from './findings.ts';
+import { comparisonLabel } from './verdict.ts';
 
 /** The tables that present one policy comparison in the terminal and in report.html. */
 export interface Overview {
   /** the table of results, with a row for each measure and a column for each policy */
-  readonly values: Table;
+  readonly values: ResultTable;
   /**
    * Each policy's difference from the baseline, paired by seed; undefined with only one seed or
    * policy.
    */
-  readonly differences: Table | undefined;
+  readonly differences: ResultTable | undefined;
 }
 
 /**
@@ -30,7 +35,7 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
   const { policies, baseline, seeds } = comparison;
   const about = setting === '' ? '' : `: ${setting}`;
   const names = policies.map(({ policy }) => policy);
-  const values: Table = {
+  const values: ResultTable = {
     name: 'overview',
     title: `Measures${about}`,
     isForPeople: true,
@@ -42,13 +47,13 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
       policies,
     ),
   };
-  const differences: Table = {
+  const differences: ResultTable = {
     name: 'differences',
     title: `Difference to ${baseline}${about}`,
     isForPeople: true,
     columns: [`difference to ${baseline}`, ...names.slice(1)],
     rows: rowsOf(policies.slice(1), ({ measure, difference }) =>
-      shownInterval(difference, measure.name).replaceAll(' %', ' points'),
+      formatInterval(difference, measure.name).replaceAll(' %', ' points'),
     ),
   };
   const hasDifferences = seeds > 1 && policies.length > 1;
@@ -58,7 +63,7 @@ export function overviewOf(comparison: Comparison, setting = ''): Overview {
 /**
  * The main measures: the demo prints them, and report.html shows them while collapsing the others.
  */
-export const HEADLINE: ReadonlySet<string> = new Set([
+export const HEADLINE_MEASURES: ReadonlySet<string> = new Set([
   'daily_lost_minutes',
   'worst_user_daily_lost_minutes',
   'oom_errors',
@@ -75,10 +80,10 @@ export const HEADLINE: ReadonlySet<string> = new Set([
 ]);
 
 /** Leaves out revenue and margin, which mean nothing to a lab that owns its servers. */
-export function withoutSales(comparison: Comparison): Comparison {
+export function withoutRevenueMeasures(comparison: Comparison): Comparison {
   const policies = comparison.policies.map((each) => ({
     ...each,
-    measures: each.measures.filter(({ measure }) => !isAboutSales(measure.name)),
+    measures: each.measures.filter(({ measure }) => !isRevenueMeasure(measure.name)),
   }));
   return { ...comparison, policies };
 }
@@ -94,10 +99,12 @@ export function splitRows({
   name,
   isForPeople,
   rows,
-}: Table): Record<'major' | 'minor', Table['rows']> {
+}: ResultTable): Record<'major' | 'minor', ResultTable['rows']> {
   if (!isForPeople || !['overview', 'differences'].includes(name))
     return { major: rows, minor: [] };
-  const labels = MEASURES.filter((each) => HEADLINE.has(each.name)).map(({ label }) => label);
+  const labels = MEASURES.filter((each) => HEADLINE_MEASURES.has(each.name)).map(
+    ({ label }) => label,
+  );
   // Tables stored by release 0.1.0 lack the headline row for paid GPU-hours. Collapse none of their
   // rows, or they would show no GPU-hours.
   if (!rows.some(([label]) => label === measureNamed('paid_gpu_hours').label))
@@ -135,7 +142,7 @@ function withShortfalls(rows: string[][], policies: readonly ComparedPolicy[]): 
 const NONE = '-';
 
 function shownCell({ measure, value }: ComparedMeasure, { isSameWork }: ComparedPolicy) {
-  const text = shownInterval(value, measure.name);
+  const text = formatInterval(value, measure.name);
   return measure.needsSameWork && !isSameWork && text !== NONE ? `${text} *` : text;
 }
 
@@ -143,9 +150,9 @@ function shownCell({ measure, value }: ComparedMeasure, { isSameWork }: Compared
  * Formats a mean and its confidence interval as "mean [low, high]", in the unit of the measure
  * `name`.
  */
-export function shownInterval({ mean, low, high }: Interval, name: string): string {
+export function formatInterval({ mean, low, high }: ConfidenceInterval, name: string): string {
   if (!Number.isFinite(mean)) return NONE;
-  const [value, min, max] = [mean, low, high].map((each) => shownValue(each, name));
+  const [value, min, max] = [mean, low, high].map((each) => formatMeasure(each, name));
   const isPoint = !Number.isFinite(low) || (min === value && max === value);
   return isPoint ? value! : `${value} [${min}, ${max}]`;
 }
@@ -159,7 +166,7 @@ const MAX_REMARKS = 8;
  */
 export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
   const remarks = comparisons.flatMap((comparison) => {
-    const setting = settingOf(comparison, comparisons);
+    const setting = comparisonLabel(comparison, comparisons);
     const about = setting === '' ? '' : `${setting}: `;
     return comparison.policies.flatMap((policy) => policy.remarks.map((r) => `${about}${r}.`));
   });
@@ -189,17 +196,19 @@ export function sameWorkNote(baseline: string): string {
 }
 
 /** Footnotes that explain how to read a comparison's tables. */
-export function notesOf({ policies, baseline, seeds, varies }: Comparison): string[] {
+export function comparisonFootnotes({ policies, baseline, seeds, varies }: Comparison): string[] {
   const notes: string[] = [];
   if (policies.some(({ isSameWork }) => !isSameWork))
     notes.push(`* Not for the same work as ${baseline}'s.`);
   if (policies.length > 1) notes.push(sameWorkNote(baseline));
-  if (policies.some((policy) => measured(policy, 'state_losses').value.mean > 0))
+  if (policies.some((policy) => findComparedMeasure(policy, 'state_losses').value.mean > 0))
     notes.push(
       'Users who lost their variables are assumed to rerun their short cells (up to 10 minutes ' +
         'each by default). The GPU-hours paid do not include those reruns.',
     );
-  if (policies.some((policy) => measured(policy, 'daily_lost_minutes').value.mean > 1_440))
+  if (
+    policies.some((policy) => findComparedMeasure(policy, 'daily_lost_minutes').value.mean > 1_440)
+  )
     notes.push(
       'Minutes per user and day add up the waits of all cells that a user submitted in a day, so they can exceed a day.',
     );
@@ -215,7 +224,7 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
 }
 
 /** A table of the options whose values differ between the policies; undefined if none do. */
-export function differingOptions(rows: readonly ResultRow[]): Table | undefined {
+export function differingOptions(rows: readonly ResultRow[]): ResultTable | undefined {
   const byPolicy = new Map(rows.map(({ policy, config }) => [policy.label, config]));
   const configs = [...byPolicy.values()];
   const texts = (name: OptionName) => configs.map((config) => JSON.stringify(config[name]) ?? NONE);

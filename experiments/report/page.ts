@@ -1,22 +1,22 @@
 import { quote } from 'shlex';
-import { isAboutWork } from '../../traces/native/notes.ts';
+import { isChangedWorkNote } from '../../traces/native/import-notes.ts';
 import {
   type DrawnFigure,
   type DrawnFigures,
-  darkRules,
+  darkModeCss,
   escapeText,
   type Figure,
-  lineSample,
-  SAMPLE,
-  shortNumber,
+  formatThreeDigits,
+  LEGEND_LINE_PX,
+  legendLineSample,
 } from '../figures/index.ts';
-import type { Table } from './findings.ts';
+import type { ResultTable } from './findings.ts';
 import { splitRows } from './overview.ts';
-import { inWords } from './sentences.ts';
+import { summarizeVerdicts } from './summary-text.ts';
 import type { Verdict } from './verdict.ts';
 
 /** The content of a report.html. */
-export interface Page {
+export interface ReportPageContent {
   readonly title: string;
   /**
    * Each policy's headline results, for the opening sentences; empty if no policies are compared.
@@ -25,7 +25,7 @@ export interface Page {
   /** a study's own main result, which precedes those sentences */
   readonly finding?: string;
   readonly remarks: readonly string[];
-  readonly tables: readonly Table[];
+  readonly tables: readonly ResultTable[];
   readonly figures: readonly Figure[];
   /** the folders of the pictured runs, relative to the report's own; absent in older reports */
   readonly runs?: readonly string[];
@@ -89,14 +89,14 @@ const SHORT_ROWS = 12;
 const MAIN_ROWS = 40;
 
 /** Renders a report as one self-contained HTML file, without scripts or external resources. */
-export function reportPage(page: Page, { figures, styles }: DrawnFigures): string {
+export function reportPage(page: ReportPageContent, { figures, styles }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
   const main = page.tables.find((table) => splitRows(table).major.length <= MAIN_ROWS);
   // The differences decide what a comparison shows, so they stand beside its main table.
   const next = main && page.tables[page.tables.indexOf(main) + 1];
   const leading = [main, next?.name === 'differences' ? next : undefined].flatMap((t) => t ?? []);
   const rest = page.tables.filter((table) => !leading.includes(table));
-  const html = (table: Table): string => tableHtml(table, styles);
+  const html = (table: ResultTable): string => tableHtml(table, styles);
   const parts = [first, ...leading.map(html), ...others, ...rest.filter(isShort).map(html)];
   const body = [
     headerHtml(page),
@@ -106,15 +106,15 @@ export function reportPage(page: Page, { figures, styles }: DrawnFigures): strin
     viewHtml(page.runs ?? []),
     '</main>',
   ].join('\n');
-  return htmlDocument(page.title, body, darkRules(body));
+  return htmlDocument(page.title, body, darkModeCss(body));
 }
 
 /**
  * Renders the top of report.html: the title, the main result, and all caveats and notes. Further
  * results go into a collapsed <details> element.
  */
-function headerHtml({ title, verdicts, remarks, finding: own }: Page): string {
-  const { findings, caveats } = inWords(verdicts);
+function headerHtml({ title, verdicts, remarks, finding: own }: ReportPageContent): string {
+  const { findings, caveats } = summarizeVerdicts(verdicts);
   const [finding, ...more] = (own === undefined ? findings : [own, ...findings]).map((text) =>
     text.replace(/(\d) /g, '$1\u00a0'),
   );
@@ -154,7 +154,7 @@ ${body}
 }
 
 function isCaveat(remark: string): boolean {
-  return isAboutWork(remark) || remark.startsWith('Warning: ');
+  return isChangedWorkNote(remark) || remark.startsWith('Warning: ');
 }
 
 export function figureHtml({ title, caption, panels }: DrawnFigure): string {
@@ -166,11 +166,11 @@ export function figureHtml({ title, caption, panels }: DrawnFigure): string {
 <div class="panels">${drawn.join('\n')}</div></figure>`;
 }
 
-function isShort(table: Table): boolean {
+function isShort(table: ResultTable): boolean {
   return table.rows.length <= SHORT_ROWS;
 }
 
-export function tableHtml(table: Table, styles: DrawnFigures['styles']): string {
+export function tableHtml(table: ResultTable, styles: DrawnFigures['styles']): string {
   const size = table.columns.length > 7 ? 'whole' : 'two';
   const { major, minor } = splitRows(table);
   const more = { ...table, title: `${minor.length} more measures`, rows: minor };
@@ -179,19 +179,19 @@ export function tableHtml(table: Table, styles: DrawnFigures['styles']): string 
 ${gridHtml({ ...table, rows: major }, styles)}${folded}</section>`;
 }
 
-function foldedTable(table: Table, styles: DrawnFigures['styles']): string {
+function foldedTable(table: ResultTable, styles: DrawnFigures['styles']): string {
   const file = table.isForPeople ? '' : `${table.rows.length} rows, also in ${table.name}.csv`;
   return `<details><summary>${escapeText(table.title)} <small>${escapeText(file)}</small></summary>
 ${gridHtml(table, styles)}</details>`;
 }
 
-function gridHtml(table: Table, styles: DrawnFigures['styles']): string {
+function gridHtml(table: ResultTable, styles: DrawnFigures['styles']): string {
   const isText = table.columns.map((_, c) => table.rows.every((row) => isWord(row[c])));
   const kind = (c: number) => (isText[c] ? ' class="text"' : '');
   const head = table.columns.map((column, c) => {
     const style = styles.get(column);
     const sample = style
-      ? `<svg width="${SAMPLE}" height="6" aria-hidden="true">${lineSample(style, 0, 3)}</svg>`
+      ? `<svg width="${LEGEND_LINE_PX}" height="6" aria-hidden="true">${legendLineSample(style, 0, 3)}</svg>`
       : '';
     return `<th scope="col"${kind(c)}>${sample}${escapeText(column)}</th>`;
   });
@@ -214,7 +214,7 @@ function isWord(value: string | number | null | undefined): boolean {
  */
 function cellHtml(value: string | number | null): string {
   if (value === null || Number.isNaN(value)) return '–';
-  return typeof value === 'number' ? shortNumber(value) : escapeText(value);
+  return typeof value === 'number' ? formatThreeDigits(value) : escapeText(value);
 }
 
 function viewHtml(runs: readonly string[]): string {
@@ -223,7 +223,7 @@ function viewHtml(runs: readonly string[]): string {
   return `<p>To see any moment of a run in a browser, type in this report's folder:${commands.join('')}</p>`;
 }
 
-function settingsHtml(settings: Page['settings']): string {
+function settingsHtml(settings: ReportPageContent['settings']): string {
   if (settings.length === 0) return '';
   const entries = settings.map(
     ([name, value]) => `<dt>${escapeText(name)}</dt><dd><code>${escapeText(value)}</code></dd>`,

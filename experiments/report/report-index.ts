@@ -5,7 +5,7 @@ import { writeWholeFile } from '../../traces/files/output.ts';
 import { readVersioned } from '../../traces/files/versioned.ts';
 import type { Figure } from '../figures/index.ts';
 import { figureFiles } from './files.ts';
-import type { Page } from './page.ts';
+import type { ReportPageContent } from './page.ts';
 
 /** The file that holds the content of an experiment's or comparison's report page. */
 export const REPORT_INDEX = 'report.json';
@@ -16,12 +16,12 @@ export const REPORT_INDEX = 'report.json';
 export const REPORT_FORMAT = { format: 'nbos-report', version: 2 } as const;
 
 /** The content of report.json: a report page without its drawings, which are files in figures/. */
-export interface ReportIndex extends Omit<Page, 'figures'> {
+export interface ReportIndex extends Omit<ReportPageContent, 'figures'> {
   readonly figures: readonly Omit<Figure, 'draw'>[];
 }
 
 /** Writes report.json, from which `writeReport` can later rebuild report.html. */
-export function writeReportIndex(folder: string, page: Page): void {
+export function writeReportIndex(folder: string, page: ReportPageContent): void {
   const figures = page.figures.map(({ draw: _, ...words }) => words);
   const text = JSON.stringify({ ...REPORT_FORMAT, ...page, figures });
   writeWholeFile(join(folder, REPORT_INDEX), `${text}\n`);
@@ -52,7 +52,7 @@ export function readReportIndex(folder: string): ReportIndex | undefined {
 }
 
 /** Removes the tables and figures that the folder's report.json lists, except the paths `kept`. */
-export function removeListed(folder: string, kept: readonly string[]): void {
+export function removeIndexedFiles(folder: string, kept: readonly string[]): void {
   const { tables = [], figures = [] } = readReportIndex(folder) ?? {};
   const listed = [
     ...tables.filter((table) => !table.isForPeople).map(({ name }) => join(folder, `${name}.csv`)),

@@ -1,17 +1,17 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { byShare, noteText } from '../../traces/native/notes.ts';
+import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { RUN_FILE, readRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
-import { firstRunIn } from '../store/mark.ts';
+import { firstRunIn } from '../store/manifest.ts';
 import type { ResultRow } from '../store/result.ts';
 import { type ComparisonIndex, readComparisonIndex } from './comparison-index.ts';
-import { comparePolicies } from './conclude.ts';
+import { analyzePolicyComparison } from './default-analysis.ts';
 import { readPanels, writePage } from './files.ts';
-import { outdatedRemarks } from './outdated.ts';
+import { outdatedRemarks } from './outdated-runs.ts';
 import { sameWorkNote } from './overview.ts';
 import { type ReportIndex, readReportIndex } from './report-index.ts';
 import { loadRun } from './run-data.ts';
@@ -82,7 +82,7 @@ async function rowOf(folder: string, label?: string): Promise<ResultRow> {
     key: '',
     config,
     summary,
-    notes: byShare((record['notes'] ?? []) as ImportNote[]).map(noteText),
+    notes: byShare((record['notes'] ?? []) as ImportNote[]).map(importNoteText),
     warnings: (record['warnings'] ?? []) as string[],
     timings: {},
     folder,
@@ -94,7 +94,7 @@ async function writeRunsReport(
   rows: readonly ResultRow[],
   comparison?: ComparisonIndex,
 ): Promise<string[]> {
-  const { tables, figures, verdicts = [], remarks } = await comparePolicies(rows);
+  const { tables, figures, verdicts = [], remarks } = await analyzePolicyComparison(rows);
   const { trace } = rows[0]!;
   removeRunFigures(folder);
   return writePage(folder, {

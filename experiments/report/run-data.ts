@@ -3,12 +3,12 @@ import { join } from 'node:path';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts';
-import { type RunRecord, readReport, readRun } from '../../traces/runs/run-folder.ts';
+import { type RunMetadata, readReport, readRun } from '../../traces/runs/run-folder.ts';
 import type { RunColumns, TimelineColumns } from '../figures/data.ts';
 
 /** A run folder, loaded in the form that figures need. */
 export interface LoadedRun extends RunColumns {
-  readonly record: RunRecord;
+  readonly record: RunMetadata;
   readonly config: Config;
 }
 

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import { hasLowerBound, minutesText } from '../../sim/record/measures.ts';
 import { tablePath } from '../../traces/native/header.ts';
 import {
@@ -16,10 +16,10 @@ import {
   subscriptionFigure,
   withFootnote,
 } from '../figures/index.ts';
-import { MEMORY_CAPTION, type MemoryCourse, memoryFigure } from '../figures/memory.ts';
+import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/memory.ts';
 import type { ResultRow } from '../store/result.ts';
-import { type Group, groupsOf } from './comparison.ts';
-import { readMemoryCourse } from './memory-course.ts';
+import { groupAcrossSeeds, type SeedGroup } from './comparison.ts';
+import { readMemoryTimeline } from './memory-timeline.ts';
 import { loadRun } from './run-data.ts';
 
 const MAX_POLICIES = 8;
@@ -29,7 +29,7 @@ const MAX_POLICIES = 8;
  * means over all seeds; time series and distributions show the first seed.
  */
 export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
-  const groups = picturedGroups(rows);
+  const groups = groupsShownInFigures(rows);
   const runs: RunColumns[] = [];
   for (const { policy, rows: seeds } of groups)
     if (seeds[0]!.folder !== '') {
@@ -75,18 +75,18 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
 }
 
 /** The runs that a report's figures show: those of its first trace, cluster and options. */
-export function picturedGroups(rows: readonly ResultRow[]): Group[] {
-  return groupsOf(firstSetting(rows)).slice(0, MAX_POLICIES);
+export function groupsShownInFigures(rows: readonly ResultRow[]): SeedGroup[] {
+  return groupAcrossSeeds(rowsOfFirstSetting(rows)).slice(0, MAX_POLICIES);
 }
 
 /** The picture of GPU memory for the runs that share GPUs, if there are any. */
-async function memoryFigures(groups: readonly Group[]): Promise<Figure[]> {
-  const courses: MemoryCourse[] = [];
+async function memoryFigures(groups: readonly SeedGroup[]): Promise<Figure[]> {
+  const courses: MemoryTimeline[] = [];
   for (const { policy, rows } of groups) {
     const { folder, config, summary } = rows[0]!;
     const shares = folder !== '' && config.gpuSharing !== 'none';
     if (!shares || !existsSync(tablePath(folder, 'gpus.csv'))) continue;
-    const samples = await readMemoryCourse(folder);
+    const samples = await readMemoryTimeline(folder);
     if (samples.length > 1 && samples.some(({ totalGb }) => totalGb > 0))
       courses.push({ name: policy, result: lossText(summary), samples });
   }
@@ -97,7 +97,7 @@ async function memoryFigures(groups: readonly Group[]): Promise<Figure[]> {
 /** What a run cost its users; '' for a run without a summary. */
 export function lossText(summary: ResultRow['summary']): string {
   const minutes = Number(summary['daily_lost_minutes']);
-  const errors = counted(Number(summary['oom_errors']), 'out-of-memory error');
+  const errors = pluralize(Number(summary['oom_errors']), 'out-of-memory error');
   return Number.isFinite(minutes) ? `${minutesText(minutes)} minutes lost per user, ${errors}` : '';
 }
 
@@ -111,7 +111,7 @@ function withNote(note: string, footnote: string | undefined): (figure: Figure) 
 }
 
 /** The results whose parameters differ from those of the first result only in policy and seed. */
-export function firstSetting(rows: readonly ResultRow[]): ResultRow[] {
+export function rowsOfFirstSetting(rows: readonly ResultRow[]): ResultRow[] {
   const [first] = rows;
   return rows.filter(
     (row) =>
@@ -125,7 +125,7 @@ export function firstSetting(rows: readonly ResultRow[]): ResultRow[] {
 /**
  * Averages each numeric summary column over a group's seeds. Text columns come from the first seed.
  */
-function meanSummary({ rows }: Group): ResultRow['summary'] {
+function meanSummary({ rows }: SeedGroup): ResultRow['summary'] {
   const [{ summary }] = rows as [ResultRow];
   return Object.fromEntries(
     Object.entries(summary).map(([column, value]) => {

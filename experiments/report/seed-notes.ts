@@ -1,4 +1,4 @@
-import { percentText } from '../../traces/native/notes.ts';
+import { percentText } from '../../traces/native/import-notes.ts';
 import type { ResultRow } from '../store/result.ts';
 
 type NotedRun = Pick<ResultRow, 'seed' | 'notes' | 'noteFacts'>;

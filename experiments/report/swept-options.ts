@@ -1,6 +1,6 @@
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import type { ResultRow } from '../store/result.ts';
-import type { Table } from './findings.ts';
+import type { ResultTable } from './findings.ts';
 
 /** A column with the value that one option had in each run. */
 export interface SweptOption {
@@ -45,7 +45,7 @@ function fieldOf(value: unknown): string | number {
 }
 
 /** Appends the swept options to a table whose rows are named by labels, such as intervals.csv. */
-export function withSweptOptions(table: Table, runs: readonly ResultRow[]): Table {
+export function withSweptOptions(table: ResultTable, runs: readonly ResultRow[]): ResultTable {
   if (!LABEL_COLUMNS.every((name, at) => table.columns[at] === name)) return table;
   const swept = sweptOptions(runs);
   const byLabels = new Map(

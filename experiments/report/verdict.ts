@@ -1,5 +1,5 @@
 import { isTie, pairedInterval } from '../statistics.ts';
-import { type ComparedPolicy, type Comparison, measured } from './comparison.ts';
+import { type ComparedPolicy, type Comparison, findComparedMeasure } from './comparison.ts';
 
 /** The fields of a verdict in which sentences compare policies, with their measures. */
 const COMPARED = {
@@ -67,25 +67,27 @@ export interface Verdict {
 export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
   return comparisons.flatMap((comparison) => {
     const { baseline, policies, seeds } = comparison;
-    const setting = settingOf(comparison, comparisons);
+    const setting = comparisonLabel(comparison, comparisons);
     return policies.map((compared) => ({
       policy: compared.policy,
       baseline,
       setting,
-      gpuHours: measured(compared, 'paid_gpu_hours').value.mean,
-      utilization: measured(compared, 'utilization').value.mean,
-      savedShare: measured(compared, 'saved_share').value.mean,
+      gpuHours: findComparedMeasure(compared, 'paid_gpu_hours').value.mean,
+      utilization: findComparedMeasure(compared, 'utilization').value.mean,
+      savedShare: findComparedMeasure(compared, 'saved_share').value.mean,
       isSameWork: compared.isSameWork,
-      medianDelayMs: measured(compared, 'delay_p50_ms').value.mean,
-      p95DelayMs: measured(compared, 'delay_p95_ms').value.mean,
-      p99DelayMs: measured(compared, 'delay_p99_ms').value.mean,
-      meanTctMs: measured(compared, 'tct_mean_ms').value.mean,
-      dailyWaitMinutes: measured(compared, 'daily_wait_minutes').value.mean,
-      worstUserDailyWaitMinutes: measured(compared, 'worst_user_daily_wait_minutes').value.mean,
-      dailyLostMinutes: measured(compared, 'daily_lost_minutes').value.mean,
-      worstUserDailyLostMinutes: measured(compared, 'worst_user_daily_lost_minutes').value.mean,
-      knowsFuture: measured(compared, 'knows_future').max > 0,
-      stateLosses: measured(compared, 'state_losses').value.mean,
+      medianDelayMs: findComparedMeasure(compared, 'delay_p50_ms').value.mean,
+      p95DelayMs: findComparedMeasure(compared, 'delay_p95_ms').value.mean,
+      p99DelayMs: findComparedMeasure(compared, 'delay_p99_ms').value.mean,
+      meanTctMs: findComparedMeasure(compared, 'tct_mean_ms').value.mean,
+      dailyWaitMinutes: findComparedMeasure(compared, 'daily_wait_minutes').value.mean,
+      worstUserDailyWaitMinutes: findComparedMeasure(compared, 'worst_user_daily_wait_minutes')
+        .value.mean,
+      dailyLostMinutes: findComparedMeasure(compared, 'daily_lost_minutes').value.mean,
+      worstUserDailyLostMinutes: findComparedMeasure(compared, 'worst_user_daily_lost_minutes')
+        .value.mean,
+      knowsFuture: findComparedMeasure(compared, 'knows_future').max > 0,
+      stateLosses: findComparedMeasure(compared, 'state_losses').value.mean,
       seeds,
       ties: tiesOf(compared, policies),
       remarks: compared.remarks,
@@ -98,7 +100,12 @@ function tiesOf(own: ComparedPolicy, all: readonly ComparedPolicy[]): NonNullabl
   const tied = (name: string): string[] =>
     others
       .filter((other) =>
-        isTie(pairedInterval(measured(own, name).bySeed, measured(other, name).bySeed)),
+        isTie(
+          pairedInterval(
+            findComparedMeasure(own, name).bySeed,
+            findComparedMeasure(other, name).bySeed,
+          ),
+        ),
       )
       .map(({ policy }) => policy);
   return Object.fromEntries(Object.entries(COMPARED).map(([field, name]) => [field, tied(name)]));
@@ -110,7 +117,7 @@ type Setting = Pick<Comparison, 'trace' | 'cluster' | 'options'>;
  * Builds a label that tells one comparison from the others in `among`. The label lists the
  * comparison's trace, cluster and options, except for those that all comparisons share.
  */
-export function settingOf(setting: Setting, among: readonly Setting[]): string {
+export function comparisonLabel(setting: Setting, among: readonly Setting[]): string {
   return (['trace', 'cluster', 'options'] as const)
     .filter((part) => among.some((other) => other[part] !== setting[part]))
     .map((part) => setting[part] || 'no options')

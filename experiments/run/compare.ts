@@ -5,18 +5,18 @@ import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { refuseUnknownKeys, scriptConfig } from '../../traces/files/script-input.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { parseScriptConfig, refuseUnknownKeys } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import type { Names } from '../figures/drawing/series-styles.ts';
+import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
 import { MAX_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
 import { readComparisonIndex } from '../report/comparison-index.ts';
-import { comparePolicies } from '../report/conclude.ts';
-import type { Findings, Table } from '../report/findings.ts';
-import { hostFloorWarning } from '../report/host-floor.ts';
+import { analyzePolicyComparison } from '../report/default-analysis.ts';
+import type { Findings, ResultTable } from '../report/findings.ts';
+import { minimumHostsWarning } from '../report/minimum-hosts-warning.ts';
 import { differingOptions } from '../report/overview.ts';
 import { REPORT_INDEX } from '../report/report-index.ts';
 import type { ResultRow } from '../store/result.ts';
@@ -53,7 +53,7 @@ export interface CompareOptions {
   /** a warning that the report shows under its main finding */
   readonly caveat?: string | undefined;
   /** display names of the policies in figures */
-  readonly names?: Names | undefined;
+  readonly names?: PolicyDisplayNames | undefined;
   readonly signal?: AbortSignal | undefined;
   /** `done` counts finished runs plus the completed fraction of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
@@ -67,7 +67,7 @@ const KEYS =
 export interface ComparedRun {
   readonly policy: string;
   readonly seed: number;
-  readonly summary: Summary;
+  readonly summary: RunSummary;
   /** the folder with this run's reports; '' if the comparison had no `out` folder */
   readonly folder: string;
 }
@@ -77,7 +77,7 @@ export interface ComparedPolicies extends Comparison {
   /** all runs of the comparison, ordered by policy and then by seed */
   readonly runs: readonly ComparedRun[];
   /** a table of the options whose values differ between the policies; undefined if none do */
-  readonly differingOptions: Table | undefined;
+  readonly differingOptions: ResultTable | undefined;
   /** warnings about overload and unfinished work, each prefixed with the policy's name */
   readonly warnings: readonly string[];
   readonly files: readonly string[];
@@ -90,7 +90,10 @@ export interface ComparedPolicies extends Comparison {
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
   refuseUnknownKeys('compare()', options, KEYS.split(' '));
-  const matrix = await matrixOf({ ...options, config: scriptConfig('compare()', options.config) });
+  const matrix = await matrixOf({
+    ...options,
+    config: parseScriptConfig('compare()', options.config),
+  });
   if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(
       'file-exists',
@@ -129,7 +132,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     rows.flatMap((row) => row.warnings.map((text) => warningOf(row.policy.label, row.seed, text))),
   );
   for (const warning of warnings) warn(warning);
-  const floor = hostFloorWarning(rows);
+  const floor = minimumHostsWarning(rows);
   // The warning `floor` says that the cluster's minimum size determined the GPU-hours. Keep it out
   // of the returned `warnings`, because scripts take any entry there to mean unfinished work.
   if (floor !== '') options.onWarning?.(floor);
@@ -146,8 +149,8 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
 }
 
 async function conclude(rows: readonly ResultRow[], caveat = ''): Promise<Findings> {
-  const findings = await comparePolicies(rows);
-  const warnings = [caveat, hostFloorWarning(rows)].filter(Boolean);
+  const findings = await analyzePolicyComparison(rows);
+  const warnings = [caveat, minimumHostsWarning(rows)].filter(Boolean);
   const remarks = [...warnings.map((each) => `Warning: ${each}`), ...findings.remarks];
   return { ...findings, remarks };
 }

@@ -1,13 +1,13 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
-import { byShare, noteText } from '../../traces/native/notes.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
+import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
-import { buildTrace, loadFile, type TraceSpec } from '../matrix/trace-source.ts';
+import { buildTrace, loadTraceFile, type TraceSpec } from '../matrix/trace-source.ts';
 import type { RunOutcome } from '../store/result.ts';
 import type { PoolOptions } from './pool.ts';
-import type { RunNews } from './worker-loop.ts';
+import type { RunCallbacks } from './worker-loop.ts';
 
 /** How to repeat a run: kept in its run.json. */
 export interface RunSource {
@@ -23,17 +23,20 @@ export interface RunSource {
 }
 
 /** A request to simulate one run, as sent to a worker process. */
-export interface RunOrder {
+export interface WorkerRunRequest {
   readonly run: PlannedRun;
   /** folder that the run creates for its reports; '' to write no reports */
   readonly folder: string;
 }
 
 /** Performs a planned run with the simulator. */
-export async function performRun({ run, folder }: RunOrder, news: RunNews): Promise<RunOutcome> {
+export async function performRun(
+  { run, folder }: WorkerRunRequest,
+  news: RunCallbacks,
+): Promise<RunOutcome> {
   const { config, reports, seed, resample, policyHash, options } = run;
-  const read = 'path' in run.trace ? (await loadFile(run.trace)).notes : [];
-  const { summary, notes, warnings, timings } = await simulate({
+  const read = 'path' in run.trace ? (await loadTraceFile(run.trace)).notes : [];
+  const { summary, notes, warnings, timings } = await simulateToFolder({
     trace: await buildTrace(run.trace, seed, resample),
     policy: await policyOf(run.policy),
     config,
@@ -47,7 +50,7 @@ export async function performRun({ run, folder }: RunOrder, news: RunNews): Prom
   });
   const all = byShare([...read, ...notes]);
   const noteFacts = all.map(({ code, share }) => ({ code, ...(share !== undefined && { share }) }));
-  return { summary, notes: all.map(noteText), noteFacts, warnings, timings };
+  return { summary, notes: all.map(importNoteText), noteFacts, warnings, timings };
 }
 
 async function policyOf(policy: string | Policy): Promise<Policy> {
@@ -58,12 +61,12 @@ async function policyOf(policy: string | Policy): Promise<Policy> {
  * Simulates the runs one after the other in this process, without workers. If a run fails, its
  * error propagates unchanged and the remaining runs are skipped.
  */
-export async function runHere(
+export async function runInProcess(
   runs: readonly PlannedRun[],
   { orderOf, onDone, onProgress, onWarning, signal }: PoolOptions<PlannedRun, RunOutcome>,
 ): Promise<void> {
   for (const [index, run] of runs.entries()) {
-    const outcome = await performRun(orderOf(run) as RunOrder, {
+    const outcome = await performRun(orderOf(run) as WorkerRunRequest, {
       onProgress: (done, total) => onProgress?.(index + done / Math.max(1, total), runs.length),
       onWarning: (text) => onWarning?.(run, text),
       signal,

@@ -32,7 +32,7 @@ export function defaultJobs(): number {
   return Math.max(1, Math.min(availableParallelism(), Math.floor(memory / heapLimitBytes())));
 }
 
-export function heapFull(): NbosError {
+export function heapFullError(): NbosError {
   const mb = Math.round(heapLimitBytes() / MIB);
   return new NbosError(
     'out-of-memory',
@@ -44,7 +44,7 @@ export function heapFull(): NbosError {
 /**
  * Converts a failed memory allocation into an `out-of-memory` error with advice; else undefined.
  */
-export function lackOfMemory(error: unknown): NbosError | undefined {
+export function toOutOfMemoryError(error: unknown): NbosError | undefined {
   if (!(error instanceof Error) || error instanceof NbosError) return undefined;
   const { code } = error as NodeJS.ErrnoException;
   const isRefused = error instanceof RangeError && REFUSED.test(error.message);
@@ -69,7 +69,7 @@ export function watchHeap(onFull: (error: NbosError) => void): NodeJS.Timeout {
     setFlagsFromString('--expose-gc');
     runInNewContext('gc()');
     const live = getHeapStatistics().used_heap_size;
-    if (live >= max) onFull(heapFull());
+    if (live >= max) onFull(heapFullError());
     collectAt = Math.max(max, live + max / 16);
   }, POLL_MS).unref();
 }

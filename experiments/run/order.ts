@@ -1,5 +1,5 @@
 import { POLICIES } from '../../core/policies/index.ts';
-import { seesCluster } from '../../core/state/state.ts';
+import { policyReadsCluster } from '../../core/state/state.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 
 type Estimated = Pick<PlannedRun, 'policy'>;
@@ -19,5 +19,5 @@ function costRank(run: Estimated): number {
   // unknown, and the scheduler's state is copied for each call into it.
   if (policy === undefined) return 3;
   if (policy.onTimer !== undefined) return 2;
-  return seesCluster(policy) ? 1 : 0;
+  return policyReadsCluster(policy) ? 1 : 0;
 }

@@ -3,8 +3,8 @@ import { finished } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { cpuMsOf } from './cpu-time.ts';
-import { heapFull } from './memory.ts';
-import { type FromWorker, type PlainError, plainError } from './worker-loop.ts';
+import { heapFullError } from './memory.ts';
+import { type RunWorkerMessage, type SerializedError, serializeError } from './worker-loop.ts';
 
 /** Options of `runPool`: the worker processes, their timeout, and callbacks for results. */
 export interface PoolOptions<Run, Outcome> {
@@ -16,7 +16,7 @@ export interface PoolOptions<Run, Outcome> {
    * If true, `timeoutMs` counts the worker's CPU time, so that a busy machine causes no timeouts.
    */
   readonly countsCpuTime?: boolean;
-  /** the worker's script, which must call `serveOrders` */
+  /** the worker's script, which must call `serveWorkerRequests` */
   readonly worker: URL;
   /** show what the workers print, such as a policy's debugging output */
   readonly forwardsOutput?: boolean | undefined;
@@ -27,7 +27,7 @@ export interface PoolOptions<Run, Outcome> {
   readonly orderOf: (run: Run) => unknown;
   readonly onDone: (run: Run, outcome: Outcome) => void;
   /** called when a run fails; returns whether the pool should continue with the other runs */
-  readonly onFailure: (run: Run, error: PlainError) => boolean;
+  readonly onFailure: (run: Run, error: SerializedError) => boolean;
   readonly onWarning?: ((run: Run, text: string) => void) | undefined;
   /** `done` counts finished runs plus the completed fraction of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
@@ -60,7 +60,8 @@ interface Slot<Run> {
 /**
  * Performs runs in forked processes and resolves when all have ended. A worker that dies fails its
  * run only. Workers never outlive the call: they are killed when it ends, however it ends.
- * `onDone` may append to `runs`. Throws `interrupted` when the signal fires, and what `onDone` throws.
+ * `onDone` may append to `runs`. Throws `interrupted` when the signal fires, and what `onDone`
+ * throws.
  */
 export function runPool<Run, Outcome>(
   runs: readonly Run[],
@@ -157,7 +158,7 @@ class Pool<Run, Outcome> {
       if (forwardsOutput && !isHeapFull && !complaint.includes('Last few GCs'))
         process.stderr.write(text);
     });
-    child.on('message', (message) => this.#hear(slot, message as FromWorker<Outcome>));
+    child.on('message', (message) => this.#hear(slot, message as RunWorkerMessage<Outcome>));
     child.on('error', (error) => this.#lose(slot, child, crash(error.message)));
     child.on('exit', (code, signal) => {
       const how = signal ? `was ended by ${signal}` : `ended with exit status ${code}`;
@@ -166,7 +167,9 @@ class Pool<Run, Outcome> {
         this.#lose(
           slot,
           child,
-          isHeapFull ? plainError(heapFull()) : crash(`its worker process ${how}`, complaint, hint),
+          isHeapFull
+            ? serializeError(heapFullError())
+            : crash(`its worker process ${how}`, complaint, hint),
         );
       // Wait for the rest of the worker's stderr, which can arrive after `exit`. Limit the wait,
       // because a subprocess started by a policy may keep the pipe open.
@@ -175,7 +178,7 @@ class Pool<Run, Outcome> {
     return child;
   }
 
-  #hear(slot: Slot<Run>, message: FromWorker<Outcome>): void {
+  #hear(slot: Slot<Run>, message: RunWorkerMessage<Outcome>): void {
     if (this.#over || slot.run === undefined) return;
     if (message.kind === 'progress') {
       slot.share = message.total > 0 ? Math.min(1, message.done / message.total) : 0;
@@ -209,14 +212,14 @@ class Pool<Run, Outcome> {
     });
   }
 
-  #lose(slot: Slot<Run>, child: ChildProcess, error: PlainError): void {
+  #lose(slot: Slot<Run>, child: ChildProcess, error: SerializedError): void {
     if (slot.child !== child) return;
     slot.child = undefined;
     if (this.#over || slot.run === undefined) return;
     this.#fail(slot, error);
   }
 
-  #fail(slot: Slot<Run>, error: PlainError): void {
+  #fail(slot: Slot<Run>, error: SerializedError): void {
     const run = this.#finish(slot);
     const goOn = this.#options.onFailure(run, error);
     this.#report();
@@ -254,7 +257,7 @@ class Pool<Run, Outcome> {
   }
 }
 
-function crash(message: string, stack = '', hint = ''): PlainError {
+function crash(message: string, stack = '', hint = ''): SerializedError {
   return { code: '', message, hint, stack };
 }
 

@@ -1,19 +1,24 @@
 import { NbosError } from '../../core/errors.ts';
-import type { Names } from '../figures/drawing/series-styles.ts';
-import { type PlannedPoint, type PlannedRun, planMatrices, runsOf } from '../matrix/plan.ts';
-import { writeAssembled } from '../report/assemble.ts';
+import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
+import {
+  distinctRunsOf,
+  type PlannedPoint,
+  type PlannedRun,
+  planMatrices,
+} from '../matrix/plan.ts';
+import { writeExperimentResults } from '../report/assemble.ts';
 import { removeComparisonFiles } from '../report/comparison-index.ts';
-import { comparePolicies } from '../report/conclude.ts';
+import { analyzePolicyComparison } from '../report/default-analysis.ts';
 import { readReportIndex } from '../report/report-index.ts';
 import type { Study } from '../report/study.ts';
-import { checkMark, writeMark } from '../store/mark.ts';
+import { checkExperimentManifest, writeExperimentManifest } from '../store/manifest.ts';
 import type { ResultRow, RunOutcome } from '../store/result.ts';
 import { FolderStore, MemoryStore, type ResultStore } from '../store/store.ts';
-import { runHere } from './execute.ts';
+import { runInProcess } from './execute.ts';
 import { longestFirst } from './order.ts';
 import { MAX_TIMEOUT_MS, type PoolOptions, runPool, workerScript } from './pool.ts';
-import { type Shard, shareOf } from './shard.ts';
-import { causeOf, type PlainError, revivedError } from './worker-loop.ts';
+import { runsOfShard, type Shard } from './shard.ts';
+import { causeOf, deserializeError, type SerializedError } from './worker-loop.ts';
 
 /**
  * Options of `runExperiment`: where to store results, and which runs to do in how many processes.
@@ -38,7 +43,7 @@ export interface ExperimentOptions {
   /** timeout for each run in a worker process; default one hour */
   readonly timeoutMs?: number | undefined;
   /** display names of the policies in figures */
-  readonly names?: Names | undefined;
+  readonly names?: PolicyDisplayNames | undefined;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
   readonly onWarning?: ((run: PlannedRun, text: string) => void) | undefined;
@@ -85,17 +90,18 @@ export async function runExperiment(
   options: ExperimentOptions,
 ): Promise<ExperimentOutcome> {
   const points = await planMatrices(study.matrices);
-  const runs = runsOf(points);
+  const runs = distinctRunsOf(points);
   const { out, resume = false } = options;
   const mark = { name: study.name, runs: points.map((point) => point.run.key) };
-  const resumed = out !== undefined || resume ? checkMark(out ?? '', mark, resume) : [];
+  const resumed =
+    out !== undefined || resume ? checkExperimentManifest(out ?? '', mark, resume) : [];
   // Reading report.json throws if the file is damaged, foreign or from a newer release. Find that
   // out now, rather than after all runs have finished.
   if (out !== undefined) readReportIndex(out);
   const store = out === undefined ? new MemoryStore() : new FolderStore(out);
-  if (out !== undefined) writeMark(out, mark);
+  if (out !== undefined) writeExperimentManifest(out, mark);
   try {
-    const share = options.only ? chosen(runs, options.only) : shareOf(runs, options.shard);
+    const share = options.only ? chosen(runs, options.only) : runsOfShard(runs, options.shard);
     const lacking = share.filter((run) => !store.has(run.key));
     await perform(study, lacking, store, options);
     const missing = runs.filter((run) => !store.has(run.key)).length;
@@ -107,13 +113,13 @@ export async function runExperiment(
     };
     if (missing > 0) return { ...counts, files: [], rows: [], remarks: resumed };
     const rows = points.map((point) => rowOf(point, store));
-    const findings = await (study.conclude ?? comparePolicies)(rows);
+    const findings = await (study.conclude ?? analyzePolicyComparison)(rows);
     if (options.replace && store instanceof FolderStore) {
       store.keepOnly(new Set(runs.map(({ key }) => key)));
       removeComparisonFiles(out!);
     }
     const files =
-      out === undefined ? [] : writeAssembled(study, rows, findings, out, options.names);
+      out === undefined ? [] : writeExperimentResults(study, rows, findings, out, options.names);
     const remarks = [
       resumed,
       findings.lines ?? [],
@@ -139,7 +145,7 @@ async function perform(
   store: ResultStore,
   options: ExperimentOptions,
 ): Promise<void> {
-  const failures: { run: PlannedRun; error: PlainError }[] = [];
+  const failures: { run: PlannedRun; error: SerializedError }[] = [];
   const { jobs = 1 } = options;
   // A comparison behaves alike with and without workers: it has no timeout, and ends with the first
   // error.
@@ -160,14 +166,16 @@ async function perform(
     onWarning: options.onWarning,
   };
   try {
-    await (jobs === 0 ? runHere(runs, pool) : runPool(jobs > 1 ? longestFirst(runs) : runs, pool));
+    await (jobs === 0
+      ? runInProcess(runs, pool)
+      : runPool(jobs > 1 ? longestFirst(runs) : runs, pool));
   } catch (error) {
     const isKept = (error as NbosError).code === 'interrupted' && options.out !== undefined;
     throw isKept ? interrupted() : error;
   }
   const first = failures[0];
   if (first === undefined) return;
-  if (isComparison && first.error.code !== '') throw revivedError(first.error);
+  if (isComparison && first.error.code !== '') throw deserializeError(first.error);
   const more = failures.length > 1 ? ` (and ${failures.length - 1} more runs failed)` : '';
   const only = isComparison ? '' : ` --out ${options.out} --only ${first.run.key}`;
   throw new NbosError(
@@ -182,7 +190,7 @@ function interrupted(): NbosError {
   return new NbosError('interrupted', 'finished runs are kept', 'Run the same command to resume.');
 }
 
-function failureText(run: PlannedRun, { code, message, hint, stack }: PlainError): string {
+function failureText(run: PlannedRun, { code, message, hint, stack }: SerializedError): string {
   const trace = stack === '' ? '' : `\n${stack}`;
   const what = code === '' || code === 'experiment-failed' ? message : `${code}: ${message}`;
   return `${run.title}: ${what}${hint === '' ? '' : `. ${hint}`}${trace}`;

@@ -27,7 +27,7 @@ export function shardOf(text: string | undefined, environment: Environment): Sha
 }
 
 /** Selects the runs of one shard: shard i of n gets every n-th run, starting with the i-th. */
-export function shareOf<T>(runs: readonly T[], shard: Shard | undefined): T[] {
+export function runsOfShard<T>(runs: readonly T[], shard: Shard | undefined): T[] {
   if (shard === undefined) return [...runs];
   return runs.filter((_, i) => i % shard.count === shard.index - 1);
 }

@@ -1,12 +1,12 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { adoptPolicy, configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { buildRunConfig, resolvePolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
 import {
   type RunResult,
   type SimulateOptions,
-  simulate as simulateRun,
+  simulateToFolder as simulateRun,
 } from '../../sim/simulate.ts';
-import { refuseUnknownKeys, scriptConfig } from '../../traces/files/script-input.ts';
+import { parseScriptConfig, refuseUnknownKeys } from '../../traces/files/script-input.ts';
 
 /** Options of `simulate`: the trace, the scheduling policy, and any options to override. */
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
@@ -26,12 +26,14 @@ const KEYS =
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
   refuseUnknownKeys('simulate()', request, KEYS.split(' '));
   const { policy: given, config, ...rest } = request;
-  const chosen = scriptConfig('simulate()', config);
+  const chosen = parseScriptConfig('simulate()', config);
   const policy =
-    typeof given === 'string' ? (await resolvePolicy(given, chosen)).policy : adoptPolicy(given);
+    typeof given === 'string'
+      ? (await resolvePolicy(given, chosen)).policy
+      : validateAndGuardPolicy(given);
   return simulateRun({
     ...rest,
     policy,
-    config: configFor(policy, chosen),
+    config: buildRunConfig(policy, chosen),
   });
 }

@@ -1,22 +1,22 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { lackOfMemory } from './memory.ts';
+import { toOutOfMemoryError } from './memory.ts';
 
 /** Callbacks through which a run reports progress and warnings. */
-export interface RunNews {
+export interface RunCallbacks {
   readonly onProgress: (done: number, total: number) => void;
   readonly onWarning: (text: string) => void;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** A message from a worker process to its parent about the run in progress. */
-export type FromWorker<Outcome> =
+export type RunWorkerMessage<Outcome> =
   | { readonly kind: 'progress'; readonly done: number; readonly total: number }
   | { readonly kind: 'warning'; readonly text: string }
   | { readonly kind: 'done'; readonly outcome: Outcome }
-  | { readonly kind: 'failed'; readonly error: PlainError };
+  | { readonly kind: 'failed'; readonly error: SerializedError };
 
 /** An error as plain data, so that a worker process can send it to its parent. */
-export interface PlainError {
+export interface SerializedError {
   readonly code: ErrorCode | '';
   readonly message: string;
   readonly hint: string;
@@ -32,8 +32,8 @@ const PROGRESS_MS = 200;
  * A worker process's main loop: calls `perform` for each message from the parent process, and sends
  * back progress and the result. Exits when the parent disconnects.
  */
-export function serveOrders<Order, Outcome>(
-  perform: (order: Order, news: RunNews) => Promise<Outcome>,
+export function serveWorkerRequests<Order, Outcome>(
+  perform: (order: Order, news: RunCallbacks) => Promise<Outcome>,
 ): void {
   // Ignore Ctrl-C: the parent stops its workers, and exiting here would look like a crash.
   process.on('SIGINT', () => undefined);
@@ -52,30 +52,30 @@ export function serveOrders<Order, Outcome>(
       });
       send({ kind: 'done', outcome });
     } catch (error) {
-      send({ kind: 'failed', error: plainError(error) });
+      send({ kind: 'failed', error: serializeError(error) });
     }
   });
 }
 
-function send(message: FromWorker<unknown>): void {
+function send(message: RunWorkerMessage<unknown>): void {
   // Ignore send errors: if the parent has exited, the `disconnect` handler ends this process.
   process.send?.(message, undefined, {}, () => undefined);
 }
 
 /** Rebuilds the cause of a worker's error, as options for the constructor of an error. */
-export function causeOf({ cause }: PlainError): ErrorOptions {
+export function causeOf({ cause }: SerializedError): ErrorOptions {
   return cause === undefined ? {} : { cause: Object.assign(new Error(), cause) };
 }
 
 /** Rebuilds a worker's error, as it would have been thrown in this process. */
-export function revivedError(error: PlainError): NbosError {
+export function deserializeError(error: SerializedError): NbosError {
   const { code, message, hint, stack } = error;
   const text = stack === '' ? message : `${message}\n${stack}`;
   return new NbosError(code || 'experiment-failed', text, hint, causeOf(error));
 }
 
-export function plainError(thrown: unknown): PlainError {
-  const error = lackOfMemory(thrown) ?? thrown;
+export function serializeError(thrown: unknown): SerializedError {
+  const error = toOutOfMemoryError(thrown) ?? thrown;
   if (error instanceof NbosError) {
     const isBug = error.code === 'invariant-violated';
     const stack = isBug ? (error.stack ?? '') : '';

@@ -1,4 +1,4 @@
 import { performRun } from './execute.ts';
-import { serveOrders } from './worker-loop.ts';
+import { serveWorkerRequests } from './worker-loop.ts';
 
-serveOrders(performRun);
+serveWorkerRequests(performRun);

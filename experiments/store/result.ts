@@ -1,10 +1,10 @@
 import type { Config } from '../../core/config/options.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { describe, type MatrixPoint } from '../matrix/matrix.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { formatOptionSet, type MatrixPoint } from '../matrix/matrix.ts';
 
 /** What one simulation of an experiment returns: its summary metrics, warnings and timings. */
 export interface RunOutcome {
-  readonly summary: Summary;
+  readonly summary: RunSummary;
   /** warnings from importing the trace, and about cells dropped or shrunk to fit the hosts */
   readonly notes: readonly string[];
   /** the code of each of `notes`, and its share of the GPU-hours; absent up to release 0.8.0 */
@@ -34,13 +34,13 @@ export const PARAMETER_COLUMNS = [
   'resample',
 ] as const;
 
-export function parametersOf(point: MatrixPoint): (string | number)[] {
+export function parameterValuesOf(point: MatrixPoint): (string | number)[] {
   return [
     point.matrix,
     point.trace.label,
     point.policy.label,
     point.cluster.label,
-    point.options.label || describe(point.options.config),
+    point.options.label || formatOptionSet(point.options.config),
     point.seed,
     point.resample ? 1 : 0,
   ];

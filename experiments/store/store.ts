@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { makeFolder, unwritable, writeWholeFile } from '../../traces/files/output.ts';
+import { makeFolder, unwritableError, writeWholeFile } from '../../traces/files/output.ts';
 import { readVersioned } from '../../traces/files/versioned.ts';
 import { removeRun } from '../../traces/runs/run-folder.ts';
 import type { RunOutcome } from './result.ts';
@@ -58,7 +58,7 @@ export class MemoryStore implements ResultStore {
   }
 }
 
-export const RESULT = 'result.json';
+export const RESULT_FILE = 'result.json';
 /** Format of result.json. Files of version 1 lack the fields `format` and `warnings`. */
 export const RESULT_FORMAT = { format: 'nbos-result', version: 2 } as const;
 let stores = 0;
@@ -89,7 +89,7 @@ export class FolderStore implements ResultStore {
   }
 
   has(key: string): boolean {
-    return existsSync(join(this.#runs, key, RESULT));
+    return existsSync(join(this.#runs, key, RESULT_FILE));
   }
 
   temporary(key: string): string {
@@ -107,11 +107,14 @@ export class FolderStore implements ResultStore {
     const to = this.folder(result.key);
     try {
       mkdirSync(from, { recursive: true });
-      writeWholeFile(join(from, RESULT), `${JSON.stringify({ ...RESULT_FORMAT, ...result })}\n`);
+      writeWholeFile(
+        join(from, RESULT_FILE),
+        `${JSON.stringify({ ...RESULT_FORMAT, ...result })}\n`,
+      );
       if (existsSync(to) && !this.has(result.key)) moveFiles(from, to);
       else renameSync(from, to);
     } catch (error) {
-      if (!this.has(result.key)) throw unwritable(to, error);
+      if (!this.has(result.key)) throw unwritableError(to, error);
       rmSync(from, { recursive: true, force: true });
     }
   }
@@ -121,7 +124,7 @@ export class FolderStore implements ResultStore {
    * @throws NbosError run-incomplete, file-corrupt, format-version
    */
   read(key: string): StoredResult {
-    const path = join(this.#runs, key, RESULT);
+    const path = join(this.#runs, key, RESULT_FILE);
     if (!existsSync(path))
       throw new NbosError('run-incomplete', `${path}: there is no such result`, 'Run it first.');
     const stored = readVersioned(path, RESULT_FORMAT, {
@@ -135,7 +138,7 @@ export class FolderStore implements ResultStore {
   keepOnly(keys: ReadonlySet<string>): void {
     for (const key of readdirSync(this.#runs)) {
       if (keys.has(key) || !this.has(key)) continue;
-      rmSync(join(this.folder(key), RESULT));
+      rmSync(join(this.folder(key), RESULT_FILE));
       removeRun(this.folder(key));
     }
   }
@@ -150,7 +153,7 @@ export class FolderStore implements ResultStore {
  * user. result.json moves last, because it marks the run as complete.
  */
 function moveFiles(from: string, to: string): void {
-  for (const name of [...readdirSync(from).filter((each) => each !== RESULT), RESULT])
+  for (const name of [...readdirSync(from).filter((each) => each !== RESULT_FILE), RESULT_FILE])
     renameSync(join(from, name), join(to, name));
 }
 

@@ -1,13 +1,21 @@
 import type { Logger } from 'pino';
 import type { KeyPair } from '../keys/keys.ts';
-import type { Gatekeeper } from '../keys/zap.ts';
+import type { KeyAuthorizer } from '../keys/zap-authentication.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
+import type { InProcessTransport } from '../wire/in-process-transport.ts';
 import type { DeferredEndpoint } from '../wire/link-server.ts';
 import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.ts';
-import type { Nearby } from '../wire/nearby.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/kernel-devices.ts';
+import type {
+  HostBlobStore,
+  LogStore,
+  NotifyGateway,
+  OutputBackpressure,
+  Peers,
+  ReplicaHandle,
+} from './interfaces.ts';
 import type {
   KernelEvents,
   KernelRuntime,
@@ -15,23 +23,22 @@ import type {
   RuntimeOptions,
 } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
-import type { GatewayPlace } from './links/gateway-link.ts';
+import type { GatewayEndpoint } from './links/gateway-link.ts';
 import type { LogReader } from './links/log-reader.ts';
 import type { MemoryBudget } from './memory/budget.ts';
-import type { Blobs, LogStore, Notify, Peers, Replica, Room } from './ports.ts';
-import type { Saver } from './saving/saver.ts';
-import type { Setup } from './setup/setup.ts';
-import type { Preloader } from './undo/preloader.ts';
+import type { HostSaver } from './saving/host-saver.ts';
+import type { HostSetupService } from './setup/setup.ts';
+import type { ImportPreloader } from './undo/preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
-export interface HostsKnown {
+export interface ClusterHostsInfo {
   readonly hosts: readonly HostAddress[];
   readonly revoked: readonly string[];
   readonly options?: HostOptions | undefined;
 }
 
 /** The resources that a host offers to kernels. */
-export interface Capacity {
+export interface OfferedResources {
   gpus: number;
   hasSimulatedGpus?: boolean;
   gpuModels?: readonly string[];
@@ -42,7 +49,7 @@ export interface Capacity {
 }
 
 /** Where an agent listens for peers, and the address that it advertises to them. */
-export interface Reach {
+export interface PeerListenAddress {
   listen: string;
   /** Port to listen on. 0 reuses the agent's previous port if it is free, or else picks any. */
   port: number;
@@ -53,7 +60,7 @@ export interface Reach {
   deferred?: DeferredEndpoint;
 }
 
-export const LOOPBACK: Reach = {
+export const LOOPBACK_PEER_ADDRESS: PeerListenAddress = {
   listen: '127.0.0.1',
   port: 0,
   advertise: '127.0.0.1',
@@ -65,9 +72,9 @@ export interface ReplicaParts {
   kernel: string;
   store: LogStore;
   peers: Peers;
-  blobs: Blobs;
-  notify: Notify;
-  room: Room;
+  blobs: HostBlobStore;
+  notify: NotifyGateway;
+  room: OutputBackpressure;
   log: Logger;
   niced: boolean;
   /**
@@ -82,8 +89,8 @@ export interface ReplicaParts {
   /**
    * Starts processes in advance for an undo or a fork. If undefined, none are started in advance.
    */
-  preloader?: Preloader;
-  saver: Saver | undefined;
+  preloader?: ImportPreloader;
+  saver: HostSaver | undefined;
   /**
    * Creates the runtime of a kernel process without starting it. A replica's first runtime
    * (`first`) may use a prewarmed process.
@@ -93,18 +100,18 @@ export interface ReplicaParts {
     niced: boolean,
     first: boolean,
     events: KernelEvents,
-    role?: RuntimeRole,
+    role?: SpecialRuntimeOptions,
   ): KernelRuntime;
 }
 
 /** Options for a runtime that is not an ordinary, newly started process of a kernel. */
-export interface RuntimeRole extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
+export interface SpecialRuntimeOptions extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
   /** A runtime that was started in advance, and whose process the new runtime takes over. */
   readonly inherited?: KernelRuntime | undefined;
 }
 
 /** Parameters for creating a replica that has no log on this host yet. */
-export interface FreshReplica {
+export interface NewReplicaOptions {
   meta: KernelMeta;
   member: number;
   members: readonly MemberAddress[];
@@ -115,17 +122,17 @@ export interface FreshReplica {
  * Creates and starts a replica; without `fresh`, from its log on this host. Resolves once the Raft
  * member exists. The process starts in the background.
  */
-export type OpenReplica = (
+export type ReplicaOpener = (
   parts: ReplicaParts,
-  fresh: FreshReplica | undefined,
-) => Promise<Replica>;
+  fresh: NewReplicaOptions | undefined,
+) => Promise<ReplicaHandle>;
 
 /** Settings and dependencies that `startAgent` needs to run one host. */
 export interface AgentOptions {
   /** id of this host */
   host: string;
   /** for a host of plain processes that may differ from the site's other machines */
-  setup?: Setup | undefined;
+  setup?: HostSetupService | undefined;
   /** This host's data directory, DATA/hosts/ID, which holds its Raft logs, blobs and outputs. */
   folder: string;
   /**
@@ -133,25 +140,25 @@ export interface AgentOptions {
    * short enough for Unix sockets.
    */
   runtimeDir: string;
-  gateway: GatewayPlace;
+  gateway: GatewayEndpoint;
   keys: KeyPair;
   /**
    * NotebookOS servers, such as the gateway or other agents, that run in this same Node process.
    */
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   /** Decides by public key which other agents may connect to this one. */
-  allowed: Gatekeeper;
+  allowed: KeyAuthorizer;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** Where the agent listens for other agents. Defaults to the loopback interface. */
-  reach?: Reach | undefined;
+  reach?: PeerListenAddress | undefined;
   /** Receives the list of hosts: first the copy on disk, then each update from the gateway. */
-  onHosts?: ((known: HostsKnown, from: 'memory' | 'gateway') => void) | undefined;
+  onHosts?: ((known: ClusterHostsInfo, from: 'memory' | 'gateway') => void) | undefined;
   /** Called when the gateway refuses this host's connection. The agent keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
   /** Called on each heartbeat once no gateway has been heard from for `withoutGatewayMs`. */
   onAbandoned?: () => void;
-  capacity: Capacity;
+  capacity: OfferedResources;
   /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
   gpuAccess?: GpuAccess | undefined;
   runtimes: RuntimeFactory;
@@ -160,7 +167,7 @@ export interface AgentOptions {
    * starting each kernel process. Otherwise processes get an empty grant.
    */
   asksGrants?: boolean;
-  openReplica: OpenReplica;
+  openReplica: ReplicaOpener;
   /** The store in which kernel state survives the loss of its hosts, if there is one. */
   store?: KernelStore | undefined;
   /**

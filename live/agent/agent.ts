@@ -1,41 +1,46 @@
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { inBackground } from '../async/background.ts';
-import { Periodic } from '../async/periodic.ts';
+import { runInBackground } from '../async/background.ts';
+import { PeriodicTimer } from '../async/periodic.ts';
 import { DiskReserve } from '../files/disk-reserve.ts';
 import { keyProof } from '../keys/key-proof.ts';
 import type { LogEntry } from '../log/entries.ts';
-import { bracketed } from '../wire/addresses.ts';
-import type { Head } from '../wire/codec.ts';
-import { iterationBegins } from '../wire/loop-iterations.ts';
+import { bracketIpv6 } from '../wire/addresses.ts';
+import type { WireMessageHead } from '../wire/codec.ts';
+import { startIterationTimer } from '../wire/loop-iterations.ts';
 import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
-import { type Agent, type AgentOptions, type HostsKnown, LOOPBACK } from './agent-options.ts';
+import {
+  type Agent,
+  type AgentOptions,
+  type ClusterHostsInfo,
+  LOOPBACK_PEER_ADDRESS,
+} from './agent-options.ts';
 import { PeerBlobs } from './blobs/blobs.ts';
-import { Dispatcher } from './dispatcher.ts';
+import { GatewayMessageDispatcher } from './dispatcher.ts';
+import { waitUntilDrained } from './drain-wait.ts';
 import { DeviceGuard } from './gpu/device-guard.ts';
 import { GpuHealth } from './gpu/gpu-health.ts';
 import { machineSize } from './gpu/memory-limit.ts';
-import { AskedGrants } from './grants/asked-grants.ts';
-import { handedOver } from './hand-over.ts';
-import { recallHost, rememberHost } from './host-files.ts';
+import { GrantClient } from './grants/grant-client.ts';
+import { AgentHealthMonitor } from './health-monitor.ts';
+import { readAgentState, writeAgentState } from './host-files.ts';
+import type { ForwardedEntriesReply, ReplicaHandle } from './interfaces.ts';
 import { removeTree } from './kernel/remove-tree.ts';
 import { AGENT_LIMITS, type AgentLimits } from './limits.ts';
 import { LinkFaults } from './links/faults.ts';
-import { Following } from './links/following.ts';
 import { GatewayLink } from './links/gateway-link.ts';
+import { GatewayVoter } from './links/gateway-voter.ts';
 import { PeerLinks, type PeerOptions } from './links/peers.ts';
-import { withinSize } from './links/report-size.ts';
-import { Processes } from './pool.ts';
-import type { ForwardAnswer, Replica } from './ports.ts';
-import { LevelStore } from './raft/log-store.ts';
+import { truncateReports } from './links/report-size.ts';
+import { PrewarmedProcessPool } from './prewarm-pool.ts';
+import { LevelDbLogStore } from './raft/log-store.ts';
+import { DiskFullRestarter } from './replica/disk-full-restarter.ts';
 import { Replicas } from './replica/replicas.ts';
-import { Restarts } from './replica/restarts.ts';
-import { Saver } from './saving/saver.ts';
+import { HostSaver } from './saving/host-saver.ts';
 import { Ticker } from './ticker.ts';
-import { HostTrials } from './trial/trials.ts';
-import { DiskRoom } from './undo/disk-room.ts';
-import { Vitals } from './vitals.ts';
+import { GpuFeatureTrials } from './trial/trials.ts';
+import { UndoStatePruner } from './undo/undo-state-pruner.ts';
 
 /** Disk space held for the logs. One compaction of LevelDB can need half of it. */
 const LOG_RESERVE_BYTES = 64 * 2 ** 20;
@@ -54,10 +59,12 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   await mkdir(root, { recursive: true, mode: 0o700 });
   const reserve = new DiskReserve(folder, LOG_RESERVE_BYTES);
   const waitsForRoom = (kernel: string): boolean => running.waitsForRoom(kernel);
-  const store = await LevelStore.open(join(folder, 'log'), log, waitsForRoom).catch((error) => {
-    reserve.close();
-    throw error;
-  });
+  const store = await LevelDbLogStore.open(join(folder, 'log'), log, waitsForRoom).catch(
+    (error) => {
+      reserve.close();
+      throw error;
+    },
+  );
   const running = new RunningAgent(options, limits, store, reserve);
   try {
     const ended = await runtimes.endLeftovers(root);
@@ -83,28 +90,28 @@ class RunningAgent implements Agent {
   readonly host: string;
   readonly #options: AgentOptions;
   readonly #limits: AgentLimits;
-  readonly #store: LevelStore;
+  readonly #store: LevelDbLogStore;
   readonly #reserve: DiskReserve;
   readonly #faults: LinkFaults;
   #peers: PeerLinks | undefined;
   #blobs: PeerBlobs | undefined;
-  #processes: Processes | undefined;
-  #grants: AskedGrants | undefined;
+  #processes: PrewarmedProcessPool | undefined;
+  #grants: GrantClient | undefined;
   #replicas: Replicas | undefined;
-  #saver: Saver | undefined;
+  #saver: HostSaver | undefined;
   #link: GatewayLink | undefined;
-  #dispatcher: Dispatcher | undefined;
+  #dispatcher: GatewayMessageDispatcher | undefined;
   #ticker: Ticker | undefined;
-  #heartbeats: Periodic | undefined;
-  #known: HostsKnown = { hosts: [], revoked: [] };
+  #heartbeats: PeriodicTimer | undefined;
+  #known: ClusterHostsInfo = { hosts: [], revoked: [] };
   readonly #silent = new Set<string>();
   readonly #remembering = pLimit(1);
   #closed = false;
   #isLeaving = false;
   #isFullByFault = false;
-  #restarts: Restarts | undefined;
-  #diskRoom: DiskRoom | undefined;
-  #vitals: Vitals | undefined;
+  #restarts: DiskFullRestarter | undefined;
+  #diskRoom: UndoStatePruner | undefined;
+  #vitals: AgentHealthMonitor | undefined;
   #guard: DeviceGuard | undefined;
   #gpuHealth: GpuHealth | undefined;
   /**
@@ -113,7 +120,12 @@ class RunningAgent implements Agent {
    */
   #watchesFrom = 0;
 
-  constructor(options: AgentOptions, limits: AgentLimits, store: LevelStore, reserve: DiskReserve) {
+  constructor(
+    options: AgentOptions,
+    limits: AgentLimits,
+    store: LevelDbLogStore,
+    reserve: DiskReserve,
+  ) {
     this.#reserve = reserve;
     this.host = options.host;
     this.#options = options;
@@ -127,11 +139,11 @@ class RunningAgent implements Agent {
   async start(root: string): Promise<void> {
     const options = this.#options;
     const { folder, host, log, runtimes } = options;
-    const memory = await recallHost(folder);
+    const memory = await readAgentState(folder);
     const peers = await this.#listen(memory.peer);
     this.#peers = peers;
     const { saveAfterMs, savesAtOnce, storeCheckMs, orphanMs } = this.#limits;
-    const diskRoom = new DiskRoom(folder, (work) => this.#replicas?.each(work), log);
+    const diskRoom = new UndoStatePruner(folder, (work) => this.#replicas?.each(work), log);
     this.#diskRoom = diskRoom;
     const blobs = new PeerBlobs(
       host,
@@ -146,14 +158,14 @@ class RunningAgent implements Agent {
     const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce, checkMs: storeCheckMs };
     const onFull = (kernel: string, bytes: number): void => diskRoom.inStore(kernel, bytes);
     const saver =
-      options.store && new Saver({ store: options.store, blobs, log, now, limits, onFull });
+      options.store && new HostSaver({ store: options.store, blobs, log, now, limits, onFull });
     this.#saver = saver;
     const notify = (...said: Parameters<GatewayLink['notify']>): void => {
       this.#ticker?.wake();
       this.#link?.notify(...said);
     };
-    if (options.asksGrants) this.#grants = new AskedGrants(notify, options.setup);
-    const processes = new Processes(runtimes, root, orphanMs, notify, log, this.#grants);
+    if (options.asksGrants) this.#grants = new GrantClient(notify, options.setup);
+    const processes = new PrewarmedProcessPool(runtimes, root, orphanMs, notify, log, this.#grants);
     this.#processes = processes;
     const guard = new DeviceGuard(
       options.capacity.gpus,
@@ -178,17 +190,17 @@ class RunningAgent implements Agent {
       room: () => this.#link?.window.room(),
     });
     this.#replicas = replicas;
-    this.#restarts = new Restarts(replicas, folder, log, now, this.#limits);
+    this.#restarts = new DiskFullRestarter(replicas, folder, log, now, this.#limits);
     this.#known = { hosts: memory.hosts, revoked: memory.revoked ?? [], options: memory.options };
     peers.setHosts(memory.hosts);
     this.#options.onHosts?.(this.#known, 'memory');
-    await rememberHost(folder, { v: 1, peer: peers.endpoint, ...this.#known });
+    await writeAgentState(folder, { v: 1, peer: peers.endpoint, ...this.#known });
     await replicas.recover();
     await this.#removeStrayBlobs(blobs, replicas);
-    this.#greet(replicas, processes, await Following.open(folder));
+    this.#greet(replicas, processes, await GatewayVoter.open(folder));
     for (const [kernel, { code, message }] of replicas.unusable())
       notify({ t: 'replica-failed', kernel, member: 0, code, message });
-    this.#vitals = new Vitals({
+    this.#vitals = new AgentHealthMonitor({
       folder,
       log,
       ...this.#limits,
@@ -207,13 +219,13 @@ class RunningAgent implements Agent {
       isBusy: () => replicas.isBusy || guard.isBusy || saver?.isBusy === true,
     });
     this.#ticker.wake();
-    this.#heartbeats = new Periodic(this.#limits.hostBeatMs, () => this.#heartbeat());
+    this.#heartbeats = new PeriodicTimer(this.#limits.hostBeatMs, () => this.#heartbeat());
   }
 
-  #trials(processes: Processes, blobs: PeerBlobs): HostTrials | undefined {
+  #trials(processes: PrewarmedProcessPool, blobs: PeerBlobs): GpuFeatureTrials | undefined {
     const { gpuAccess: access, folder, log } = this.#options;
     if (access?.models === undefined) return undefined;
-    return new HostTrials({
+    return new GpuFeatureTrials({
       access,
       models: access.models,
       folder,
@@ -225,9 +237,9 @@ class RunningAgent implements Agent {
   }
 
   get peer(): string {
-    const { advertise, advertisePort } = this.#options.reach ?? LOOPBACK;
+    const { advertise, advertisePort } = this.#options.reach ?? LOOPBACK_PEER_ADDRESS;
     const port = advertisePort || portOf(this.#peers?.endpoint ?? '');
-    return `tcp://${bracketed(advertise)}:${port}`;
+    return `tcp://${bracketIpv6(advertise)}:${port}`;
   }
 
   waitsForRoom(kernel: string): boolean {
@@ -239,7 +251,7 @@ class RunningAgent implements Agent {
     if (this.#closed || this.#replicas === undefined || handOverMs === 0) return;
     this.#isLeaving = true;
     const isMoving = (): boolean => this.#dispatcher?.isMovedFrom ?? false;
-    await handedOver(this.#replicas, handOverMs, handOverQuietMs, isMoving);
+    await waitUntilDrained(this.#replicas, handOverMs, handOverQuietMs, isMoving);
   }
 
   async close(): Promise<void> {
@@ -285,8 +297,8 @@ class RunningAgent implements Agent {
    * Listens for other agents, on the endpoint that they already know (`known`) if it is still free.
    */
   async #listen(known: string): Promise<PeerLinks> {
-    const { host, keys, allowed, log, nearby, reach = LOOPBACK } = this.#options;
-    const on = `tcp://${bracketed(reach.listen)}:`;
+    const { host, keys, allowed, log, nearby, reach = LOOPBACK_PEER_ADDRESS } = this.#options;
+    const on = `tcp://${bracketIpv6(reach.listen)}:`;
     const isKnown = reach.port === 0 && known.startsWith(on);
     const options: PeerOptions = {
       host,
@@ -318,20 +330,20 @@ class RunningAgent implements Agent {
    * Finds the replica that a peer's message is for. Also wakes the ticker, because the message may
    * start work that depends on frequent ticks.
    */
-  #addressed(kernel: string): Replica | undefined {
+  #addressed(kernel: string): ReplicaHandle | undefined {
     this.#ticker?.wake();
     return this.#replicas?.find(kernel);
   }
 
-  async #proposeFor(kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  async #proposeFor(kernel: string, entries: readonly LogEntry[]): Promise<ForwardedEntriesReply> {
     const replica = this.#addressed(kernel);
     return replica?.proposeHere(entries) ?? { ok: false, code: 'unknown-kernel', leader: '' };
   }
 
-  #greet(replicas: Replicas, processes: Processes, following: Following): void {
+  #greet(replicas: Replicas, processes: PrewarmedProcessPool, following: GatewayVoter): void {
     const { gateway, keys, log, nearby, workspace } = this.#options;
     const { heldNotices, heldBytes, outputWindowBytes } = this.#limits;
-    const dispatcher = new Dispatcher({
+    const dispatcher = new GatewayMessageDispatcher({
       workspace,
       reportBytes: this.#limits.reportBytes,
       replicas,
@@ -367,14 +379,14 @@ class RunningAgent implements Agent {
       faults: this.#faults,
       hello: () => this.#hello(replicas, processes),
       onRefused: this.#options.onRefused,
-      onMessage: (head: Head, frames) => {
+      onMessage: (head: WireMessageHead, frames) => {
         if (head.t !== 'gateway-beat') this.#ticker?.wake();
         dispatcher.take(head, frames);
       },
     });
   }
 
-  #hello(replicas: Replicas, processes: Processes): AgentHello {
+  #hello(replicas: Replicas, processes: PrewarmedProcessPool): AgentHello {
     const { host, keys, capacity, gateway, workspace, storeUrl } = this.#options;
     return {
       t: 'hello',
@@ -399,7 +411,7 @@ class RunningAgent implements Agent {
       machine: machineSize(this.#options.runtimes.hasContainers === true),
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),
-      kernels: withinSize(replicas.reports(), this.#limits.reportBytes),
+      kernels: truncateReports(replicas.reports(), this.#limits.reportBytes),
       unreadLogs: replicas.unreadLogs(),
       pooled: processes.names(),
     };
@@ -410,7 +422,7 @@ class RunningAgent implements Agent {
     return gpuAccess?.enforced === 'none' ? { unguardedGpus: gpuAccess.reason } : {};
   }
 
-  #learnHosts(known: HostsKnown): void {
+  #learnHosts(known: ClusterHostsInfo): void {
     const { folder, log } = this.#options;
     const changed = JSON.stringify(known) !== JSON.stringify(this.#known);
     this.#known = known;
@@ -420,13 +432,13 @@ class RunningAgent implements Agent {
     this.#peers?.setHosts(known.hosts);
     if (!changed) return;
     const remembered = this.#remembering(() =>
-      rememberHost(folder, { v: 1, peer: this.#peers?.endpoint ?? '', ...known }),
+      writeAgentState(folder, { v: 1, peer: this.#peers?.endpoint ?? '', ...known }),
     );
-    inBackground(log, 'the other hosts could not be remembered', remembered);
+    runInBackground(log, 'the other hosts could not be remembered', remembered);
   }
 
   #tick(lateMs: number): void {
-    iterationBegins();
+    startIterationTimer();
     this.#vitals?.tick(lateMs);
     this.#replicas?.each((replica) => replica.tick());
     this.#saver?.tick();

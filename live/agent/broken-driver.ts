@@ -3,11 +3,16 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { NbosError } from '../../core/errors.ts';
-import { writeWhole } from '../files/write-whole.ts';
-import type { GpuCreation, GpuUser } from './gpu/access.ts';
-import { findGpus, type Gpu, type GpuInventory, type GpuSelection } from './gpu/discovery.ts';
-import { type AccessSetting, HostGpuAccess } from './gpu/host-access.ts';
-import type { NvidiaPlaces } from './gpu/nvidia.ts';
+import { writeFileAtomically } from '../files/atomic-write.ts';
+import type { ContainerGpuSetup, GpuConsumer } from './gpu/access.ts';
+import {
+  type DiscoveredGpu,
+  findGpus,
+  type GpuInventory,
+  type GpuSelection,
+} from './gpu/discovery.ts';
+import { HostGpuAccess, type HostGpuAccessOptions } from './gpu/host-access.ts';
+import type { NvidiaPaths } from './gpu/nvidia.ts';
 
 /**
  * Starts a host whose NVIDIA driver does not answer, as between a driver update and the reboot. The
@@ -22,11 +27,11 @@ const LAST_GPUS = 'last-gpus.json';
  * The host's GPUs. With a `failure`, the driver did not answer, and these are the last known ones.
  * @throws NbosError gpu-device-invalid; gpu-unusable if no GPUs are known
  */
-export async function findOrRecallGpus(
+export async function findGpusOrLastKnown(
   selection: GpuSelection,
   folder: string,
   log: Logger,
-  places?: NvidiaPlaces,
+  places?: NvidiaPaths,
 ): Promise<{ inventory: GpuInventory; failure?: string }> {
   try {
     const inventory = await findGpus(selection, places);
@@ -43,16 +48,16 @@ export async function findOrRecallGpus(
   }
 }
 
-async function remember(folder: string, gpus: readonly Gpu[]): Promise<void> {
+async function remember(folder: string, gpus: readonly DiscoveredGpu[]): Promise<void> {
   await mkdir(folder, { recursive: true, mode: 0o700 });
-  await writeWhole(join(folder, LAST_GPUS), JSON.stringify(gpus));
+  await writeFileAtomically(join(folder, LAST_GPUS), JSON.stringify(gpus));
 }
 
-async function recall(folder: string, { devices }: GpuSelection): Promise<Gpu[]> {
+async function recall(folder: string, { devices }: GpuSelection): Promise<DiscoveredGpu[]> {
   const stored = await readFile(join(folder, LAST_GPUS), 'utf8')
     .then(JSON.parse)
     .catch(() => []);
-  const known: Gpu[] = Array.isArray(stored) ? stored : [];
+  const known: DiscoveredGpu[] = Array.isArray(stored) ? stored : [];
   if (devices.length === 0 || devices.includes('nvidia')) return known;
   // Versions up to 0.4.0 kept only the UUIDs.
   const unknown = { name: 'unknown', index: 0, memoryMb: 0, node: undefined };
@@ -63,12 +68,12 @@ async function recall(folder: string, { devices }: GpuSelection): Promise<Gpu[]>
 }
 
 /** Keeps the last known GPUs out of use until the driver lists exactly the same GPUs again. */
-export class RecalledGpuAccess extends HostGpuAccess {
-  readonly #gpus: readonly Gpu[];
-  readonly #places: NvidiaPlaces | undefined;
+export class BrokenDriverGpuAccess extends HostGpuAccess {
+  readonly #gpus: readonly DiscoveredGpu[];
+  readonly #places: NvidiaPaths | undefined;
   #isBack = false;
 
-  constructor(inventory: GpuInventory, log: Logger, setting: AccessSetting) {
+  constructor(inventory: GpuInventory, log: Logger, setting: HostGpuAccessOptions) {
     super(inventory, log, setting);
     this.#gpus = inventory.gpus;
     this.#places = setting.nvidia;
@@ -83,7 +88,7 @@ export class RecalledGpuAccess extends HostGpuAccess {
     return super.check(...args);
   }
 
-  override async usedBy(kernels: readonly GpuUser[]): ReturnType<HostGpuAccess['usedBy']> {
+  override async usedBy(kernels: readonly GpuConsumer[]): ReturnType<HostGpuAccess['usedBy']> {
     return this.#isBack ? super.usedBy(kernels) : kernels.map(() => []);
   }
 
@@ -91,12 +96,17 @@ export class RecalledGpuAccess extends HostGpuAccess {
    * Creates containers without GPUs, because a request for GPUs fails while the driver is broken.
    * GPUs cannot be added to a container later.
    */
-  override creation(): GpuCreation {
+  override creation(): ContainerGpuSetup {
     return { devices: [], deviceRequests: [], env: { CUDA_VISIBLE_DEVICES: '' } };
   }
 
   async #whyUnusable(): Promise<string> {
-    const identity = ({ uuid, index, memoryMb, node }: Gpu) => [uuid, index, memoryMb, node?.path];
+    const identity = ({ uuid, index, memoryMb, node }: DiscoveredGpu) => [
+      uuid,
+      index,
+      memoryMb,
+      node?.path,
+    ];
     try {
       const { gpus } = await findGpus({ devices: this.uuids, count: undefined }, this.#places);
       const isSame = isDeepStrictEqual(gpus.map(identity), this.#gpus.map(identity));

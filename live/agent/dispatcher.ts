@@ -1,44 +1,44 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
-import { inBackground } from '../async/background.ts';
-import { type Head, jupyterOf } from '../wire/codec.ts';
+import { runInBackground } from '../async/background.ts';
+import { framesToJupyterMessage, type WireMessageHead } from '../wire/codec.ts';
 import type {
   AgentFault,
   AnswerTo,
-  GatewayNotice,
+  GatewayNotification,
   GatewayRequest,
   RequestKind,
   RequestOf,
 } from '../wire/messages.ts';
-import { type Answer, answerError, answerOk } from '../wire/requests.ts';
-import type { HostsKnown } from './agent-options.ts';
-import type { AskedGrants } from './grants/asked-grants.ts';
-import type { UserGroups } from './kernel/users/user-groups.ts';
+import { answerError, answerOk, type WireAnswer } from '../wire/requests.ts';
+import type { ClusterHostsInfo } from './agent-options.ts';
+import type { GrantClient } from './grants/grant-client.ts';
+import type { UserCgroups } from './kernel/users/user-cgroups.ts';
 import type { LinkFaults } from './links/faults.ts';
-import type { Following } from './links/following.ts';
+import type { GatewayVoter } from './links/gateway-voter.ts';
 import type { LogReader } from './links/log-reader.ts';
-import { withinSize } from './links/report-size.ts';
-import type { Processes } from './pool.ts';
+import { truncateReports } from './links/report-size.ts';
 import { PortForwards } from './port-forwards.ts';
+import type { PrewarmedProcessPool } from './prewarm-pool.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
-import type { Setup } from './setup/setup.ts';
-import { seesMark } from './workspace-sight.ts';
+import type { HostSetupService } from './setup/setup.ts';
+import { isMarkerVisible } from './workspace-probe.ts';
 
 /** The parts of the agent to which the Dispatcher routes the gateway's messages. */
 export interface DispatcherDependencies {
   replicas: Replicas;
-  processes: Processes;
-  grants?: AskedGrants | undefined;
-  setup?: Setup | undefined;
+  processes: PrewarmedProcessPool;
+  grants?: GrantClient | undefined;
+  setup?: HostSetupService | undefined;
   logReader?: LogReader | undefined;
-  userGroups?: UserGroups | undefined;
+  userGroups?: UserCgroups | undefined;
   faults: LinkFaults;
-  following: Following;
+  following: GatewayVoter;
   log: Logger;
-  answer(answer: Answer, request: Head): void;
+  answer(answer: WireAnswer, request: WireMessageHead): void;
   /** Replaces the connection to the gateway by a new one. */
   reconnect(): void;
-  setHosts(known: HostsKnown): void;
+  setHosts(known: ClusterHostsInfo): void;
   /** The kernels' workspace directory, if known. */
   workspace: string | undefined;
   reportBytes: number;
@@ -49,7 +49,7 @@ export interface DispatcherDependencies {
 const MAX_FAULT_MS = 600_000;
 
 /** Routes the gateway's messages to the agent's parts, and answers each request exactly once. */
-export class Dispatcher {
+export class GatewayMessageDispatcher {
   readonly #deps: DispatcherDependencies;
   #fullTimer: NodeJS.Timeout | undefined;
   #cutTimer: NodeJS.Timeout | undefined;
@@ -93,11 +93,11 @@ export class Dispatcher {
     'stop-pooled': ({ pooled }) => this.#deps.processes.stop(pooled),
     'resend-outputs': ({ kernel, from }) => this.#deps.replicas.get(kernel).resendOutputs(from),
     'forward-port': ({ kernel, request }) => this.#forwards.perform(kernel, request),
-    'see-workspace': ({ mark }) => seesMark(this.#deps.workspace, mark),
+    'see-workspace': ({ mark }) => isMarkerVisible(this.#deps.workspace, mark),
     'describe-setup': () => this.#deps.setup?.describe() ?? { accounts: [], pythons: [] },
     'read-log': ({ received }) =>
       this.#deps.logReader?.read(received) ?? { text: '', next: received },
-    report: () => withinSize(this.#deps.replicas.reports(), this.#deps.reportBytes),
+    report: () => truncateReports(this.#deps.replicas.reports(), this.#deps.reportBytes),
     follow: (request) => this.#deps.following.follow(request),
     'claim-term': ({ term }) => this.#deps.following.claim(term),
     'keep-state': (state) => this.#deps.following.keep(state),
@@ -119,10 +119,10 @@ export class Dispatcher {
    * Handles a message from the gateway. A bad request gets an error answer. A malformed notice (a
    * message that expects no answer) throws, and the link logs the error.
    */
-  take(head: Head, frames: readonly Buffer[]): void {
+  take(head: WireMessageHead, frames: readonly Buffer[]): void {
     const { rq } = head;
     if (rq === undefined) {
-      this.#notice(head as unknown as GatewayNotice, frames);
+      this.#notice(head as unknown as GatewayNotification, frames);
       return;
     }
     void this.#request(rq, head as unknown as GatewayRequest);
@@ -154,7 +154,7 @@ export class Dispatcher {
     }
   }
 
-  #notice(notice: GatewayNotice, frames: readonly Buffer[]): void {
+  #notice(notice: GatewayNotification, frames: readonly Buffer[]): void {
     const { replicas, processes, grants, setup, log } = this.#deps;
     switch (notice.t) {
       case 'hosts':
@@ -170,7 +170,7 @@ export class Dispatcher {
         return;
       case 'environments':
         if (setup) setup.environments = notice.all;
-        inBackground(
+        runInBackground(
           log,
           'prewarmed processes did not end',
           processes.environments.set(notice.all),
@@ -180,7 +180,7 @@ export class Dispatcher {
         this.#deps.userGroups?.limit(notice.user, notice.limits);
         return;
       case 'to-kernel': {
-        const message = jupyterOf(frames);
+        const message = framesToJupyterMessage(frames);
         const replica = replicas.find(notice.kernel);
         if (message !== undefined && replica?.member === notice.member)
           replica.toKernel(notice.channel, message);
@@ -234,7 +234,7 @@ export class Dispatcher {
     clearTimeout(this.#fullTimer);
     this.#fullTimer = setTimeout(() => {
       setFull(false);
-      inBackground(log, 'replicas did not come back', replicas.restartStopped());
+      runInBackground(log, 'replicas did not come back', replicas.restartStopped());
     }, forMs);
   }
 }

@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parseStored } from '../files/format-version.ts';
-import { writeWhole } from '../files/write-whole.ts';
+import { writeFileAtomically } from '../files/atomic-write.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
 import type { HostAddress, HostOptions } from '../wire/messages.ts';
 
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
-export interface HostMemory {
+export interface StoredAgentState {
   v: 1;
   /** The endpoint on which this agent listens for other agents. It is reused after a restart. */
   peer: string;
@@ -16,20 +16,20 @@ export interface HostMemory {
   options?: HostOptions | undefined;
 }
 
-const NOTHING: HostMemory = { v: 1, peer: '', hosts: [] };
+const NOTHING: StoredAgentState = { v: 1, peer: '', hosts: [] };
 
 /**
  * Reads agent.json. A missing or damaged file counts as empty, since the gateway has the data.
  * @throws NbosError format-version
  */
-export async function recallHost(folder: string): Promise<HostMemory> {
+export async function readAgentState(folder: string): Promise<StoredAgentState> {
   const path = join(folder, 'agent.json');
   const text = await readFile(path, 'utf8').catch(() => '');
-  const memory = parseStored(path, text, 1) as HostMemory | undefined;
+  const memory = parseVersionedJson(path, text, 1) as StoredAgentState | undefined;
   const isWhole = memory?.v === 1 && typeof memory.peer === 'string' && Array.isArray(memory.hosts);
   return isWhole ? memory : NOTHING;
 }
 
-export async function rememberHost(folder: string, memory: HostMemory): Promise<void> {
-  await writeWhole(join(folder, 'agent.json'), `${JSON.stringify(memory)}\n`);
+export async function writeAgentState(folder: string, memory: StoredAgentState): Promise<void> {
+  await writeFileAtomically(join(folder, 'agent.json'), `${JSON.stringify(memory)}\n`);
 }

@@ -1,13 +1,19 @@
 import { GPU_OPTIONS } from '../../core/config/gpu-options.ts';
-import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf, SILENCE_BOUNDS } from '../limits.ts';
-import { STORE_LIMITS } from '../stores/checked-store.ts';
+import {
+  BEYOND_TIMER_BOUNDS,
+  HOST_SILENCE_BOUNDS,
+  limitDefaultsOf,
+  limitsToOptions,
+  ZERO_ALLOWED_BOUNDS,
+} from '../limits.ts';
+import { STORE_LIMITS } from '../stores/retrying-store.ts';
 
 const HOST = {
   tickMs: [50, 'interval at which a busy host polls its kernels'],
   hostGoneMs: [
     1_750,
     'silence after which a peer no longer counts as a Raft leader',
-    SILENCE_BOUNDS,
+    HOST_SILENCE_BOUNDS,
   ],
   orphanMs: [15_000, 'stall of an agent after which its cells pause, if the site has other hosts'],
   reportBytes: [
@@ -15,11 +21,15 @@ const HOST = {
     "old replies and variable names in a host's report; the largest are shortened",
   ],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
-  timeLimitMs: [0, 'time after its start at which a joined host is taken away; 0: never', NO_TIMER],
+  timeLimitMs: [
+    0,
+    'time after its start at which a joined host is taken away; 0: never',
+    BEYOND_TIMER_BOUNDS,
+  ],
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
-  gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', OR_ZERO],
+  gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', ZERO_ALLOWED_BOUNDS],
   gpuChecks: [3, 'consecutive checks needed to exclude a doubtful GPU, or to readmit one'],
-  gpuForeignMb: [1_024, 'GPU memory that a foreign process may hold', OR_ZERO],
+  gpuForeignMb: [1_024, 'GPU memory that a foreign process may hold', ZERO_ALLOWED_BOUNDS],
   gpuCopyMb: [
     -1,
     "host memory per GPU for copies being saved, beyond which they go to disk; -1: an eighth of the host's for all",
@@ -32,7 +42,11 @@ const HOST = {
     3_600_000,
     'how long a host stops parking after such failures, or after a failed trial',
   ],
-  saveAfterMs: [500, 'delay that batches changes before they are saved to the store', OR_ZERO],
+  saveAfterMs: [
+    500,
+    'delay that batches changes before they are saved to the store',
+    ZERO_ALLOWED_BOUNDS,
+  ],
   storeCheckMs: [300_000, 'interval between checks that the store still has a saved kernel'],
   storeStallMs: [STORE_LIMITS.stallMs, 'time after which a stalled store transfer fails'],
   logMb: [50, 'size at which the log of a gateway or host is rotated; one old file is kept'],
@@ -99,7 +113,7 @@ export const GPU_LIMITS = {
 };
 
 /** An option of each kernel that the host's GPU bookkeeping follows too. */
-export const ASK_FOR_ROOM = {
+export const ASK_FOR_ROOM_OPTION = {
   askForRoom: [
     1,
     '1: a failed GPU allocation waits until neighbours have given way, and is tried again',
@@ -108,6 +122,10 @@ export const ASK_FOR_ROOM = {
 } as const;
 
 /** Limits of an agent, with their defaults. */
-export const AGENT_LIMITS = { ...defaultsOf(HOST), ...defaultsOf(ASK_FOR_ROOM), ...GPU_LIMITS };
+export const AGENT_LIMITS = {
+  ...limitDefaultsOf(HOST),
+  ...limitDefaultsOf(ASK_FOR_ROOM_OPTION),
+  ...GPU_LIMITS,
+};
 export type AgentLimits = typeof AGENT_LIMITS;
-export const AGENT_OPTIONS = optionsOf('host', HOST);
+export const AGENT_OPTIONS = limitsToOptions('host', HOST);

@@ -1,7 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
-import { within } from '../async/within.ts';
-import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
+import { withTimeout } from '../async/with-timeout.ts';
+import {
+  PORT_FORWARD_TIMEOUT_MS,
+  type PortForwardAnswer,
+  type PortForwardOperation,
+} from '../wire/port-forward.ts';
 import type { PortBridge } from './kernel/runtime.ts';
 
 const PER_KERNEL = 32;
@@ -30,7 +34,7 @@ export class PortForwards {
     this.#connect = connect;
   }
 
-  async perform(kernel: string, request: PortStep): Promise<PortAnswer> {
+  async perform(kernel: string, request: PortForwardOperation): Promise<PortForwardAnswer> {
     if (request.step === 'open') return this.#open(kernel, request.port);
     const connection = this.#connections.get(request.connection);
     if (connection?.kernel !== kernel) refuse('the connection is closed, or the kernel has moved');
@@ -53,7 +57,7 @@ export class PortForwards {
     for (const id of this.#connections.keys()) this.#close(id);
   }
 
-  async #open(kernel: string, port: number): Promise<PortAnswer> {
+  async #open(kernel: string, port: number): Promise<PortForwardAnswer> {
     const open = [...this.#connections.values()].filter((each) => each.kernel === kernel);
     if (open.length >= PER_KERNEL) refuse(`this kernel has ${PER_KERNEL} forwarded connections`);
     const id = randomUUID();
@@ -62,7 +66,7 @@ export class PortForwards {
     const connection: Connection = { kernel, bridge, expiry, next: undefined, isWriting: false };
     this.#connections.set(id, connection);
     try {
-      const first = await read(connection, FORWARD_STEP_MS);
+      const first = await read(connection, PORT_FORWARD_TIMEOUT_MS);
       const line = first?.toString('utf8', 0, 200) ?? '';
       if (!line.startsWith('\n'))
         refuse(`port ${port}: ${line.trim() || 'python3 did not start beside the kernel'}`);
@@ -87,7 +91,7 @@ export class PortForwards {
 async function read(connection: Connection, ms: number): Promise<Buffer | undefined> {
   connection.next ??= connection.bridge.then(async ({ output }) => (await output.next()).value);
   const nothing = Buffer.alloc(0);
-  const chunk = await within(connection.next, ms, () => nothing);
+  const chunk = await withTimeout(connection.next, ms, () => nothing);
   if (chunk !== nothing) connection.next = undefined;
   return chunk;
 }
@@ -97,7 +101,8 @@ async function write(connection: Connection, data: string): Promise<void> {
   if (connection.isWriting) refuse('the last write has not finished');
   connection.isWriting = true;
   const written = new Promise((resolve) => input.write(Buffer.from(data, 'base64'), resolve));
-  if (await within(written, FORWARD_STEP_MS, () => true)) refuse('the server takes no more data');
+  if (await withTimeout(written, PORT_FORWARD_TIMEOUT_MS, () => true))
+    refuse('the server takes no more data');
   connection.isWriting = false;
 }
 

@@ -1,11 +1,11 @@
-import type { KeptGpus } from '../../core/state/kept.ts';
+import type { IdleGpuState } from '../../core/state/idle-gpu-state.ts';
 import type { NotebookState, StateCounts } from '../../core/status/notebook-state.ts';
-import type { Outcome } from '../../core/status/outcome.ts';
-import type { PinKind } from '../log/pins.ts';
+import type { WorkOutcome } from '../../core/status/outcome.ts';
+import type { PinKind } from '../log/process-pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
-import type { ProcessState } from '../wire/messages.ts';
+import type { ReplicaProcessState } from '../wire/messages.ts';
 import type { FullDisk } from './disks.ts';
-import type { NamedUsage } from './gpu-usage.ts';
+import type { NamedGpuUsage } from './gpu-usage.ts';
 import type { QuotaKind } from './quotas.ts';
 import type { SavingStatus } from './saving-status.ts';
 
@@ -28,7 +28,7 @@ export interface SystemStatus {
   keptKernels?: number;
   hosts: HostStatus[];
   /** who is on each GPU, who is parked and who waits; absent before 0.7.0 */
-  gpuUsage?: NamedUsage;
+  gpuUsage?: NamedGpuUsage;
   /** the waiting jobs that the caller may see; most have no kernel yet */
   waitingJobs?: number;
   /** those of `waitingJobs` that have no row in `kernels` */
@@ -51,14 +51,14 @@ export interface SystemStatus {
  * - idle: connected, but not needed now
  * - down: no heartbeats
  */
-export type HostState = 'up' | 'failing' | 'draining' | 'drained' | 'idle' | 'down';
+export type HostStatusState = 'up' | 'failing' | 'draining' | 'drained' | 'idle' | 'down';
 
 /** One host's state and GPU use, as listed by GET /nbos/status. */
 export interface HostStatus {
   id: string;
   pid: number;
   up: boolean;
-  state: HostState;
+  state: HostStatusState;
   gpus: number;
   /** no real GPU is behind the host's GPUs */
   hasSimulatedGpus?: true;
@@ -153,7 +153,7 @@ export interface KernelStatus {
    * How far the kernel's copy in the object store lags behind its current state. Undefined if the
    * system has no object store, or the kernel has no Raft leader now.
    */
-  store?: StoreStanding;
+  store?: StoreSaveStatus;
   /** default number of GPUs for the kernel's cells */
   gpus?: number;
   /** ms since the kernel was last used */
@@ -165,7 +165,7 @@ export interface KernelStatus {
   /** why the kernel cannot hibernate now; omitted if it can */
   noSleep?: string;
   /** why the kernel has hibernated; omitted if it is awake, or an earlier gateway hibernated it */
-  slept?: SleepReason;
+  slept?: HibernationReason;
   /** device numbers of the GPUs that the running cell holds on its host */
   devices: number[];
   /** waiting and running cells, oldest first */
@@ -188,7 +188,7 @@ export interface KernelStatus {
 }
 
 /** Why a kernel has hibernated. */
-export interface SleepReason {
+export interface HibernationReason {
   /** `asked`: by a user, an operator or the policy. `closed`: its notebook was shut down. */
   readonly cause: 'memory' | 'idle' | 'asked' | 'closed';
   /** for people, such as "h1 was short of memory" */
@@ -196,7 +196,7 @@ export interface SleepReason {
 }
 
 /** How far a kernel's copy in the object store lags behind the kernel's current state. */
-export interface StoreStanding {
+export interface StoreSaveStatus {
   saved: boolean;
   /** ms for which the kernel has had changes that the store lacks; 0 if all are saved */
   behindMs: number;
@@ -215,9 +215,9 @@ export interface ReplicaStatus {
   pid: number;
   role: 'leader' | 'follower' | 'learner' | 'candidate' | 'gone';
   applied: number;
-  process: ProcessState;
+  process: ReplicaProcessState;
   /** the state that the kernel process keeps on GPUs; omitted until it has initialized CUDA */
-  kept?: KeptGpus;
+  kept?: IdleGpuState;
 }
 
 /**
@@ -251,7 +251,7 @@ export interface MigrateRequest {
 }
 
 /** Body of POST /nbos/kernels/ID/sleep, which hibernates the kernel. */
-export interface SleepRequest {
+export interface HibernateRequest {
   /** hibernate even if that loses something that cannot be restored, such as a socket */
   force?: boolean;
 }
@@ -293,7 +293,7 @@ export interface CellRecord {
   count: number;
   state: 'waiting' | 'running' | 'ok' | 'error' | 'aborted';
   /** present once the cell has ended */
-  outcome?: Outcome;
+  outcome?: WorkOutcome;
   /** the cell's source code, which `nbos output` uses to find the cell in a notebook file */
   code?: string;
   /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */
@@ -307,7 +307,7 @@ export interface CellRecord {
 }
 
 /** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */
-export interface UserUsage extends Record<QuotaKind, Used> {
+export interface UserUsage extends Record<QuotaKind, QuotaUsage> {
   name: string;
   /** disk space beside `stateMb`: closed notebooks' variables, and jobs' logs */
   closedMb?: number;
@@ -361,7 +361,7 @@ export interface MonthlyUsage {
 }
 
 /** How much of a resource a user consumes (`used`), and the quota (`most`; 0 is unlimited). */
-export interface Used {
+export interface QuotaUsage {
   used: number;
   most: number;
 }

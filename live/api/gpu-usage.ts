@@ -1,13 +1,13 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import type { ClusterUsage, GpuUsage, Holder, Holding } from '../../core/gpus/usage.ts';
-import { isHeldUp, type NotebookState } from '../../core/status/notebook-state.ts';
-import { STATE_WORDS, stateText } from '../../core/status/words.ts';
-import { plainPath } from './session-path.ts';
+import type { ClusterUsage, GpuHolder, GpuHolding, GpuUsage } from '../../core/gpus/usage.ts';
+import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
+import { notebookStateText, STATE_LABELS } from '../../core/status/state-labels.ts';
+import { withoutVsCodeIds } from './session-path.ts';
 
 /** The usage of the GPUs with names, and its wording, which the pages and the terminal share. */
 
 /** A holder of GPU memory. It has no names if the caller may not see them. */
-export interface NamedHolder extends Holding {
+export interface NamedGpuHolder extends GpuHolding {
   readonly kernel?: string;
   /** the kernel's owner, or the Unix account of a program outside NotebookOS */
   readonly user?: string;
@@ -19,29 +19,30 @@ export interface NamedHolder extends Holding {
   readonly notebookState?: NotebookState;
 }
 
-export type NamedGpu = GpuUsage<NamedHolder, string>;
-export interface NamedUsage extends ClusterUsage<NamedHolder, string> {
+export type NamedGpu = GpuUsage<NamedGpuHolder, string>;
+export interface NamedGpuUsage extends ClusterUsage<NamedGpuHolder, string> {
   /** notebooks that wait outside the queue for GPUs, as for a quota or during a handover */
-  readonly heldUp?: readonly NamedHolder[];
+  readonly heldUp?: readonly NamedGpuHolder[];
 }
 
-export const NO_USAGE: NamedUsage = { gpus: [], parked: [], waiting: [] };
+export const NO_USAGE: NamedGpuUsage = { gpus: [], parked: [], waiting: [] };
 
-export interface Names {
+export interface UsageNameLookup {
   host(host: number): string;
   /** undefined for a session that the viewer may not see */
-  session(session: number): Pick<NamedHolder, 'kernel' | 'user' | 'name'> | undefined;
+  session(session: number): Pick<NamedGpuHolder, 'kernel' | 'user' | 'name'> | undefined;
 }
 
 /** `states` has the state of each session. */
-export function namedUsage(
+export function addNamesToUsage(
   { gpus, parked, waiting }: ClusterUsage,
-  names: Names,
+  names: UsageNameLookup,
   states: ReadonlyMap<number, NotebookState>,
-): NamedUsage {
-  const named = ({ session, ...holding }: Holder): NamedHolder => {
+): NamedGpuUsage {
+  const named = ({ session, ...holding }: GpuHolder): NamedGpuHolder => {
     const notebookState = states.get(session);
-    const saysMore = notebookState && (isHeldUp(notebookState) || notebookState.is === 'saving');
+    const saysMore =
+      notebookState && (isNotebookStalled(notebookState) || notebookState.is === 'saving');
     return {
       ...(session !== -1 && names.session(session)),
       ...holding,
@@ -50,7 +51,7 @@ export function namedUsage(
   };
   const queued = new Set(waiting.map(({ session }) => session));
   const heldUp = [...states]
-    .filter(([session, state]) => isHeldUp(state) && !queued.has(session))
+    .filter(([session, state]) => isNotebookStalled(state) && !queued.has(session))
     .map(([session]) => named({ session, state: 'waiting', memoryMb: 0 }));
   return {
     gpus: gpus.map((gpu) => ({
@@ -70,26 +71,26 @@ export function namedUsage(
 }
 
 /** What the holder is, as in "week3.ipynb" or "python (pid 4121)". */
-export function whatText({ state, kernel, name, pid }: NamedHolder): string {
+export function holderNameText({ state, kernel, name, pid }: NamedGpuHolder): string {
   if (state === 'outside')
     return pid === undefined ? 'other programs, or the driver' : `${name} (pid ${pid})`;
   if (kernel === undefined) return 'another user';
-  return name ? plainPath(name) : `kernel ${kernel.slice(0, 8)}`;
+  return name ? withoutVsCodeIds(name) : `kernel ${kernel.slice(0, 8)}`;
 }
 
 /** What the holder does, as in "idle for 6 min". */
-export function holderText({
+export function holderActivityText({
   state,
   notebookState,
   forMs,
   leasedShare,
   isStuck,
-}: NamedHolder): string {
+}: NamedGpuHolder): string {
   if (state === 'outside') return 'outside NotebookOS';
-  const word = STATE_WORDS[state];
+  const word = STATE_LABELS[state];
   const own = forMs === undefined ? `${word} between cells` : `${word} for ${roughTime(forMs)}`;
   return [
-    notebookState === undefined ? own : stateText(notebookState),
+    notebookState === undefined ? own : notebookStateText(notebookState),
     leasedShare && `has ${leasedShare === 1 ? 'the whole' : `${leasedShare} of the`} GPU`,
     isStuck && 'stuck: cannot give way',
   ]
@@ -98,13 +99,13 @@ export function holderText({
 }
 
 /** What a parked holder does. Its cell counts as running from the moment that it gets its GPU. */
-export function parkedText(holder: NamedHolder): string {
+export function parkedText(holder: NamedGpuHolder): string {
   if (holder.notebookState?.is === 'idle') return 'still leaving its GPU';
-  return holder.state === 'running' ? 'returning to its GPU' : holderText(holder);
+  return holder.state === 'running' ? 'returning to its GPU' : holderActivityText(holder);
 }
 
 /** The place of a waiting cell in the queue, which counts from 0. */
-export function queueText({ forMs = 0, isParked }: NamedHolder, place: number): string {
+export function queuePositionText({ forMs = 0, isParked }: NamedGpuHolder, place: number): string {
   const rank = place === 0 ? 'next' : `number ${place + 1}`;
   return `${rank} in line, for ${roughTime(forMs)}${isParked ? ', parked in RAM' : ''}`;
 }

@@ -5,7 +5,7 @@ export const HOST_SHORTAGE_HINT =
   '`nbos hosts` shows them: start their agents, or shut down kernels that are not needed.';
 
 /** A kernel did not start because too few hosts have room for it. A later attempt may succeed. */
-export class HostShortage extends NbosError {
+export class HostShortageError extends NbosError {
   /** The `kind` of the HTTP error, whose `code` is that of any kernel that did not start. */
   static readonly KIND = 'host-shortage';
 

@@ -1,12 +1,12 @@
-import { dayOf, type ShutdownState, shutdownStateName } from '../log/entries.ts';
+import { formatUtcDay, type ShutdownState, shutdownStateName } from '../log/entries.ts';
 
 /** Something that an administrator has done to another user's notebook or job. */
-export interface Intervention {
+export interface AdminIntervention {
   /** in ms since the epoch */
   readonly at: number;
   /** the administrator */
   readonly by: string;
-  readonly action: keyof typeof ACTION_WORDS;
+  readonly action: keyof typeof INTERVENTION_VERBS;
   /** the owner of the notebook or job */
   readonly user: string;
   readonly kernel: string;
@@ -17,7 +17,7 @@ export interface Intervention {
   readonly kept?: ShutdownState | undefined;
 }
 
-export const ACTION_WORDS = {
+export const INTERVENTION_VERBS = {
   interrupt: 'interrupted',
   restart: 'restarted',
   hibernate: 'hibernated',
@@ -27,11 +27,11 @@ export const ACTION_WORDS = {
 
 /** Tells the owner who did what to `what`, such as "this kernel". `when` follows if it is given. */
 export function interventionText(
-  { by, action, kept }: Intervention,
+  { by, action, kept }: AdminIntervention,
   what: string,
   when = '',
 ): string {
-  const done = `${by} (an administrator) ${ACTION_WORDS[action]} ${what}${when && ` ${when}`}.`;
+  const done = `${by} (an administrator) ${INTERVENTION_VERBS[action]} ${what}${when && ` ${when}`}.`;
   if (kept === undefined) return done;
-  return `${done} To get back the variables from before, run "%undo ${shutdownStateName(kept)}" by ${dayOf(kept.until)}.`;
+  return `${done} To get back the variables from before, run "%undo ${shutdownStateName(kept)}" by ${formatUtcDay(kept.until)}.`;
 }

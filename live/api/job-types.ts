@@ -1,8 +1,8 @@
 /** The format of a job id: eight hexadecimal digits. */
 
-export const JOB_ID = /^[0-9a-f]{8}$/;
+export const JOB_ID_PATTERN = /^[0-9a-f]{8}$/;
 /** Most bytes of standard input in one request. */
-export const INPUT_BYTES = 262_144;
+export const MAX_JOB_INPUT_BYTES = 262_144;
 
 export interface TerminalSize {
   rows: number;
@@ -43,8 +43,8 @@ export type EndCause = (typeof END_CAUSES)[number];
 export type JobRole = 'batch' | 'shell' | 'terminal' | 'gpu-terminal' | 'tool';
 
 /** Why the site closes a shell that stands at its prompt. */
-export const CLOSED_FOR = ['idleness', 'drain'] as const;
-export type ClosedFor = (typeof CLOSED_FOR)[number];
+export const SHELL_CLOSE_REASONS = ['idleness', 'drain'] as const;
+export type ShellCloseReason = (typeof SHELL_CLOSE_REASONS)[number];
 
 /** The status of a job: a command, notebook or shell that a user runs on the cluster. */
 export interface JobStatus {
@@ -57,7 +57,7 @@ export interface JobStatus {
   /** the programs that go on after their terminal was closed, such as tmux */
   leftRunning: string[];
   /** set if the site has closed an idle shell */
-  closedFor: ClosedFor | null;
+  closedFor: ShellCloseReason | null;
   /** the program and its arguments; for a notebook, the files to read and to write */
   command: string[];
   /** a notebook's parameters, each as a Python literal */
@@ -129,6 +129,6 @@ export interface JobInput {
 export const JOB_SESSION = 'nbos-job';
 
 /** What messages to a kernel's user call the work that the kernel runs. */
-export function workOf(meta: { readonly sessionType?: string } | undefined): 'job' | 'cell' {
+export function cellOrJobNoun(meta: { readonly sessionType?: string } | undefined): 'job' | 'cell' {
   return meta?.sessionType === JOB_SESSION ? 'job' : 'cell';
 }

@@ -1,8 +1,8 @@
 import type { NotebookState } from '../../core/status/notebook-state.ts';
-import type { NoteKind } from '../jupyter/notes.ts';
+import type { NoteKind } from '../jupyter/user-notes.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
-import type { SleepReason } from './admin-types.ts';
-import type { Intervention } from './interventions.ts';
+import type { HibernationReason } from './admin-types.ts';
+import type { AdminIntervention } from './interventions.ts';
 import type { SavingStatus } from './saving-status.ts';
 
 /** What the gateway tells a notebook about its own kernel; see docs/reference/clients.md. */
@@ -11,7 +11,7 @@ import type { SavingStatus } from './saving-status.ts';
  * Listed in `supported_features` of a kernel_info_reply to tell clients that they can send
  * `NOTEBOOK_REQUEST` messages.
  */
-export const FEATURE = 'notebookos';
+export const KERNEL_INFO_FEATURE = 'notebookos';
 export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
 export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
 /** Type of the iopub message in which the gateway sends all outputs of one cell so far. */
@@ -93,7 +93,7 @@ export interface NotebookStatus {
   /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */
   reason: string;
   /** why the kernel has hibernated, if it has and the gateway knows */
-  slept?: SleepReason;
+  slept?: HibernationReason;
   /** present while the kernel waits for the host that has its only copy */
   waitsForHost?: true;
   /** present while the running cell is `suspended` because an allocation waits for GPU memory */
@@ -168,7 +168,7 @@ export interface NotebookStatus {
    */
   loss?: string;
   /** what an administrator has done to the kernel since its owner's last cell */
-  intervention?: { action: Intervention['action']; by: string; text: string };
+  intervention?: { action: AdminIntervention['action']; by: string; text: string };
   /** the name with which `%undo` restores the variables from before the last shutdown */
   shutdownState?: string;
   /** the Jupyter input_request (a prompt) for which the cell `msgId` awaits the user's answer */

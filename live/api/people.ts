@@ -25,7 +25,7 @@ export function isWorkingLink({ label, endsAt = '' }: TokenRecord): boolean {
   return label === LINK_LABEL && Date.parse(endsAt) > Date.now();
 }
 
-export function lastDayOf({ endsAt = '' }: TokenRecord): string {
+export function linkExpiryDay({ endsAt = '' }: TokenRecord): string {
   return endsAt.split('T')[0]!;
 }
 
@@ -36,7 +36,11 @@ export function siteUrlOf({ settings }: EffectiveSettings, ownUrl: string): stri
 
 /** The sign-in link of a token that was just created. */
 export function signInLinkOf(record: TokenRecord, siteUrl: string): SignInLink {
-  return { name: record.name, link: `${siteUrl}/?token=${record.token}`, until: lastDayOf(record) };
+  return {
+    name: record.name,
+    link: `${siteUrl}/?token=${record.token}`,
+    until: linkExpiryDay(record),
+  };
 }
 
 // User names have no commas or quotes, and cannot begin a spreadsheet formula: none needs escaping.

@@ -63,7 +63,7 @@ export type QuotaKind = keyof typeof QUOTAS;
 export const QUOTA_KINDS = Object.keys(QUOTAS) as QuotaKind[];
 
 /** Whether to show a quota. Only hosts that give each user a cgroup measure memory and CPUs. */
-export function isShown(
+export function isQuotaShown(
   kind: QuotaKind,
   usage: Partial<Record<QuotaKind, { used: number; most: number }>>,
 ): boolean {

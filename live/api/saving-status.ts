@@ -1,5 +1,5 @@
-import { shortageOf } from '../log/losses.ts';
-import { caveatsOf, heldBy, lagOf, pinReason } from '../log/pins.ts';
+import { unsavedForShortageText } from '../log/losses.ts';
+import { caveatsOf, pinReason, unsavedCellsText, unsavedStateText } from '../log/process-pins.ts';
 import type { StateReport } from '../wire/messages.ts';
 
 /**
@@ -31,16 +31,16 @@ export type SavingState = keyof typeof SAVING_LABELS;
 /** Derives a kernel's saving status from its report. If several states apply, the worst wins. */
 export function savingStatus(language: string, report: StateReport): SavingStatus {
   const { verification } = report;
-  const lag = lagOf(report);
+  const lag = unsavedCellsText(report);
   const check = report.verificationLacksMemory
     ? 'will be verified when memory is free for a second process'
     : 'will be verified before the kernel hibernates or moves';
   const problems: [SavingState, string | false][] = [
     ['unsupported', language !== 'python' && 'only the variables of Python kernels are saved'],
-    ['not-saved', pinReason(report, 'unrecorded') || shortageOf(report)],
+    ['not-saved', pinReason(report, 'unrecorded') || unsavedForShortageText(report)],
     ['failed', pinReason(report, 'unverified')],
     ['incomplete', report.unloaded ?? ''],
-    ['pinned', heldBy(report)],
+    ['pinned', unsavedStateText(report)],
     ['lagging', lag !== '' && `the changes of ${lag} are not saved yet`],
     ['verifying', verification === 'pending' && `the variables are written, and ${check}`],
     [
@@ -64,7 +64,7 @@ export function needsAttention({ state }: SavingStatus): boolean {
  * What the toolbar and the dashboard say beside a notebook about its variables; undefined if there
  * is nothing to say. A pending verification does not hide the kernel's `caveats`.
  */
-export function savingMark(
+export function savingBadge(
   saving: SavingStatus,
   caveats: readonly string[],
 ): SavingStatus | undefined {

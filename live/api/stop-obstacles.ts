@@ -22,18 +22,18 @@ interface Obstacle {
   readonly advice?: string;
 }
 
-export type Status = Pick<SystemStatus, 'kernels'> & Partial<Pick<SystemStatus, 'hosts'>>;
+export type StopCheckStatus = Pick<SystemStatus, 'kernels'> & Partial<Pick<SystemStatus, 'hosts'>>;
 
 /** What would be lost or stopped if the agent of `host` ended now. */
-export function stopObstacles(status: Status, host: string): Obstacle[] {
+export function stopObstacles(status: StopCheckStatus, host: string): Obstacle[] {
   return status.kernels.flatMap(
-    (kernel) => obstacleOf(kernel, host) ?? majorityObstacle(status, kernel, host) ?? [],
+    (kernel) => kernelStopObstacle(kernel, host) ?? majorityObstacle(status, kernel, host) ?? [],
   );
 }
 
 /** Says so if a replicated kernel could run no cell anywhere while the host is stopped. */
 export function majorityObstacle(
-  { hosts = [] }: Status,
+  { hosts = [] }: StopCheckStatus,
   kernel: KernelStatus,
   host: string,
 ): Obstacle | undefined {
@@ -58,7 +58,7 @@ function nameOf({ id, job, path, user }: KernelStatus): string {
 }
 
 /** What the kernel would lose with its replica on `host`. */
-export function obstacleOf(kernel: KernelStatus, host: string): Obstacle | undefined {
+export function kernelStopObstacle(kernel: KernelStatus, host: string): Obstacle | undefined {
   const { replicas, executor, queue, saving } = kernel;
   const here = replicas.find((replica) => replica.host === host);
   if (here === undefined) return undefined;

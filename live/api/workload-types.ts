@@ -9,7 +9,7 @@ export const CHART_COLUMNS = 240;
 
 /** One session's row in the timeline chart of a replayed workload. */
 export interface SessionRow {
-  /** the session's state in each time slice of the chart so far, one letter of `LETTERS` each */
+  /** the session's state in each time slice of the chart so far, one letter of `SESSION_STATE_LETTERS` each */
   letters: string;
   /** id of the session's kernel; '' until the kernel is created */
   kernel: string;
@@ -20,7 +20,7 @@ export interface SessionRow {
 }
 
 /** The character that stands for each session state in a workload's timeline chart. */
-export const LETTERS = {
+export const SESSION_STATE_LETTERS = {
   away: ' ',
   thinking: '.',
   waiting: 'w',
@@ -37,14 +37,14 @@ export interface CellCounts {
 }
 
 /** The comparison of a finished workload with its simulation. */
-export interface Comparison {
+export interface WorkloadComparison {
   /** a prose summary of the table that compares the live run with its simulation */
   words: string;
   heads: readonly string[];
   rows: readonly (readonly string[])[];
 }
 
-export type Outcome = 'done' | 'stopped' | 'failed';
+export type WorkloadOutcome = 'done' | 'stopped' | 'failed';
 
 /** A progress report to the gateway from a player, the process that replays a workload. */
 export interface PlayerReport {
@@ -72,7 +72,9 @@ export interface PlayerReport {
   /** timeline rows that have changed since the previous report, by session id */
   rows: Readonly<Record<string, SessionRow>>;
   /** how the replay ended; present only in the final report */
-  outcome?: { state: Outcome; reason: string; comparison?: Comparison | undefined } | undefined;
+  outcome?:
+    | { state: WorkloadOutcome; reason: string; comparison?: WorkloadComparison | undefined }
+    | undefined;
 }
 
 /**
@@ -101,12 +103,12 @@ export interface PlayerOrders {
 export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outcome'> {
   name: string;
   /** `starting`: the replay process has not reported yet; `stopping`: notebooks are being closed */
-  state: 'starting' | 'running' | 'stopping' | Outcome;
+  state: 'starting' | 'running' | 'stopping' | WorkloadOutcome;
   isPaused: boolean;
   /** why the workload has failed, or '' */
   reason: string;
   startedAt: string;
-  comparison?: Comparison | undefined;
+  comparison?: WorkloadComparison | undefined;
   /** timeline rows by session id; included only when a single workload is requested */
   rows?: Readonly<Record<string, SessionRow>>;
   /** the report and CSV files that can be downloaded; included like `rows` */
@@ -114,13 +116,13 @@ export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outco
 }
 
 /** Body of the request that starts replaying a trace. */
-export interface StartWorkload {
+export interface StartWorkloadRequest {
   name: string;
   /** which trace to play, by its name in the list of traces */
   trace: string;
   speed: number;
   /** what becomes of cells that need more GPUs than a host has; `error` when left out */
-  oversize?: Oversize;
+  oversize?: OversizeHandling;
   /** GB that each notebook allocates on a real GPU; by default what the trace says */
   modelGb?: number;
 }
@@ -129,10 +131,10 @@ export interface StartWorkload {
  * What to do with cells that need more GPUs than a host has. `error` refuses the trace, `drop`
  * omits those cells, and `clip` gives them one whole host.
  */
-export type Oversize = 'error' | 'drop' | 'clip';
+export type OversizeHandling = 'error' | 'drop' | 'clip';
 
 /** Body of the request that changes a running replay's speed, or pauses or stops the replay. */
-export interface ChangeWorkload {
+export interface ChangeWorkloadRequest {
   speed?: number;
   isPaused?: boolean;
   /** stops the workload and shuts its notebooks down; a stopped workload cannot be resumed */
@@ -147,7 +149,7 @@ export interface TraceFile {
 }
 
 /** Parameters for generating a synthetic trace. */
-export interface SyntheticTrace {
+export interface SyntheticTraceRequest {
   sessions: number;
   hours: number;
   /** factor that scales the simulated users' think time between cells; 1 is the usual time */

@@ -1,5 +1,5 @@
 /** Handles a promise that nobody awaits: on failure, logs `what` with the error and `fields`. */
-export function inBackground(
+export function runInBackground(
   log: { warn(fields: object, message: string): void },
   what: string,
   work: Promise<unknown>,

@@ -10,7 +10,7 @@ const GRID_MS = 250;
  * most periodic work. The first call comes up to `GRID_MS` early. Calls missed during a stall are
  * skipped.
  */
-export class Periodic {
+export class PeriodicTimer {
   readonly #everyMs: number;
   readonly #work: (lateMs: number) => void;
   #dueAt = 0;

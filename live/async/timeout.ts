@@ -6,7 +6,7 @@ const MAX_EXTENSIONS = 3;
  * Like `setTimeout`, but starts over if this process was stalled when the time ran out. After a
  * stall Node runs timers before it reads sockets, so an answer that came in time would look late.
  */
-export function setAnswerTimeout(onTimeout: () => void, ms: number): NodeJS.Timeout {
+export function setStallAwareTimeout(onTimeout: () => void, ms: number): NodeJS.Timeout {
   let [from, extensions] = [performance.now(), 0];
   const timer = setTimeout(() => {
     const wasStalled = performance.now() - from > ms + STALL_MS;

@@ -5,6 +5,7 @@ import type {
   ClosedNotebook,
   EffectiveSettings,
   FaultRequest,
+  HibernateRequest,
   HostSight,
   HostStatus,
   KernelStatus,
@@ -15,18 +16,17 @@ import type {
   RecoverAnswer,
   RecoverRequest,
   SecretRecord,
-  SleepRequest,
   SystemStatus,
   TokenRecord,
   UserUsage,
 } from '../api/admin-types.ts';
-import { plainPath } from '../api/session-path.ts';
+import { withoutVsCodeIds } from '../api/session-path.ts';
 import { MAX_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
-import { STANDBY } from '../wire/leadership.ts';
-import { refusal, unreachable } from './failures.ts';
-import { fetchTrustOf } from './own-certificate.ts';
-import type { Address } from './running.ts';
+import { STANDBY_HEADER } from '../wire/leadership.ts';
+import { fetchTrustOptions } from './certificate-trust.ts';
+import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
+import type { GatewayAddress } from './running-systems.ts';
 
 /**
  * Default timeout of a request to the gateway. Slow requests, such as migrating a kernel or
@@ -56,7 +56,7 @@ export class AdminClient {
   readonly #trust = new Map<string, Promise<RequestInit>>();
   readonly #certificate: string | undefined;
 
-  constructor(address: Address & { certificate?: string | undefined }) {
+  constructor(address: GatewayAddress & { certificate?: string | undefined }) {
     this.#certificate = address.certificate;
     this.#urls = address.url.split(',');
     this.token = address.token;
@@ -110,7 +110,7 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/migrate`, wanted);
   }
 
-  async sleep(kernel: string, body: SleepRequest): Promise<void> {
+  async sleep(kernel: string, body: HibernateRequest): Promise<void> {
     const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
     await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
   }
@@ -270,25 +270,26 @@ export class AdminClient {
     } catch (error) {
       const { code = '' } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
       if (others > 0 && UNSENT.includes(code)) return this.#sendToNext(path, wanted, others);
-      throw unreachable(this.url, error);
+      throw gatewayUnreachableError(this.url, error);
     }
-    if (others > 0 && answer.headers.has(STANDBY)) return this.#sendToNext(path, wanted, others);
-    if (answer.status >= 400) throw refusal(this.url, path, answer.status, text);
+    if (others > 0 && answer.headers.has(STANDBY_HEADER))
+      return this.#sendToNext(path, wanted, others);
+    if (answer.status >= 400) throw errorFromHttpResponse(this.url, path, answer.status, text);
     return text;
   }
 
   /** The bytes of an answer of any size. `fetch` gives up when they stall for five minutes. */
   async download(path: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     const answer = await this.#fetch(path, { signal }).catch((error) => {
-      throw unreachable(this.url, error);
+      throw gatewayUnreachableError(this.url, error);
     });
-    if (!answer.ok) throw refusal(this.url, path, answer.status, await answer.text());
+    if (!answer.ok) throw errorFromHttpResponse(this.url, path, answer.status, await answer.text());
     return answer.body!;
   }
 
   async #fetch(path: string, init: RequestInit): Promise<Response> {
     const { url, token } = this;
-    if (!this.#trust.has(url)) this.#trust.set(url, fetchTrustOf(url, this.#certificate));
+    if (!this.#trust.has(url)) this.#trust.set(url, fetchTrustOptions(url, this.#certificate));
     const headers = { ...init.headers, ...(token !== '' && { authorization: `token ${token}` }) };
     return fetch(url + path, { ...(await this.#trust.get(url)), ...init, headers });
   }
@@ -308,7 +309,7 @@ const WAYS: readonly Fits[] = [
   ({ id, path }, word) => id.startsWith(word) || endsWithPath(path, word),
   // Let an absolute path match by suffix: the gateway's paths are relative to the workspace.
   ({ path }, word) => isAbsolute(word) && endsWithPath(word, path),
-  ({ path }, word) => endsWithPath(plainPath(path), word),
+  ({ path }, word) => endsWithPath(withoutVsCodeIds(path), word),
 ];
 
 /**
@@ -316,7 +317,7 @@ const WAYS: readonly Fits[] = [
  * path may begin with `server:`, as for `nbos exec`.
  * @throws NbosError kernel-unknown, also if several match
  */
-export function kernelNamed(kernels: readonly KernelStatus[], word: string): KernelStatus {
+export function findKernelByName(kernels: readonly KernelStatus[], word: string): KernelStatus {
   const named = normalize(word.replace(/^server:/, ''));
   for (const fits of WAYS) {
     const fitting = kernels.filter((kernel) => fits(kernel, named));
@@ -325,7 +326,7 @@ export function kernelNamed(kernels: readonly KernelStatus[], word: string): Ker
       throw new NbosError(
         'kernel-unknown',
         `"${word}" fits ${fitting.length} kernels`,
-        `Name one of ${fitting.map(({ id, path }) => `${id.slice(0, 13)} ${plainPath(path)}`.trim()).join(', ')}.`,
+        `Name one of ${fitting.map(({ id, path }) => `${id.slice(0, 13)} ${withoutVsCodeIds(path)}`.trim()).join(', ')}.`,
       );
   }
   throw new NbosError(

@@ -6,14 +6,14 @@ import { text } from 'node:stream/consumers';
 import { connect as connectTls, TLSSocket } from 'node:tls';
 import { NbosError } from '../../core/errors.ts';
 import {
+  certificatePinOf,
   certificateProof,
   type Invitation,
-  JOIN_ANSWER,
+  JOIN_ANSWER_SCHEMA,
   type JoinAnswer,
-  pinOf,
 } from '../keys/invitation.ts';
-import { unbracketed } from '../wire/addresses.ts';
-import { refusal, unreachable } from './failures.ts';
+import { unbracketIpv6 } from '../wire/addresses.ts';
+import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
 
 const PATH = '/nbos/join';
 const ANSWER_MS = 10_000;
@@ -33,11 +33,11 @@ export async function askToJoin(
   const { url, secret } = invitation;
   const signal = AbortSignal.timeout(ANSWER_MS);
   const { status, body } = await ask(invitation, { host, key, secret }, signal).catch((error) => {
-    throw unreachable(url, signal.aborted ? signal.reason : error, ADVICE);
+    throw gatewayUnreachableError(url, signal.aborted ? signal.reason : error, ADVICE);
   });
-  if (status >= 400) throw refusal(url, PATH, status, body);
+  if (status >= 400) throw errorFromHttpResponse(url, PATH, status, body);
   try {
-    return JOIN_ANSWER.parse(JSON.parse(body));
+    return JOIN_ANSWER_SCHEMA.parse(JSON.parse(body));
   } catch {
     throw new NbosError(
       'gateway-unreachable',
@@ -52,7 +52,7 @@ export async function askToJoin(
  * changes only if the server proves that it knows the host's secret (its ticket), which is never
  * sent here. Rejects if the server cannot be reached.
  */
-export async function withPresentPin(
+export async function refreshTlsPin(
   way: Invitation,
   host: string,
   key: string,
@@ -95,7 +95,7 @@ function isTrusted(socket: Socket, pin: string | undefined): boolean {
 
 function pinOfPeer(socket: Socket): string | undefined {
   const certificate = (socket as TLSSocket).getPeerX509Certificate();
-  return certificate && pinOf(certificate);
+  return certificate && certificatePinOf(certificate);
 }
 
 async function post(
@@ -121,7 +121,7 @@ async function post(
  * certificate before sending a secret.
  */
 async function opened(target: URL, signal: AbortSignal): Promise<Socket> {
-  const host = unbracketed(target.hostname);
+  const host = unbracketIpv6(target.hostname);
   if (target.protocol === 'http:') return connect({ host, port: Number(target.port || 80) });
   const socket = connectTls({
     host,

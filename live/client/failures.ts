@@ -1,5 +1,5 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
-import { HOST_SHORTAGE_HINT, HostShortage } from '../api/host-shortage.ts';
+import { HOST_SHORTAGE_HINT, HostShortageError } from '../api/host-shortage.ts';
 
 /** What went wrong with TLS and what to do, by the codes of Node and OpenSSL. */
 const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
@@ -29,7 +29,7 @@ const START_IT =
   'If it is restarting, try again. Otherwise start it with nbos up, or set NBOS_URL to where it is.';
 
 /** Converts a failure to get any response into an error with advice for the user. */
-export function unreachable(url: string, error: unknown, advice = START_IT): NbosError {
+export function gatewayUnreachableError(url: string, error: unknown, advice = START_IT): NbosError {
   const { name, cause, message } = error as Error & { cause?: NodeJS.ErrnoException };
   if (name === 'TimeoutError')
     return new NbosError('gateway-unreachable', `${url} does not answer in time`, 'Try again.');
@@ -56,7 +56,12 @@ export class HttpFailure extends NbosError {
 }
 
 /** Converts an HTTP error response into an error with advice for the user. */
-export function refusal(url: string, path: string, status: number, text: string): NbosError {
+export function errorFromHttpResponse(
+  url: string,
+  path: string,
+  status: number,
+  text: string,
+): NbosError {
   const body = told(text);
   const code = typeof body['code'] === 'string' ? body['code'] : '';
   const message = typeof body['message'] === 'string' ? body['message'] : '';
@@ -68,8 +73,8 @@ export function refusal(url: string, path: string, status: number, text: string)
       'Give nbos login URL, or NBOS_TOKEN, the token from your administrator or from nbos up.',
     );
   // Gateways up to 0.3.0 send no `kind`.
-  if (body['kind'] === HostShortage.KIND || hint.startsWith(HOST_SHORTAGE_HINT))
-    return new HostShortage(message, hint);
+  if (body['kind'] === HostShortageError.KIND || hint.startsWith(HOST_SHORTAGE_HINT))
+    return new HostShortageError(message, hint);
   if (Object.hasOwn(ERROR_CODES, code))
     return new NbosError(code as ErrorCode, message || text, hint);
   if (status === 404 && /^\/(nbos|api)\/kernels\//.test(path))

@@ -3,13 +3,13 @@ import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../files/format-version.ts';
-import { writeWhole } from '../files/write-whole.ts';
+import { writeFileAtomically } from '../files/atomic-write.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
 
 const FORMAT = 1;
 
 /** What `nbos login` has stored. */
-export interface Login {
+export interface StoredLogin {
   url: string;
   token: string;
   /** path of a PEM file that is trusted for this gateway alone */
@@ -21,15 +21,19 @@ export function loginFile(env = process.env): string {
 }
 
 /** @throws NbosError file-corrupt, format-version */
-export function storedLogin(env = process.env): Login | undefined {
+export function storedLogin(env = process.env): StoredLogin | undefined {
   const path = loginFile(env);
   if (!existsSync(path)) return undefined;
-  const { url, token, certificate } = Object(parseStored(path, readFileSync(path, 'utf8'), FORMAT));
+  const { url, token, certificate } = Object(
+    parseVersionedJson(path, readFileSync(path, 'utf8'), FORMAT),
+  );
   if (typeof url === 'string' && typeof token === 'string') return { url, token, certificate };
   throw new NbosError('file-corrupt', `${path} is damaged`, 'Run nbos logout, and log in again.');
 }
 
-export async function storeLogin(login: Login): Promise<void> {
+export async function storeLogin(login: StoredLogin): Promise<void> {
   await mkdir(dirname(loginFile()), { recursive: true, mode: 0o700 });
-  await writeWhole(loginFile(), `${JSON.stringify({ v: FORMAT, ...login })}\n`, { mode: 0o600 });
+  await writeFileAtomically(loginFile(), `${JSON.stringify({ v: FORMAT, ...login })}\n`, {
+    mode: 0o600,
+  });
 }

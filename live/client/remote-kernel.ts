@@ -1,18 +1,18 @@
 import { randomUUID } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { NbosError } from '../../core/errors.ts';
-import type { Notebook } from '../files/notebook-identity.ts';
+import type { NotebookIdentity } from '../files/notebook-identity.ts';
 import { parseHeader, parseObject } from '../jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
 import type { AdminClient } from './admin-client.ts';
-import { trustOf } from './own-certificate.ts';
+import { tlsTrustOptions } from './certificate-trust.ts';
 import { ReceivedMessages } from './received-messages.ts';
 
 /**
  * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.
  */
-export const CREATE_MS = 90_000;
+export const KERNEL_CREATE_TIMEOUT_MS = 90_000;
 const HANDSHAKE_MS = 10_000;
 /** With two gateways, a connection whose ping is unanswered this long is closed, to fail over. */
 const PING_MS = 3_000;
@@ -39,7 +39,7 @@ export interface KernelListener {
 }
 
 /** Options for creating a kernel on a gateway with `RemoteKernel.create`. */
-export interface CreateRemote extends Partial<KernelListener> {
+export interface RemoteKernelOptions extends Partial<KernelListener> {
   /** name of the Jupyter kernelspec to start; '' lets the gateway choose */
   spec: string;
   /** environment variables for the new kernel, with names that begin with KERNEL_ */
@@ -54,7 +54,7 @@ export interface CreateRemote extends Partial<KernelListener> {
    */
   successor?: string;
   /** identifies the notebook's file, for a gateway that cannot see it */
-  notebook?: Notebook | undefined;
+  notebook?: NotebookIdentity | undefined;
   /** the kernel is needed for a moment, so no retained kernel is deleted to make room for it */
   temporary?: boolean;
 }
@@ -96,7 +96,7 @@ export class RemoteKernel {
     client: AdminClient,
     id: string,
     jupyterSession: string,
-    wanted: CreateRemote,
+    wanted: RemoteKernelOptions,
   ) {
     this.#listener = wanted;
     this.#awayMs = wanted.awayMs ?? AWAY_MS;
@@ -110,7 +110,7 @@ export class RemoteKernel {
    * Creates a kernel and connects to it.
    * @throws NbosError with the gateway's error
    */
-  static async create(client: AdminClient, wanted: CreateRemote): Promise<RemoteKernel> {
+  static async create(client: AdminClient, wanted: RemoteKernelOptions): Promise<RemoteKernel> {
     const { id, jupyterSession } = await made(client, wanted);
     const kernel = new RemoteKernel(client, id, jupyterSession, wanted);
     try {
@@ -183,7 +183,7 @@ export class RemoteKernel {
   async restart(): Promise<void> {
     await this.#client.send(`/api/kernels/${this.id}/restart`, {
       method: 'POST',
-      timeoutMs: CREATE_MS,
+      timeoutMs: KERNEL_CREATE_TIMEOUT_MS,
     });
   }
 
@@ -231,7 +231,7 @@ export class RemoteKernel {
     const at = `${url.replace(/^http/, 'ws')}/api/kernels/${this.id}/channels`;
     const query = `session_id=${this.session}${this.#wasDisconnected ? '&reconnect' : ''}`;
     const socket = new WebSocket(`${at}?${query}`, [V1_SUBPROTOCOL], {
-      ...trustOf(url),
+      ...tlsTrustOptions(url),
       headers: token === '' ? {} : { authorization: `token ${token}` },
       perMessageDeflate: false,
       handshakeTimeout: HANDSHAKE_MS,
@@ -342,9 +342,9 @@ function endWhenSilent(socket: WebSocket): void {
 /** Creates the kernel first, because only that request takes `env`, and then its session. */
 async function made(
   client: AdminClient,
-  { spec, env, path, successor, notebook, temporary }: CreateRemote,
+  { spec, env, path, successor, notebook, temporary }: RemoteKernelOptions,
 ): Promise<{ id: string; jupyterSession: string }> {
-  const post = { method: 'POST', timeoutMs: CREATE_MS };
+  const post = { method: 'POST', timeoutMs: KERNEL_CREATE_TIMEOUT_MS };
   const body = { ...(spec === '' ? {} : { name: spec }), env, successor, notebook, temporary };
   const { id } = await client.json<{ id: string }>('/api/kernels', { ...post, body });
   if (path === '') return { id, jupyterSession: '' };

@@ -4,18 +4,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type Docker from 'dockerode';
 import {
-  bindOf,
-  creationOf,
+  bindMountOf,
+  type ContainerEngineClient,
+  chownToContainerUser,
+  containerCreateOptions,
+  containerLogTail,
   type DockerSettings,
-  type Engine,
-  lastLines,
-  own,
-  ownerOf,
-  textOf,
+  demuxDockerLog,
+  parseContainerUser,
   workspaceMountOf,
 } from '../agent/index.ts';
 import { succeeds } from '../async/succeeds.ts';
-import { PROBE, SOCKET } from './python-probe.ts';
+import { PROBE_SCRIPT, PROBE_SOCKET_NAME } from './python-probe.ts';
 
 const RUN_MS = 40_000;
 
@@ -34,7 +34,7 @@ export interface ProbeRun {
 export interface ProbeOptions {
   /** path of the Python interpreter inside the image; `python3` by default */
   python?: string | undefined;
-  engine: Engine;
+  engine: ContainerEngineClient;
   docker: DockerSettings;
   workspace: string;
   /** whether Docker supports seccomp filtering of system calls */
@@ -48,16 +48,16 @@ export interface ProbeOptions {
  */
 export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
   const { engine, docker } = options;
-  const owner = ownerOf(docker.user);
+  const owner = parseContainerUser(docker.user);
   const directory = await mkdtemp(join(tmpdir(), 'nbos-doctor-'));
   const name = `nbos-doctor-${randomBytes(6).toString('hex')}`;
   try {
-    await own(directory, owner);
+    await chownToContainerUser(directory, owner);
     const creation = await probeCreation(options, `${owner.uid}:${owner.gid}`, { name, directory });
     const create = (at: Docker): Promise<unknown> => at.createContainer(creation);
     await engine.ask('a container to look into', create, { image: docker.image });
     const ended = await ranIn(engine, name);
-    const socketSeen = await succeeds(access(join(directory, SOCKET)));
+    const socketSeen = await succeeds(access(join(directory, PROBE_SOCKET_NAME)));
     return { ...ended, socketSeen };
   } finally {
     // Remove by name: a create request that timed out may still have succeeded.
@@ -68,7 +68,10 @@ export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
   }
 }
 
-async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'socketSeen'>> {
+async function ranIn(
+  engine: ContainerEngineClient,
+  name: string,
+): Promise<Omit<ProbeRun, 'socketSeen'>> {
   const container = engine.docker.getContainer(name);
   let refused = '';
   await engine
@@ -83,8 +86,9 @@ async function ranIn(engine: Engine, name: string): Promise<Omit<ProbeRun, 'sock
   return {
     code: refused !== '' && state.ExitCode === 0 ? 125 : state.ExitCode,
     outOfMemory: state.OOMKilled,
-    output: textOf(log),
-    words: (await engine.ask('its log', () => lastLines(container))) || state.Error || refused,
+    output: demuxDockerLog(log),
+    words:
+      (await engine.ask('its log', () => containerLogTail(container))) || state.Error || refused,
   };
 }
 
@@ -95,7 +99,7 @@ async function probeCreation(
 ): Promise<Docker.ContainerCreateOptions> {
   const { image, network, cpus, memoryMb, pids, shmMb, mount } = docker;
   const system = 'doctor';
-  return creationOf(
+  return containerCreateOptions(
     {
       image,
       system,
@@ -113,9 +117,9 @@ async function probeCreation(
       env: {},
       cwd: workspace,
       niced: false,
-      argv: [python, '-c', PROBE, workspace, directory],
+      argv: [python, '-c', PROBE_SCRIPT, workspace, directory],
       mounts: [
-        bindOf(directory),
+        bindMountOf(directory),
         ...(await workspaceMountOf({ workspace, workspaceMount: mount, system })),
       ],
     },

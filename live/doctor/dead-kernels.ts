@@ -2,9 +2,21 @@ import { createReadStream } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { type Engine, lastLines, statusOf } from '../agent/index.ts';
-import { adviceFor, DEATH_LOGGED, diagnoseExit, LAST_WORDS } from '../exit-diagnosis.ts';
-import { type Finding, ok, problem, problemOf, type Told, warning } from './finding.ts';
+import { type ContainerEngineClient, containerLogTail, engineErrorStatus } from '../agent/index.ts';
+import {
+  adviceForExitText,
+  diagnoseExit,
+  KERNEL_DEATH_LOG_MESSAGE,
+  LAST_OUTPUT_SEPARATOR,
+} from '../exit-diagnosis.ts';
+import {
+  type DoctorFinding,
+  type DoctorResult,
+  okResult,
+  problemFromError,
+  problemResult,
+  warningResult,
+} from './finding.ts';
 
 /**
  * Most exits of a kernel's processes to show. More would not help: a crash loop repeats one cause.
@@ -22,7 +34,11 @@ interface Death {
  * and returns a finding for each. `id` is the kernel's id or a prefix of it. Finding none
  * is a warning, unless a gateway has confirmed the id (`isKnown`) and there are logs to search.
  */
-export async function deathsOf(data: string, id: string, isKnown = false): Promise<Finding[]> {
+export async function findKernelDeaths(
+  data: string,
+  id: string,
+  isKnown = false,
+): Promise<DoctorFinding[]> {
   const folder = join(data, 'logs');
   const names = await readdir(folder).catch(() => []);
   const deaths: Death[] = [];
@@ -31,13 +47,13 @@ export async function deathsOf(data: string, id: string, isKnown = false): Promi
   const latest = deaths.sort((a, b) => a.at - b.at).slice(-MAX_DEATHS);
   const told = latest.map(({ at, host, exit }) => {
     const when = new Date(at).toISOString();
-    return problem(`${when} on ${host || 'a host'}: ${exit}`, adviceFor(exit));
+    return problemResult(`${when} on ${host || 'a host'}: ${exit}`, adviceForExitText(exit));
   });
   const found = `the logs in ${folder} record no crash of kernel ${id}`;
   const none =
     isKnown && names.length > 0
-      ? ok(`${found}; other hosts have logs of their own`)
-      : warning(
+      ? okResult(`${found}; other hosts have logs of their own`)
+      : warningResult(
           `${found}, which may never have run here`,
           "Check the id with nbos kernels, and run this command on the kernel's hosts.",
         );
@@ -48,7 +64,7 @@ async function deathsIn(file: string, id: string): Promise<Death[]> {
   const deaths: Death[] = [];
   const lines = createInterface({ input: createReadStream(file), crlfDelay: Infinity });
   for await (const line of lines) {
-    if (!line.includes(DEATH_LOGGED)) continue;
+    if (!line.includes(KERNEL_DEATH_LOG_MESSAGE)) continue;
     const death = deathOf(line, id);
     if (death !== undefined) deaths.push(death);
   }
@@ -58,7 +74,7 @@ async function deathsIn(file: string, id: string): Promise<Death[]> {
 function deathOf(line: string, id: string): Death | undefined {
   try {
     const { msg, kernel, exit, host, part, time } = JSON.parse(line) as Record<string, unknown>;
-    if (msg !== DEATH_LOGGED || typeof kernel !== 'string' || !kernel.startsWith(id))
+    if (msg !== KERNEL_DEATH_LOG_MESSAGE || typeof kernel !== 'string' || !kernel.startsWith(id))
       return undefined;
     // Only a log that several agents share has `host`. An agent's own log names it in `part`.
     return { at: Number(time), host: String(host ?? part ?? ''), exit: String(exit) };
@@ -69,34 +85,37 @@ function deathOf(line: string, id: string): Death | undefined {
 }
 
 /** How a container ended, and what it wrote last. */
-export async function containerDeath(engine: Engine, id: string): Promise<Finding[]> {
-  const told = await containerTold(engine, id).catch(problemOf);
+export async function diagnoseContainerExit(
+  engine: ContainerEngineClient,
+  id: string,
+): Promise<DoctorFinding[]> {
+  const told = await containerTold(engine, id).catch(problemFromError);
   return [{ check: 'container', ...told }];
 }
 
-async function containerTold(engine: Engine, id: string): Promise<Told> {
+async function containerTold(engine: ContainerEngineClient, id: string): Promise<DoctorResult> {
   const container = engine.docker.getContainer(id);
   let name: string;
   let state: Awaited<ReturnType<typeof container.inspect>>['State'];
   try {
     ({ Name: name, State: state } = await engine.ask('a container', () => container.inspect()));
   } catch (error) {
-    if (statusOf(error) !== 404) throw error;
-    return problem(
+    if (engineErrorStatus(error) !== 404) throw error;
+    return problemResult(
       `there is no container ${id} in ${engine.place}`,
       'Kernels that died are removed: nbos doctor --kernel ID tells how one ended.',
     );
   }
   const named = name.replace(/^\//, '');
-  if (state.Paused) return ok(`${named} is paused: it stands by, or was paused by hand`);
-  if (state.Running) return ok(`${named} runs since ${state.StartedAt}`);
-  const log = await engine.ask('its log', () => lastLines(container)).catch(() => '');
+  if (state.Paused) return okResult(`${named} is paused: it stands by, or was paused by hand`);
+  if (state.Running) return okResult(`${named} runs since ${state.StartedAt}`);
+  const log = await engine.ask('its log', () => containerLogTail(container)).catch(() => '');
   const words = log || state.Error;
   const { cause, advice } = diagnoseExit({
     code: state.ExitCode,
     outOfMemory: state.OOMKilled,
     words,
   });
-  const found = `${named}, ${state.FinishedAt}: ${cause}${words === '' ? '' : LAST_WORDS + words}`;
-  return state.ExitCode === 0 ? ok(found) : problem(found, advice);
+  const found = `${named}, ${state.FinishedAt}: ${cause}${words === '' ? '' : LAST_OUTPUT_SEPARATOR + words}`;
+  return state.ExitCode === 0 ? okResult(found) : problemResult(found, advice);
 }

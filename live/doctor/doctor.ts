@@ -1,96 +1,115 @@
-import { within } from '../async/within.ts';
-import { CERTIFICATE } from './checks/certificate.ts';
-import { DISK, SHARED_MEMORY } from './checks/disk.ts';
-import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './checks/engine.ts';
-import { PORTS } from './checks/free-ports.ts';
-import { GATEWAY, SAME_HOSTS, SAME_WORKSPACE } from './checks/gateway.ts';
-import { GPU_TRIALS } from './checks/gpu-trials.ts';
-import { ASKING_FOR_ROOM, GPU_FEATURES, GPUS } from './checks/gpus.ts';
-import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES, SECOND_HOMES } from './checks/grants.ts';
-import { IMAGE } from './checks/image.ts';
-import { INSTALLATION } from './checks/installation.ts';
-import { JOIN, KEYS } from './checks/join.ts';
-import { NODE, OPEN_FILES } from './checks/node.ts';
-import { UNUSED_OPTIONS } from './checks/options.ts';
-import { PYTHON } from './checks/python.ts';
-import { RECORDING } from './checks/recording.ts';
-import { STORE } from './checks/store.ts';
-import { CLOCK } from './checks/system-time.ts';
-import { VOLUME } from './checks/volume.ts';
-import { WORKSPACE } from './checks/workspace.ts';
-import { type Check, type Finding, problem, problemOf, type Told } from './finding.ts';
-import type { Subject } from './subject.ts';
+import { withTimeout } from '../async/with-timeout.ts';
+import { CERTIFICATE_CHECK } from './checks/certificate.ts';
+import { DISK_CHECK, SHARED_MEMORY_CHECK } from './checks/disk.ts';
+import {
+  CGROUPS_CHECK,
+  ENGINE_CHECK,
+  ENGINE_LIMITS_CHECK,
+  NETWORK_ISOLATION_CHECK,
+  SECCOMP_CHECK,
+  STORAGE_DRIVER_CHECK,
+} from './checks/engine.ts';
+import { FREE_PORTS_CHECK } from './checks/free-ports.ts';
+import { GATEWAY_CHECK, HOST_CONSISTENCY_CHECK, SHARED_WORKSPACE_CHECK } from './checks/gateway.ts';
+import { GPU_TRIALS_CHECK } from './checks/gpu-trials.ts';
+import { ASKING_FOR_ROOM_CHECK, GPU_FEATURES_CHECK, GPUS_CHECK } from './checks/gpus.ts';
+import {
+  ACCOUNTS_CHECK,
+  DATASETS_CHECK,
+  DUPLICATE_HOMES_CHECK,
+  ENVIRONMENTS_CHECK,
+  HOME_PERMISSIONS_CHECK,
+} from './checks/grants.ts';
+import { IMAGE_CHECK } from './checks/image.ts';
+import { INSTALLATION_CHECK } from './checks/installation.ts';
+import { HOST_KEYS_CHECK, JOIN_CHECK } from './checks/join.ts';
+import { NODE_CHECK, OPEN_FILES_CHECK } from './checks/node.ts';
+import { UNUSED_OPTIONS_CHECK } from './checks/options.ts';
+import { PYTHON_CHECK } from './checks/python.ts';
+import { STORE_CHECK } from './checks/store.ts';
+import { CLOCK_CHECK } from './checks/system-time.ts';
+import { VARIABLE_SAVING_CHECK } from './checks/variable-saving.ts';
+import { VOLUME_CHECK } from './checks/volume.ts';
+import { WORKSPACE_CHECK } from './checks/workspace.ts';
+import {
+  type DoctorCheck,
+  type DoctorFinding,
+  type DoctorResult,
+  problemFromError,
+  problemResult,
+} from './finding.ts';
+import type { HostUnderCheck } from './host-under-check.ts';
 
 /** All checks, in the order in which they run. Each comes after those that it depends on. */
-export const CHECKS: readonly Check[] = [
-  NODE,
-  UNUSED_OPTIONS,
-  INSTALLATION,
-  OPEN_FILES,
-  DISK,
-  SHARED_MEMORY,
-  WORKSPACE,
-  PYTHON,
-  ENGINE,
-  CGROUPS,
-  ENGINE_LIMITS,
-  STORAGE,
-  SECCOMP,
-  NETWORK,
-  VOLUME,
-  GPUS,
-  IMAGE,
-  ACCOUNTS,
-  HOMES,
-  SECOND_HOMES,
-  ENVIRONMENTS,
-  DATASETS,
-  RECORDING,
-  GPU_TRIALS,
-  GPU_FEATURES,
-  STORE,
-  PORTS,
-  CERTIFICATE,
-  KEYS,
-  JOIN,
-  GATEWAY,
-  SAME_WORKSPACE,
-  SAME_HOSTS,
-  CLOCK,
+export const CHECKS: readonly DoctorCheck[] = [
+  NODE_CHECK,
+  UNUSED_OPTIONS_CHECK,
+  INSTALLATION_CHECK,
+  OPEN_FILES_CHECK,
+  DISK_CHECK,
+  SHARED_MEMORY_CHECK,
+  WORKSPACE_CHECK,
+  PYTHON_CHECK,
+  ENGINE_CHECK,
+  CGROUPS_CHECK,
+  ENGINE_LIMITS_CHECK,
+  STORAGE_DRIVER_CHECK,
+  SECCOMP_CHECK,
+  NETWORK_ISOLATION_CHECK,
+  VOLUME_CHECK,
+  GPUS_CHECK,
+  IMAGE_CHECK,
+  ACCOUNTS_CHECK,
+  HOME_PERMISSIONS_CHECK,
+  DUPLICATE_HOMES_CHECK,
+  ENVIRONMENTS_CHECK,
+  DATASETS_CHECK,
+  VARIABLE_SAVING_CHECK,
+  GPU_TRIALS_CHECK,
+  GPU_FEATURES_CHECK,
+  STORE_CHECK,
+  FREE_PORTS_CHECK,
+  CERTIFICATE_CHECK,
+  HOST_KEYS_CHECK,
+  JOIN_CHECK,
+  GATEWAY_CHECK,
+  SHARED_WORKSPACE_CHECK,
+  HOST_CONSISTENCY_CHECK,
+  CLOCK_CHECK,
 ];
 
 /** Checks of conditions that can change while a server runs. None of them starts a kernel. */
-export const QUICK_CHECKS: readonly Check[] = [
-  INSTALLATION,
-  DISK,
-  PYTHON,
-  ENGINE,
-  GPUS,
-  ASKING_FOR_ROOM,
-  SECOND_HOMES,
-  DATASETS,
-  CERTIFICATE,
+export const QUICK_CHECKS: readonly DoctorCheck[] = [
+  INSTALLATION_CHECK,
+  DISK_CHECK,
+  PYTHON_CHECK,
+  ENGINE_CHECK,
+  GPUS_CHECK,
+  ASKING_FOR_ROOM_CHECK,
+  DUPLICATE_HOMES_CHECK,
+  DATASETS_CHECK,
+  CERTIFICATE_CHECK,
 ];
 
 /** Default timeout of a check. One that takes longer is reported as a problem. */
 const CHECK_MS = 60_000;
 
 /**
- * The entry point of `nbos doctor`: runs the checks in order, and passes each finding to `notify` at
- * once. Skips a check if one that it depends on has found a problem.
+ * The entry point of `nbos doctor`: runs the checks in order, and passes each finding to `notify`
+ * at once. Skips a check if one that it depends on has found a problem.
  */
-export async function examine(
-  subject: Subject,
-  notify: (finding: Finding) => void,
+export async function runDoctorChecks(
+  subject: HostUnderCheck,
+  notify: (finding: DoctorFinding) => void,
   { checks = CHECKS, limitMs = CHECK_MS } = {},
-): Promise<Finding[]> {
-  const findings: Finding[] = [];
+): Promise<DoctorFinding[]> {
+  const findings: DoctorFinding[] = [];
   const failed = new Set<string>();
   for (const check of checks) {
     if (subject.gpuTrial?.interrupted.aborted) break;
     const isVain = [check.after ?? []].flat().some((name) => failed.has(name));
     if (!check.applies(subject) || isVain) continue;
-    const add = (told: Told): void => {
+    const add = (told: DoctorResult): void => {
       const finding = { check: check.name, ...told };
       findings.push(finding);
       if (told.level === 'problem') failed.add(check.name);
@@ -101,11 +120,17 @@ export async function examine(
   return findings;
 }
 
-async function runCheck(run: () => Promise<Told[]>, limitMs: number): Promise<Told[]> {
-  const hangs = problem(`no result within ${limitMs / 1000} s`, 'This check hangs: see above.');
+async function runCheck(
+  run: () => Promise<DoctorResult[]>,
+  limitMs: number,
+): Promise<DoctorResult[]> {
+  const hangs = problemResult(
+    `no result within ${limitMs / 1000} s`,
+    'This check hangs: see above.',
+  );
   try {
-    return await within(run(), limitMs, () => [hangs]);
+    return await withTimeout(run(), limitMs, () => [hangs]);
   } catch (error) {
-    return [problemOf(error)];
+    return [problemFromError(error)];
   }
 }

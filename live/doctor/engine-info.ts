@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import type { Engine } from '../agent/index.ts';
+import type { ContainerEngineClient } from '../agent/index.ts';
 
 const INFO = z.object({
   CgroupVersion: z.string().default('1'),
@@ -24,7 +24,7 @@ export type EngineInfo = z.infer<typeof INFO>;
  * The container engine's `docker info`.
  * @throws NbosError engine-absent, engine-denied, engine-failed
  */
-export async function infoOf(engine: Engine): Promise<EngineInfo> {
+export async function fetchEngineInfo(engine: ContainerEngineClient): Promise<EngineInfo> {
   const answer = await engine.ask('what it is', (docker) => docker.info());
   const parsed = INFO.safeParse(answer);
   if (parsed.success) return parsed.data;

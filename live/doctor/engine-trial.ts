@@ -1,9 +1,14 @@
 import { randomBytes } from 'node:crypto';
 import type Docker from 'dockerode';
-import { creationOf, type DockerSettings, type Engine, ownerOf } from '../agent/index.ts';
+import {
+  type ContainerEngineClient,
+  containerCreateOptions,
+  type DockerSettings,
+  parseContainerUser,
+} from '../agent/index.ts';
 
-type Settings = Parameters<typeof creationOf>[0];
-type Request = Parameters<typeof creationOf>[1];
+type Settings = Parameters<typeof containerCreateOptions>[0];
+type Request = Parameters<typeof containerCreateOptions>[1];
 type Trial = Partial<Pick<Request, 'mounts' | 'argv'> & Pick<Settings, 'gpus'>>;
 
 /**
@@ -13,14 +18,14 @@ type Trial = Partial<Pick<Request, 'mounts' | 'argv'> & Pick<Settings, 'gpus'>>;
  * Returns the exit code of `argv`, which runs as the kernels' user.
  * @throws NbosError with Docker's refusal, or image-missing
  */
-export async function tryContainer(
-  engine: Engine,
+export async function tryCreateContainer(
+  engine: ContainerEngineClient,
   { image, user }: DockerSettings,
   { mounts = [], gpus, argv = ['true'] }: Trial,
 ): Promise<number> {
   const name = `nbos-doctor-${randomBytes(6).toString('hex')}`;
-  const { uid, gid } = ownerOf(user);
-  const creation = creationOf(
+  const { uid, gid } = parseContainerUser(user);
+  const creation = containerCreateOptions(
     {
       image,
       system: 'doctor',

@@ -2,19 +2,19 @@ import { execFile } from 'node:child_process';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import { inheritedEnvironment } from '../agent/index.ts';
-import { ok, problem, type Told, warning } from './finding.ts';
+import { type DoctorResult, okResult, problemResult, warningResult } from './finding.ts';
 
 const LOCAL_MS = 30_000;
 const OLDEST_MINOR = 9;
 
 /** File name of the Unix socket that the probe script creates to test the socket folder. */
-export const SOCKET = 'probe.sock';
+export const PROBE_SOCKET_NAME = 'probe.sock';
 
 /**
  * A diagnostic Python script that reports versions and tests permissions in the environment where
  * kernels run. Its arguments are the workspace and, in a container, the socket folder.
  */
-export const PROBE = `
+export const PROBE_SCRIPT = `
 import ctypes, fcntl, json, os, platform, socket, sys
 def tried(action):
     try:
@@ -65,7 +65,7 @@ found['pages'] = tried(pages)
 found['landlock'] = tried(landlock)
 def listen():
     if len(sys.argv) > 2:
-        socket.socket(socket.AF_UNIX).bind(os.path.join(sys.argv[2], '${SOCKET}'))
+        socket.socket(socket.AF_UNIX).bind(os.path.join(sys.argv[2], '${PROBE_SOCKET_NAME}'))
 found['socket'] = tried(listen)
 try:
     room = os.statvfs('/dev/shm')
@@ -96,13 +96,13 @@ const PROBED = z.object({
 });
 
 /** The JSON result of the diagnostic Python script PROBE. */
-export type Probed = z.infer<typeof PROBED>;
+export type PythonProbeResult = z.infer<typeof PROBED>;
 
 /**
  * Parses the probe's output.
  * @throws NbosError kernel-failed
  */
-export function probedIn(output: string, what: string): Probed {
+export function parseProbeOutput(output: string, what: string): PythonProbeResult {
   const line = output.trim().split('\n').pop() ?? '';
   try {
     return PROBED.parse(JSON.parse(line));
@@ -119,18 +119,18 @@ export function probedIn(output: string, what: string): Probed {
  * Runs the diagnostic Python script as a plain process, as kernels run without containers.
  * @throws NbosError kernel-failed
  */
-export function localProbe(
+export function runLocalProbe(
   python: string,
   workspace: string,
   env: NodeJS.ProcessEnv,
-): Promise<Probed> {
+): Promise<PythonProbeResult> {
   const options = { env: inheritedEnvironment(env), timeout: LOCAL_MS };
   return new Promise((resolve, reject) => {
-    execFile(python, ['-c', PROBE, workspace], options, (error, stdout, stderr) => {
+    execFile(python, ['-c', PROBE_SCRIPT, workspace], options, (error, stdout, stderr) => {
       const last = stderr.trim().split('\n').pop() || error?.message;
       if (error === null) {
         try {
-          resolve(probedIn(stdout, python));
+          resolve(parseProbeOutput(stdout, python));
         } catch (wrong) {
           reject(wrong);
         }
@@ -144,39 +144,39 @@ export function localProbe(
  * Converts the diagnostic script's result into findings on access to the workspace, on tracking of
  * changed memory pages, on Landlock, and on /dev/shm.
  */
-export function probeTold(
-  { uid, write, lock, pages, landlock, linux, shmMb }: Probed,
+export function checkProbe(
+  { uid, write, lock, pages, landlock, linux, shmMb }: PythonProbeResult,
   hasAccounts = false,
-): Told[] {
-  const told: Told[] = [];
+): DoctorResult[] {
+  const told: DoctorResult[] = [];
   if (hasAccounts)
-    told.push(ok('kernels write in the workspace with the rights of their accounts'));
+    told.push(okResult('kernels write in the workspace with the rights of their accounts'));
   else if (write !== '')
     told.push(
-      problem(
+      problemResult(
         `kernels (uid ${uid}) cannot write to the workspace: ${write}`,
         'Give that user the folder (chown), or choose the user with --container-user.',
       ),
     );
   else if (lock !== '')
     told.push(
-      warning(
+      warningResult(
         `files of the workspace cannot be locked: ${lock}`,
         'History and databases of notebooks may fail: mount it with locks (NFS 4, or lockd).',
       ),
     );
-  else told.push(ok(`kernels (uid ${uid}) can write and lock files in the workspace`));
-  told.push(ok(pagesText(pages, linux)));
+  else told.push(okResult(`kernels (uid ${uid}) can write and lock files in the workspace`));
+  told.push(okResult(pagesText(pages, linux)));
   if (landlock !== '')
     told.push(
-      warning(
+      warningResult(
         `kernels cannot use Landlock (${landlock}), so after a hibernation, crash or move, ` +
           'users must import their own modules again. Until then, those values stay saved',
         'Use Linux 5.13 or later with "landlock" in /sys/kernel/security/lsm. ' +
           'In a container, such as systemd-nspawn, allow the three landlock_* system calls.',
       ),
     );
-  if (shmMb === 0) told.push(warning('kernels have no /dev/shm', 'Raise --shm-mb.'));
+  if (shmMb === 0) told.push(warningResult('kernels have no /dev/shm', 'Raise --shm-mb.'));
   return told;
 }
 
@@ -193,14 +193,17 @@ function pagesText(pages: string, linux: string): string {
 }
 
 /** The problem if an image's Python is too old or lacks ipykernel; otherwise undefined. */
-export function lackIn({ python, ipykernel }: Probed, image: string): Told | undefined {
+export function checkImagePython(
+  { python, ipykernel }: PythonProbeResult,
+  image: string,
+): DoctorResult | undefined {
   if (Number(python.split('.')[1]) < OLDEST_MINOR && python.startsWith('3.'))
-    return problem(
+    return problemResult(
       `image ${image} has Python ${python}; 3.${OLDEST_MINOR} is needed`,
       'Choose a newer image with --image.',
     );
   if (ipykernel !== '') return undefined;
-  return problem(
+  return problemResult(
     `image ${image} has Python ${python} without ipykernel`,
     'Choose an image with ipykernel, or make one with `nbos image build`.',
   );

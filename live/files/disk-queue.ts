@@ -5,7 +5,7 @@ import pLimit from 'p-limit';
  * Limits concurrent syncs of large files. Each blocks a libuv pool thread for seconds, and Raft's
  * writes need those threads too.
  */
-export const diskQueue = pLimit(2);
+export const diskSyncQueue = pLimit(2);
 
 /**
  * A large file is synced after this many written bytes. Otherwise syncing another file, such as the
@@ -25,7 +25,7 @@ function isAllZeros(piece: Uint8Array): boolean {
 }
 
 /** Returns a function that appends to the new `file`, and syncs every MAX_UNSYNCED_BYTES. */
-export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> {
+export function appenderWithPeriodicSync(file: FileHandle): (piece: Uint8Array) => Promise<void> {
   let size = 0;
   let unsynced = 0;
   return async (piece) => {
@@ -38,6 +38,6 @@ export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> 
     unsynced += piece.length;
     if (unsynced < MAX_UNSYNCED_BYTES) return;
     unsynced = 0;
-    await diskQueue(() => file.datasync());
+    await diskSyncQueue(() => file.datasync());
   };
 }

@@ -22,7 +22,7 @@ const RELEASED_MS = 60_000;
 const reserves = new Set<DiskReserve>();
 
 /** A file of random bytes that holds disk space. */
-export class Ballast {
+export class BallastFile {
   readonly file: string;
   readonly #fullBytes: number;
   #refillAt = 0;
@@ -75,10 +75,10 @@ export class Ballast {
 }
 
 /** Holds disk space in the file `ballast`, and releases it to writes that find the disk full. */
-export class DiskReserve extends Ballast {
+export class DiskReserve extends BallastFile {
   readonly folder: string;
 
-  /** Until `close`, `withReserve` draws on this reserve for all files below `folder`. */
+  /** Until `close`, `withDiskReserve` draws on this reserve for all files below `folder`. */
   constructor(folder: string, fullBytes: number) {
     super(join(folder, 'ballast'), fullBytes);
     this.folder = resolve(folder);
@@ -97,7 +97,7 @@ export function isDiskFull(error: unknown): boolean {
 }
 
 /** Repeats `write` while the disk is full and the reserve nearest to `path` has space to give. */
-export async function withReserve<T>(path: string, write: () => Promise<T>): Promise<T> {
+export async function withDiskReserve<T>(path: string, write: () => Promise<T>): Promise<T> {
   for (let bytes = STEP_BYTES; ; bytes *= 2)
     try {
       return await write();

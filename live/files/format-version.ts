@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
  * damaged, because damaged files are ignored and then overwritten.
  * @throws NbosError format-version when the field `v` is above `newest`
  */
-export function refuseNewer(place: string, stored: unknown, newest: number): void {
+export function assertSupportedVersion(place: string, stored: unknown, newest: number): void {
   const version = (stored as { v?: unknown } | null | undefined)?.v;
   if (typeof version !== 'number' || version <= newest) return;
   throw new NbosError(
@@ -19,13 +19,13 @@ export function refuseNewer(place: string, stored: unknown, newest: number): voi
  * Parses a stored file's JSON text. Returns undefined if the text is not valid JSON.
  * @throws NbosError format-version if the file's format version is above `newest`
  */
-export function parseStored(place: string, text: string, newest: number): unknown {
+export function parseVersionedJson(place: string, text: string, newest: number): unknown {
   let stored: unknown;
   try {
     stored = JSON.parse(text);
   } catch {
     return undefined;
   }
-  refuseNewer(place, stored, newest);
+  assertSupportedVersion(place, stored, newest);
   return stored;
 }

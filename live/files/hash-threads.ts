@@ -173,6 +173,6 @@ export class StreamHash extends ThreadedHash {
 }
 
 /** Synchronous SHA-256 in hex. Use it for at most 1 MiB, which takes under a millisecond. */
-export function hashOf(bytes: Uint8Array): string {
+export function sha256Hex(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex');
 }

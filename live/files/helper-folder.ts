@@ -3,13 +3,13 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 
-export const LOADER = 'load.py';
+export const HELPER_LOADER_FILE = 'load.py';
 
 /** Finds live/helper from the sources or from the build, which has no copy of it. */
 export function helperFolder(): string {
   const here = dirname(fileURLToPath(import.meta.url));
   const candidates = [join(here, '../helper'), join(here, '../../../live/helper')];
-  const folder = candidates.find((each) => existsSync(join(each, LOADER)));
+  const folder = candidates.find((each) => existsSync(join(each, HELPER_LOADER_FILE)));
   if (folder === undefined)
     throw new NbosError(
       'file-not-found',

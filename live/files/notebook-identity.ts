@@ -9,7 +9,7 @@ const MAX_BESIDE = 1_000;
 const CELL_IDS_BYTES = 2 ** 20;
 
 /** The notebook that a kernel is requested for. */
-export interface Notebook {
+export interface NotebookIdentity {
   /** identifies the notebook's file by inode and birth time; '' if those are unknown */
   file: string;
   /** none of the notebook's cells has any code yet */
@@ -21,7 +21,7 @@ export interface Notebook {
 }
 
 /** Undefined if `path` is no file. */
-export async function notebookAt(path: string): Promise<Notebook | undefined> {
+export async function readNotebookIdentity(path: string): Promise<NotebookIdentity | undefined> {
   const found = await stat(path).catch(() => undefined);
   if (found?.isFile() !== true) return undefined;
   const isBlank = found.size <= BLANK_BYTES && hasNoCode(await readFile(path, 'utf8').catch(none));

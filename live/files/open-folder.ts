@@ -12,13 +12,13 @@ const OWN_FILES = '/proc/self/fd';
  * Whether paths can be resolved relative to an open folder. If not (macOS), each call resolves the
  * whole path, which is safe only while no other user can change the folders.
  */
-export const holdsFolders = existsSync(OWN_FILES);
+export const supportsFolderHandles = existsSync(OWN_FILES);
 
 /**
  * Flags to open a folder only for resolving paths. 0o10000000 is Linux's O_PATH, which needs no
  * read permission and has no constant in Node.
  */
-const TO_PASS = holdsFolders ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
+const TO_PASS = supportsFolderHandles ? 0o10000000 | O_DIRECTORY : O_RDONLY | O_DIRECTORY;
 
 /**
  * An open folder handle, which emulates `openat` (Node has none). Entries are reached through the
@@ -61,12 +61,12 @@ export class OpenFolder {
 
   /** The path to pass to node:fs for the folder itself. */
   get here(): string {
-    return holdsFolders ? `${OWN_FILES}/${this.#handle.fd}` : this.#path;
+    return supportsFolderHandles ? `${OWN_FILES}/${this.#handle.fd}` : this.#path;
   }
 
   /** The folder's path, with symbolic links resolved. */
   async realPath(): Promise<string> {
-    return holdsFolders ? readlink(this.here) : this.#path;
+    return supportsFolderHandles ? readlink(this.here) : this.#path;
   }
 
   stat(): Promise<Stats> {

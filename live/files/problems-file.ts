@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { lchown, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeWhole } from './write-whole.ts';
+import { writeFileAtomically } from './atomic-write.ts';
 
 /** The file through which the doctor, which needs root, tells the gateway its current problems. */
 
-export interface Problem {
+export interface SiteProblem {
   what: string;
   advice: string;
 }
@@ -16,14 +16,14 @@ const REREAD_MS = 5_000;
 const MAX_AGE_MS = 3_600_000;
 
 /** Writes the file into a data directory, for the gateway's account alone. */
-export async function writeProblems(data: string, problems: readonly Problem[]): Promise<void> {
+export async function writeProblems(data: string, problems: readonly SiteProblem[]): Promise<void> {
   const { uid, gid } = await stat(join(data, 'gateway'));
-  await writeWhole(join(data, NAME), JSON.stringify({ at: Date.now(), problems }));
+  await writeFileAtomically(join(data, NAME), JSON.stringify({ at: Date.now(), problems }));
   await lchown(join(data, NAME), uid, gid);
 }
 
 /** Returns a function that gives the current problems, and is cheap to call often. */
-export function problemsReader(data: string): () => readonly Problem[] {
+export function problemsReader(data: string): () => readonly SiteProblem[] {
   let readAt = Number.NEGATIVE_INFINITY;
   let stored = { at: 0, problems: [] };
   return () => {

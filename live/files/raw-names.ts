@@ -8,7 +8,7 @@ import { isUtf8 } from 'node:buffer';
 const OFFSET = 0xdc00;
 const ESCAPED = /([\udc80-\udcff])/u;
 
-export function nameOfBytes(bytes: Buffer): string {
+export function decodeFileName(bytes: Buffer): string {
   if (isUtf8(bytes)) return bytes.toString();
   return String.fromCharCode(...Array.from(bytes, (byte) => (byte < 128 ? byte : OFFSET + byte)));
 }

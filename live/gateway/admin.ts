@@ -1,12 +1,13 @@
 import { NbosError } from '../../core/errors.ts';
-import { whyNotMoved } from '../../core/kernels/moves.ts';
+import { whyNotMoved } from '../../core/kernels/migrations.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { countStates, type NotebookState } from '../../core/status/notebook-state.ts';
-import type { Reader } from '../../core/wait-text.ts';
+import type { ExplanationAudience } from '../../core/wait-text.ts';
 import type {
   CellRecord,
   ClosedNotebook,
   FaultRequest,
+  HibernateRequest,
   HostSight,
   HostStatus,
   KernelStatus,
@@ -17,48 +18,51 @@ import type {
   RecoverAnswer,
   RecoverRequest,
   ReplicaStatus,
-  SleepRequest,
   SystemStatus,
   UserUsage,
 } from '../api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../api/host-shortage.ts';
-import type { Intervention } from '../api/interventions.ts';
+import type { AdminIntervention } from '../api/interventions.ts';
 import { JOB_SESSION } from '../api/job-types.ts';
-import { isOverWithin } from '../async/within.ts';
-import { SHARED_KEYS } from '../keys/host-keys.ts';
-import { usualNeed } from '../log/entries.ts';
-import { pinsOf } from '../log/pins.ts';
-import { isFailure } from '../log/queue-stop.ts';
+import { finishesWithin } from '../async/with-timeout.ts';
+import { SHARED_KEY_PAIR_NAME } from '../keys/host-keys.ts';
+import { defaultCellResources } from '../log/entries.ts';
+import { pinsOf } from '../log/process-pins.ts';
+import { isErrorReply } from '../log/stop-on-error.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
-import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import type { AgentFault } from '../wire/messages.ts';
-import { gpuReasonOf } from './cells/on-demand.ts';
+import {
+  PORT_FORWARD_TIMEOUT_MS,
+  type PortForwardAnswer,
+  type PortForwardOperation,
+} from '../wire/port-forward.ts';
+import { gpuReasonOf } from './cells/on-demand-gpus.ts';
 import { cellOutcome } from './cells/states.ts';
-import { loadingOf } from './cells/wait-notices.ts';
+import { loadProgressText } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import { lacksBufferedOutputs } from './delivery/cell-outputs.ts';
-import { liveUsage } from './hosts/gpu-usage.ts';
+import { currentGpuUsage } from './hosts/gpu-usage.ts';
 import type { LiveHost } from './hosts/hosts.ts';
-import { noteText } from './hosts/note.ts';
+import { schedulingStatusText } from './hosts/scheduling-status.ts';
 import { needsHost, shortageNotice } from './hosts/shortage.ts';
 import { driverProblem, hostStatus } from './hosts/status.ts';
-import { type Cell, isUnstarted } from './kernels/cell.ts';
+import { type GatewayCell, isUnstarted } from './kernels/cell.ts';
+import { cellSourceOf } from './kernels/execute-request.ts';
 import { type LiveKernel, replicaId } from './kernels/kernel.ts';
-import type { Member } from './kernels/life.ts';
-import { awayNotice } from './kernels/lifecycle/away.ts';
+import { hostOutageNotice } from './kernels/lifecycle/host-outage.ts';
 import { targetReplicas } from './kernels/lifecycle/resizing.ts';
-import { isWorthRetaining, whyAwake } from './kernels/lifecycle/status.ts';
-import { sourceOf } from './kernels/request.ts';
-import { storeOf } from './kernels/store-standing.ts';
+import { isWorthRetaining, whyNotHibernate } from './kernels/lifecycle/status.ts';
+import type { ReplicaRecord } from './kernels/lifecycle-state.ts';
+import { saveStatusOf } from './kernels/save-status.ts';
 import type { GatewayLimits } from './limits.ts';
-import type { Agents } from './links.ts';
-import type { Disks } from './record/disks.ts';
-import type { Parts } from './record/parts.ts';
-import type { User } from './users/people.ts';
+import type { AgentConnections } from './links.ts';
+import type { DiskSpaceMonitor } from './record/disk-monitor.ts';
+import type { JournalChunkReader } from './record/journal-files.ts';
+import type { User } from './users/known-users.ts';
 
 export interface AdminOptions {
   controlPlane: ControlPlane;
-  links: Agents;
+  links: AgentConnections;
   policyName: string;
   version: string;
   url: () => string;
@@ -66,8 +70,8 @@ export interface AdminOptions {
   /** Revokes a host's key and closes its link. */
   revokeKey: (host: string) => Promise<void>;
   journal: () => AsyncIterable<JournalLine>;
-  parts: Parts;
-  disks?: Disks;
+  parts: JournalChunkReader;
+  disks?: DiskSpaceMonitor;
   startCommandOf?: ((host: string) => string | undefined) | undefined;
   problems?: () => NonNullable<SystemStatus['problems']>;
   jobLogBytes?: (user: string) => number;
@@ -80,7 +84,7 @@ const MAX_DATE_MS = 8.64e15;
 const SIGHT_MS = 10_000;
 
 /** Whether the gateway can take requests. /healthz responds with this. */
-export interface Health {
+export interface GatewayHealth {
   /** false after the gateway's start, until the hosts have reported their kernels */
   ready: boolean;
   draining: boolean;
@@ -100,7 +104,7 @@ export class Admin {
     this.#options = options;
   }
 
-  health(): Health {
+  health(): GatewayHealth {
     const { recovery, draining } = this.#options.controlPlane;
     const ready = recovery.isDone;
     if (draining) return { ready, draining, reason: 'the gateway is shutting down' };
@@ -114,7 +118,7 @@ export class Admin {
   }
 
   whenReady(ms: number): Promise<unknown> {
-    return isOverWithin(this.#options.controlPlane.recovery.done, ms);
+    return finishesWithin(this.#options.controlPlane.recovery.done, ms);
   }
 
   status(user: User): SystemStatus {
@@ -158,7 +162,7 @@ export class Admin {
       totals: totalsOf([...states].flatMap(([{ isRetained }, state]) => (isRetained ? [] : state))),
       keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
       hosts,
-      gpuUsage: liveUsage(controlPlane, user, states),
+      gpuUsage: currentGpuUsage(controlPlane, user, states),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
       ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
@@ -175,7 +179,7 @@ export class Admin {
     return startCommand === undefined ? host : { ...host, startCommand };
   }
 
-  interventions(user: User): Intervention[] {
+  interventions(user: User): AdminIntervention[] {
     return this.#options.controlPlane.interventions.seenBy(user);
   }
 
@@ -188,7 +192,7 @@ export class Admin {
     const executor = kernel.members.get(kernel.executor);
     const isLost = kernel.lacksMajority((host) => this.#options.controlPlane.hosts.isUp(host));
     const { dynamicRequests } = this.#options.controlPlane.loop.core.state.policy;
-    const noSleep = whyAwake(kernel);
+    const noSleep = whyNotHibernate(kernel);
     const { keepDeletedDays } = this.#options.limits;
     return {
       id: kernel.id,
@@ -208,13 +212,13 @@ export class Admin {
       saving: kernel.saving,
       stateBytes,
       savedMs,
-      ...storeOf(kernel),
+      ...saveStatusOf(kernel),
       ...(kernel.life.awaited &&
         meta.sessionType !== JOB_SESSION && {
-          waitsForHost: awayNotice(kernel, this.#options.controlPlane.hosts),
+          waitsForHost: hostOutageNotice(kernel, this.#options.controlPlane.hosts),
         }),
       ...this.#shortage(kernel),
-      gpus: (dynamicRequests ? usualNeed(meta) : meta.need).gpuMillis / 1000,
+      gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
       ...(kernel.isAsleep && kernel.life.slept && { slept: kernel.life.slept }),
       ...(noSleep === '' ? {} : { noSleep }),
@@ -230,7 +234,7 @@ export class Admin {
     return shortage === '' ? {} : { hostShortage: `${shortage} ${HOST_SHORTAGE_HINT}` };
   }
 
-  #replica(kernel: LiveKernel, member: Member): ReplicaStatus {
+  #replica(kernel: LiveKernel, member: ReplicaRecord): ReplicaStatus {
     const { position, ready, host } = member;
     const up = this.#options.controlPlane.hosts.isUp(host);
     const known = position?.process ?? 'starting';
@@ -254,12 +258,12 @@ export class Admin {
 
   #queued(
     kernel: LiveKernel,
-    cell: Cell,
+    cell: GatewayCell,
     at: number,
-    reader: Reader,
+    reader: ExplanationAudience,
   ): KernelStatus['queue'][number] {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
-    const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
+    const isLoading = cell === kernel.running && loadProgressText(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
     const { suspensionNotices, waiting } = this.#options.controlPlane;
     const isFirst = isLoading || (!running && at === 0 && kernel.running === undefined);
@@ -292,7 +296,7 @@ export class Admin {
     );
   }
 
-  #member(kernel: LiveKernel, id: string): Member {
+  #member(kernel: LiveKernel, id: string): ReplicaRecord {
     const number = Number(id.slice(id.lastIndexOf('/') + 1));
     const member = kernel.members.get(number);
     if (member !== undefined) return member;
@@ -330,7 +334,7 @@ export class Admin {
     return this.#moved(kernel, from, index);
   }
 
-  async sleep(id: string, { force = false }: SleepRequest, by?: User): Promise<void> {
+  async sleep(id: string, { force = false }: HibernateRequest, by?: User): Promise<void> {
     await this.#options.controlPlane.kernels.hibernate(this.#known(id), force, by);
   }
 
@@ -342,7 +346,7 @@ export class Admin {
    * Passes one port forwarding operation of `nbos forward` (open, read, write, end or close) to the
    * kernel's host. Only the kernel's owner may do this, not even an administrator.
    */
-  async forward(id: string, user: User, request: PortStep): Promise<PortAnswer> {
+  async forward(id: string, user: User, request: PortForwardOperation): Promise<PortForwardAnswer> {
     const kernel = this.#known(id);
     if (kernel.meta.userId !== user.id)
       throw new NbosError('request-refused', "only a kernel's owner can forward its ports");
@@ -355,7 +359,7 @@ export class Admin {
       );
     if (request.step === 'write') kernel.activity.used(Date.now());
     const asked = { t: 'forward-port' as const, kernel: id, request };
-    return this.#options.links.request(host, asked, 1.5 * FORWARD_STEP_MS);
+    return this.#options.links.request(host, asked, 1.5 * PORT_FORWARD_TIMEOUT_MS);
   }
 
   #knownHost(id: string): LiveHost {
@@ -381,7 +385,7 @@ export class Admin {
 
   async revokeHost(id: string): Promise<HostStatus> {
     const { controlPlane, revokeKey } = this.#options;
-    if (id === SHARED_KEYS)
+    if (id === SHARED_KEY_PAIR_NAME)
       throw new NbosError(
         'request-invalid',
         `${id} is no host`,
@@ -493,10 +497,13 @@ export class Admin {
   #hostNumber(id: string): number {
     const host = this.#knownHost(id);
     if (host.number !== -1) return host.number;
-    throw new NbosError('migrate-refused', `host ${id} is not up: ${noteText(host.note)}`);
+    throw new NbosError(
+      'migrate-refused',
+      `host ${id} is not up: ${schedulingStatusText(host.note)}`,
+    );
   }
 
-  async #moved(kernel: LiveKernel, from: Member, index: number): Promise<MigrateAnswer> {
+  async #moved(kernel: LiveKernel, from: ReplicaRecord, index: number): Promise<MigrateAnswer> {
     const session = this.#options.controlPlane.loop.core.state.sessions[kernel.session]!;
     const { moveMs } = this.#options.limits;
     const isOver = (): boolean => !session.migrations.some(({ replica }) => replica === index);
@@ -589,7 +596,7 @@ export class Admin {
     const kernel = this.#known(id);
     const decided = [...kernel.line.decided.values()].map((cell) => {
       const { decision } = cell;
-      const failed = decision?.type === 'end' && isFailure(decision.reply.content);
+      const failed = decision?.type === 'end' && isErrorReply(decision.reply.content);
       return record(cell, decision?.type === 'abort' ? 'aborted' : failed ? 'error' : 'ok');
     });
     const open = [...kernel.cells.values()].map((cell) =>
@@ -639,7 +646,7 @@ export class Admin {
     return this.#options.journal();
   }
 
-  get parts(): Parts {
+  get parts(): JournalChunkReader {
     return this.#options.parts;
   }
 }
@@ -657,7 +664,7 @@ const FROM_STORE = 'store';
  * Builds the response to a recovery request. `member` is undefined if no replica was started, in
  * which case the kernel is restored when its next cell arrives.
  */
-function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswer {
+function recovered(kernel: LiveKernel, member: ReplicaRecord | undefined): RecoverAnswer {
   if (member === undefined) return { kernel: kernel.id, replica: '', host: '' };
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };
 }
@@ -670,10 +677,10 @@ function hasCalledExit(replyContent: string): boolean {
   }
 }
 
-function record(cell: Cell, state: CellRecord['state']): CellRecord {
+function record(cell: GatewayCell, state: CellRecord['state']): CellRecord {
   const { submit, count, decision } = cell;
   const gpuReason = gpuReasonOf(cell);
-  const about = { ...sourceOf(submit), ...(gpuReason && { gpuReason }) };
+  const about = { ...cellSourceOf(submit), ...(gpuReason && { gpuReason }) };
   const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
   const outcome = cellOutcome(cell);
   const ending = { ...(hasExited && { hasExited }), ...(outcome && { outcome }) };

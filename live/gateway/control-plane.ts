@@ -1,94 +1,94 @@
 import type { Logger } from 'pino';
 import type { Config } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { Core } from '../../core/scheduler.ts';
-import type { Outcome } from '../../core/status/outcome.ts';
-import type { AgentHello, AgentNotice, HostOptions } from '../wire/messages.ts';
-import { Allowance } from './cells/allowance.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import type { WorkOutcome } from '../../core/status/outcome.ts';
+import type { AgentHello, AgentNotification, HostOptions } from '../wire/messages.ts';
+import { AgentMessageDispatcher } from './agent-message-dispatcher.ts';
+import { BetweenCellGpuRequests } from './cells/between-cell-gpus.ts';
+import { CellAdmission } from './cells/cell-admission.ts';
+import { CellEffectRunner } from './cells/cell-effect-runner.ts';
 import { CellLimits } from './cells/cell-limits.ts';
-import { Cells } from './cells/cells.ts';
-import { GpuReturns } from './cells/gpu-returns.ts';
-import { Intake } from './cells/intake.ts';
-import type { TakeGpus } from './cells/on-demand.ts';
-import { Prompts } from './cells/prompts.ts';
-import { Proposals } from './cells/proposals.ts';
-import { Reconciler } from './cells/reconcile.ts';
-import { Refusals } from './cells/refusals.ts';
-import { SavedFirst } from './cells/saved-first.ts';
+import { GpuRequestLimits } from './cells/gpu-request-limits.ts';
+import { InputPromptTracker } from './cells/input-prompts.ts';
+import type { TakeGpusMode } from './cells/on-demand-gpus.ts';
+import { LogProposalQueue } from './cells/proposals.ts';
+import { CellLogReconciler } from './cells/reconcile.ts';
+import { RefusedCellResponder } from './cells/refusals.ts';
+import { SaveBeforeMove } from './cells/save-before-move.ts';
 import { KernelStates } from './cells/states.ts';
 import { SuspensionNotices } from './cells/suspension-notices.ts';
-import { Suspensions } from './cells/suspensions.ts';
+import { SuspensionReconciler } from './cells/suspensions.ts';
 import { UnseenResults } from './cells/unseen-results.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
-import { CoreLoop } from './core-loop.ts';
-import { Delivery } from './delivery/delivery.ts';
-import { Interventions, type InterventionsFile } from './delivery/interventions.ts';
+import { AdminInterventions, type InterventionsFile } from './delivery/admin-interventions.ts';
+import { MessageDelivery } from './delivery/delivery.ts';
 import type { StoredCells } from './delivery/stored-cells.ts';
-import { Driver } from './driver.ts';
-import { Differences } from './hosts/differences.ts';
-import { Drains, type OnDrained } from './hosts/drains.ts';
-import { Gaps } from './hosts/gaps.ts';
-import { type HostEvents, Hosts } from './hosts/hosts.ts';
-import { reportKept } from './hosts/kept-gpus.ts';
-import { Pools } from './hosts/prewarm-pools.ts';
-import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
+import type { GatewayDependencies } from './dependencies.ts';
+import { EffectDispatcher } from './effect-dispatcher.ts';
+import { DrainedHosts, type OnDrained } from './hosts/drains.ts';
+import { HostDriftChecker } from './hosts/drift-checker.ts';
+import { type HostEvents, HostRegistry } from './hosts/hosts.ts';
+import { reportKeptGpus } from './hosts/kept-gpus.ts';
+import { PartitionDetector } from './hosts/partition-detector.ts';
+import { PrewarmPools } from './hosts/prewarm-pools.ts';
+import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import {
-  type GiveUp,
-  isAwaited,
-  minorityNotice,
+  type GiveUpReplica,
+  kernelsRunningOn,
+  noMajorityNotice,
   outageNotice,
-  runningOn,
-} from './hosts/silence.ts';
-import { TimeLimits } from './hosts/time-limits.ts';
-import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts';
+  reviewSilentHostWait,
+} from './hosts/silent-hosts.ts';
+import { ExpiringHostReplacer } from './hosts/time-limits.ts';
+import { ArchivedKernels, type ArchivedKernelsFile } from './kernel-control/archived-kernels.ts';
 import { forkKernel } from './kernel-control/forks.ts';
-import { Homes, type HomesFile } from './kernel-control/homes.ts';
-import { Kernels, type KernelsOptions } from './kernel-control/kernels.ts';
-import { lendVariables } from './kernel-control/lending.ts';
+import { KernelControl, type KernelControlOptions } from './kernel-control/kernels.ts';
+import { type KernelHostsFile, LastKnownKernelHosts } from './kernel-control/last-known-hosts.ts';
 import { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import {
   NotebookRequests,
   type NotebookRequestsOptions,
 } from './kernel-control/notebook-requests.ts';
-import { RecoverKernel } from './kernel-control/recover-kernel.ts';
-import { Recovery } from './kernel-control/recovery.ts';
-import { Router } from './kernel-control/router.ts';
-import { WithoutProcess } from './kernel-control/without-process.ts';
+import { ProcesslessResponder } from './kernel-control/processless-responder.ts';
+import { QuorumLossRecovery } from './kernel-control/quorum-recovery.ts';
+import { offerVariablesForRestore } from './kernel-control/restore-from-notebook.ts';
+import { KernelMessageRouter } from './kernel-control/router.ts';
+import { StartupRecovery } from './kernel-control/startup-recovery.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import type { Member } from './kernels/life.ts';
-import type { Locate } from './kernels/notebook.ts';
+import type { ReplicaRecord } from './kernels/lifecycle-state.ts';
+import type { NotebookLocator } from './kernels/notebook.ts';
 import type { KernelSpecs } from './kernels/service.ts';
 import { KernelTable } from './kernels/table.ts';
 import type { GatewayLimits } from './limits.ts';
-import type { Agents } from './links.ts';
-import { Notices } from './notices.ts';
-import type { Shared } from './shared.ts';
+import type { AgentConnections } from './links.ts';
+import { SchedulerLoop } from './scheduler-loop.ts';
 import { Quotas, type QuotasOptions } from './users/quotas.ts';
-import { Waiters } from './waiters.ts';
+import { ConditionWaiters } from './waiters.ts';
 
 /** The scheduling policy, limits and I/O adapters from which a ControlPlane is built. */
 export interface ControlPlaneOptions {
   policy: Policy;
   config: Config;
-  links: Agents;
+  links: AgentConnections;
   log: Logger;
   limits: GatewayLimits;
   /** Creates what starts and stops hosts. Undefined if the set of hosts is fixed. */
-  provisioner?: ((hosts: KnownHosts) => Provisioner) | undefined;
+  provisioner?: ((hosts: ProvisionerHostView) => Provisioner) | undefined;
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
   specs: () => Promise<KernelSpecs>;
-  locate: Locate;
-  ownSpecs?: KernelsOptions['ownSpecs'];
+  locate: NotebookLocator;
+  ownSpecs?: KernelControlOptions['ownSpecs'];
   /** Maps a user name in an older kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
   secretsNotes?: (kernel: LiveKernel) => readonly string[];
-  takeGpus?: TakeGpus | undefined;
+  takeGpus?: TakeGpusMode | undefined;
   clock: () => number;
   /** Called when the scheduler has failed. The caller must replace this ControlPlane. */
   onBroken: (error: unknown) => void;
@@ -100,8 +100,8 @@ export interface ControlPlaneOptions {
     | {
         quotas?: QuotasOptions['file'];
         usage?: QuotasOptions['history'];
-        archived?: ArchivedFile;
-        homes?: HomesFile;
+        archived?: ArchivedKernelsFile;
+        homes?: KernelHostsFile;
         interventions?: InterventionsFile;
         cells?: StoredCells;
       }
@@ -110,21 +110,24 @@ export interface ControlPlaneOptions {
    * Creates the callbacks that record what the gateway does. Called after all components exist, and
    * before the scheduler's first event.
    */
-  witness?: ((controlPlane: ControlPlane) => Partial<Witness>) | undefined;
+  witness?: ((controlPlane: ControlPlane) => Partial<ControlPlaneObservers>) | undefined;
 }
 
 /** Callbacks through which the control plane has its events journaled and its changes persisted. */
-export interface Witness {
+export interface ControlPlaneObservers {
   /** Called before the scheduler processes an event of this time. */
   beforeStep(at: number): void;
   /** Called after the scheduler has processed an event, before its effects are performed. */
-  readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
+  readonly observers: readonly ((
+    event: SchedulerEvent,
+    effects: readonly SchedulerEffect[],
+  ) => void)[];
   /** Called when a kernel gets its session number in the scheduler, or is renamed. */
   named(kernel: LiveKernel): void;
   /** Called at each check of the hosts' heartbeats. */
   tick(): void;
   /** A cell or job has ended. `owner` is given for a job. */
-  ended(session: number, cell: number, outcome: Outcome, owner?: string): void;
+  ended(session: number, cell: number, outcome: WorkOutcome, owner?: string): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;
   /** The set of drained hosts has changed. */
@@ -137,44 +140,46 @@ export interface Witness {
  * and `notice`, and client requests through `kernels`.
  */
 export class ControlPlane {
-  readonly loop: CoreLoop;
+  readonly loop: SchedulerLoop;
   readonly table: KernelTable;
-  readonly hosts: Hosts;
-  readonly drains: Drains;
-  readonly differences: Differences;
-  readonly gaps: Gaps;
+  readonly hosts: HostRegistry;
+  readonly drains: DrainedHosts;
+  readonly differences: HostDriftChecker;
+  readonly gaps: PartitionDetector;
   readonly provisioning: Provisioning;
-  readonly kernels: Kernels;
+  readonly kernels: KernelControl;
   readonly fork: NotebookRequestsOptions['fork'];
-  readonly recovery: Recovery;
-  readonly recover: RecoverKernel;
-  readonly delivery: Delivery;
+  readonly recovery: StartupRecovery;
+  readonly recover: QuorumLossRecovery;
+  readonly delivery: MessageDelivery;
   readonly waiting: WaitNotices;
   readonly states: KernelStates;
-  readonly interventions: Interventions;
-  readonly recordOutcome: Witness['ended'] = (...ended) => this.#witness.ended?.(...ended);
+  readonly interventions: AdminInterventions;
+  readonly recordOutcome: ControlPlaneObservers['ended'] = (...ended) =>
+    this.#witness.ended?.(...ended);
   readonly limits: GatewayLimits;
   draining = false;
   moveEveryCell = false;
-  readonly #gpuReturns: GpuReturns;
-  readonly #cells: Cells;
-  readonly #reconciler: Reconciler;
+  readonly #gpuReturns: BetweenCellGpuRequests;
+  readonly #cells: CellEffectRunner;
+  readonly #reconciler: CellLogReconciler;
   readonly #cellLimits: CellLimits;
-  readonly #timeLimits: TimeLimits;
-  readonly #refusals: Refusals;
-  readonly #driver: Driver;
-  readonly #suspensions: Suspensions;
-  readonly #notices: Notices;
+  readonly #timeLimits: ExpiringHostReplacer;
+  readonly #refusals: RefusedCellResponder;
+  readonly #driver: EffectDispatcher;
+  readonly #suspensions: SuspensionReconciler;
+  readonly #notices: AgentMessageDispatcher;
   readonly #archived: ArchivedKernels;
   readonly #unseen: UnseenResults;
   readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
-  readonly prompts: Prompts;
-  readonly allowance: Allowance;
+  readonly prompts: InputPromptTracker;
+  readonly allowance: GpuRequestLimits;
   readonly lifecycle: LifecycleRunner;
-  readonly waiters = new Waiters();
-  readonly #witness: Partial<Witness>;
-  readonly #giveUp: GiveUp = (kernel, member) => this.#memberLost(kernel, member, 'given-up');
+  readonly waiters = new ConditionWaiters();
+  readonly #witness: Partial<ControlPlaneObservers>;
+  readonly #giveUp: GiveUpReplica = (kernel, member) =>
+    this.#memberLost(kernel, member, 'given-up');
 
   /** Builds the components in dependency order. Each picks what it needs from `base`. */
   constructor(options: ControlPlaneOptions) {
@@ -188,8 +193,8 @@ export class ControlPlane {
     const unseen = new UnseenResults(options.files?.cells);
     this.#unseen = unseen;
     this.table = table;
-    const loop = new CoreLoop({
-      core: Core.create(config, options.policy),
+    const loop = new SchedulerLoop({
+      core: SchedulerCore.create(config, options.policy),
       clock: options.clock,
       userOf: (session) => table.userNumberOf(session),
       log,
@@ -198,7 +203,7 @@ export class ControlPlane {
       onBroken: options.onBroken,
     });
     this.loop = loop;
-    const base: Shared = {
+    const base: GatewayDependencies = {
       loop,
       table,
       links,
@@ -217,7 +222,7 @@ export class ControlPlane {
       onNamed: (kernel) => this.#witness.named?.(kernel),
       notifyLifecycle: (kernel, event) => this.lifecycle.step(kernel, event),
     };
-    const proposals = new Proposals(base);
+    const proposals = new LogProposalQueue(base);
     this.quotas = new Quotas({
       ...base,
       propose: (id, entry) => proposals.propose(base.table.get(id)!, entry),
@@ -226,7 +231,7 @@ export class ControlPlane {
       file: files?.quotas,
       history: files?.usage,
     });
-    const hosts = new Hosts({
+    const hosts = new HostRegistry({
       ...limits,
       ...base,
       monotone: () => performance.now(),
@@ -235,9 +240,9 @@ export class ControlPlane {
       events: this.#hostEvents(),
     });
     this.hosts = hosts;
-    this.differences = new Differences(hosts, links);
-    this.gaps = new Gaps({ ...base, hosts, giveUp: this.#giveUp });
-    this.drains = new Drains(loop, (...hosts) => this.#witness.drained?.(...hosts));
+    this.differences = new HostDriftChecker(hosts, links);
+    this.gaps = new PartitionDetector({ ...base, hosts, giveUp: this.#giveUp });
+    this.drains = new DrainedHosts(loop, (...hosts) => this.#witness.drained?.(...hosts));
     this.provisioning = new Provisioning({
       ...base,
       hosts,
@@ -248,15 +253,15 @@ export class ControlPlane {
       isRecovered: () => this.recovery.isDone,
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
-    const pools = new Pools({ ...base, hosts });
-    const delivery = new Delivery({
+    const pools = new PrewarmPools({ ...base, hosts });
+    const delivery = new MessageDelivery({
       ...limits,
       ...base,
       onStatusAsked: (kernel, message) => notebookRequests.fromProcess(kernel, message),
     });
     this.delivery = delivery;
     const { quotas, provisioning } = this;
-    const allowance = new Allowance({
+    const allowance = new GpuRequestLimits({
       ...base,
       hosts,
       provisioning,
@@ -276,14 +281,14 @@ export class ControlPlane {
         outage: (kernel) =>
           base.isOutOfReach(kernel)
             ? outageNotice({ limits, hosts }, kernel)
-            : minorityNotice(hosts, kernel),
+            : noMajorityNotice(hosts, kernel),
         renting: () => provisioning.stoppedNotice,
       },
       options.secretsNotes,
     );
-    this.#refusals = new Refusals(delivery);
+    this.#refusals = new RefusedCellResponder(delivery);
     this.states = new KernelStates({ ...base, notices: this.waiting, suspensionNotices });
-    const interventions = new Interventions(delivery, files?.interventions, log);
+    const interventions = new AdminInterventions(delivery, files?.interventions, log);
     this.interventions = interventions;
     const notebookRequests: NotebookRequests = new NotebookRequests({
       ...base,
@@ -296,10 +301,10 @@ export class ControlPlane {
       onSaved: (kernel) => unseen.tidy(kernel),
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost || hosts.isRetired(host);
-    const savedFirst = new SavedFirst({ ...base, delivery, isLost });
+    const savedFirst = new SaveBeforeMove({ ...base, delivery, isLost });
     const archived = new ArchivedKernels({ ...base, file: files?.archived });
     this.#archived = archived;
-    this.prompts = new Prompts(loop);
+    this.prompts = new InputPromptTracker(loop);
     const low = {
       ...base,
       quotas: this.quotas,
@@ -315,47 +320,56 @@ export class ControlPlane {
       prompts: this.prompts,
       archived,
     };
-    const cells: Cells = new Cells({
+    const cells: CellEffectRunner = new CellEffectRunner({
       ...low,
       allowance,
       notices: this.waiting,
       onEnded: this.recordOutcome,
       moveEveryCell: () => this.moveEveryCell,
       lendVariables: (...asked): Promise<void> =>
-        lendVariables({ ...parts, kernels: this.kernels }, ...asked),
+        offerVariablesForRestore({ ...parts, kernels: this.kernels }, ...asked),
     });
     this.#cells = cells;
-    this.#gpuReturns = new GpuReturns({ ...low, cells, allowance });
-    const router = new Router({
+    this.#gpuReturns = new BetweenCellGpuRequests({ ...low, cells, allowance });
+    const router = new KernelMessageRouter({
       ...low,
       cells,
-      intake: new Intake({ ...low, cells, allowance, refusals: this.#refusals }),
+      intake: new CellAdmission({ ...low, cells, allowance, refusals: this.#refusals }),
       notebookRequests,
-      withoutProcess: new WithoutProcess(delivery),
+      withoutProcess: new ProcesslessResponder(delivery),
       onShutdown: async ({ id }, restart, user) => {
         await (restart ? this.kernels.restart(id, user) : this.kernels.leave(id, 'shutdown', user));
       },
     });
     this.#cellLimits = new CellLimits({ ...low, cells });
-    const reconciler = new Reconciler({ ...low, cells });
+    const reconciler = new CellLogReconciler({ ...low, cells });
     this.#reconciler = reconciler;
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
     const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
-    this.#timeLimits = new TimeLimits({
+    this.#timeLimits = new ExpiringHostReplacer({
       ...base,
       drains: this.drains,
       cellLimits: this.#cellLimits,
     });
-    const suspensions = new Suspensions({ ...low, allowance, cells });
+    const suspensions = new SuspensionReconciler({ ...low, allowance, cells });
     this.#suspensions = suspensions;
-    this.#driver = new Driver({ ...parts, suspensions });
-    const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
-    const recovery = new Recovery({ ...parts, onNotice, homes: new Homes(files?.homes, log) });
+    this.#driver = new EffectDispatcher({ ...parts, suspensions });
+    const onNotice = (host: string, notice: AgentNotification) => this.notice(host, notice, []);
+    const recovery = new StartupRecovery({
+      ...parts,
+      onNotice,
+      homes: new LastKnownKernelHosts(files?.homes, log),
+    });
     this.recovery = recovery;
-    this.recover = new RecoverKernel({ ...parts, recovery });
+    this.recover = new QuorumLossRecovery({ ...parts, recovery });
     const cellLimits = this.#cellLimits;
-    this.#notices = new Notices({ ...parts, recovery, cellLimits, notices: this.waiting });
-    this.kernels = new Kernels({
+    this.#notices = new AgentMessageDispatcher({
+      ...parts,
+      recovery,
+      cellLimits,
+      notices: this.waiting,
+    });
+    this.kernels = new KernelControl({
       ...parts,
       recovered: recovery.done,
       locate: options.locate,
@@ -367,7 +381,7 @@ export class ControlPlane {
     this.#witness = options.witness?.(this) ?? {};
   }
 
-  #perform(event: Event, effects: readonly Effect[], log: Logger): void {
+  #perform(event: SchedulerEvent, effects: readonly SchedulerEffect[], log: Logger): void {
     for (const observe of this.#witness.observers ?? [])
       try {
         observe(event, effects);
@@ -386,7 +400,7 @@ export class ControlPlane {
 
   #hostEvents(): HostEvents {
     return {
-      awaits: (host, silentMs) => isAwaited(this, host, silentMs, this.#giveUp),
+      awaits: (host, silentMs) => reviewSilentHostWait(this, host, silentMs, this.#giveUp),
       checked: () => {
         this.gaps.check();
         this.#witness.tick?.();
@@ -394,7 +408,7 @@ export class ControlPlane {
       // A host may fall silent after it declined a cell, but before it told the gateway. The other
       // replicas' Raft logs show that, so that the cell can be scheduled again.
       suspected: ({ id }) => {
-        for (const kernel of runningOn(this.table, id))
+        for (const kernel of kernelsRunningOn(this.table, id))
           if (!kernel.hasOneLog) this.#reconciler.requestReport(kernel);
       },
       isRecovered: () => this.recovery.isDone,
@@ -415,7 +429,7 @@ export class ControlPlane {
           if (kernel) {
             if (kernel.life.isUnreported && !kernel.moving) this.hosts.askReport(host);
             this.lifecycle.step(kernel, { kind: 'position', host: host.id, position });
-            reportKept(this.loop, kernel, host.id, position);
+            reportKeptGpus(this.loop, kernel, host.id, position);
             if (position.member === kernel.executor) this.#gpuReturns.align(kernel, position);
             if (position.member === kernel.running?.executor)
               this.#suspensions.align(kernel, position);
@@ -445,7 +459,7 @@ export class ControlPlane {
     return host?.number === -1 || host?.isSuspect !== false || this.gaps.isolates(kernel, member);
   }
 
-  #memberLost(kernel: LiveKernel, member: Member, kind: 'host-lost' | 'given-up'): void {
+  #memberLost(kernel: LiveKernel, member: ReplicaRecord, kind: 'host-lost' | 'given-up'): void {
     this.lifecycle.step(kernel, { kind, replica: member });
     this.delivery.hostLost(kernel, member.member);
     if (kernel.isPerCell) this.#cells.lost(kernel, member.member);
@@ -472,7 +486,7 @@ export class ControlPlane {
     this.waiters.changed();
   }
 
-  notice(host: string, notice: AgentNotice, frames: readonly Uint8Array[]): void {
+  notice(host: string, notice: AgentNotification, frames: readonly Uint8Array[]): void {
     this.hosts.heard(host);
     this.#notices.take(host, notice, frames);
     if (notice.t === 'agent-beat') this.gaps.reported(host, notice.unheard);

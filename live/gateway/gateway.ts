@@ -4,60 +4,64 @@ import type { Logger } from 'pino';
 import { Registry } from 'prom-client';
 import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { cullingSaved } from '../../core/policies/culling-saved.ts';
+import { cullingSavedPolicy } from '../../core/policies/culling-saved.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { inBackground } from '../async/background.ts';
+import { runInBackground } from '../async/background.ts';
 import { problemsReader } from '../files/problems-file.ts';
-import { refusalOf } from '../keys/key-proof.ts';
-import { AllowList, keyPair, revoke, revokedKeys } from '../keys/keys.ts';
+import { whyClaimRejected } from '../keys/key-proof.ts';
+import { AllowList, loadOrCreateKeyPair, revokedKeys, revokeKey } from '../keys/keys.ts';
 import { scheduledUser } from '../log/entries.ts';
-import { consistentLimits } from '../options.ts';
+import { reconcileLimits } from '../options.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
+import type { InProcessTransport } from '../wire/in-process-transport.ts';
 import type { DeferredEndpoint } from '../wire/link-server.ts';
 import type { AgentHello, HostOptions } from '../wire/messages.ts';
-import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
-import type { TakeGpus } from './cells/on-demand.ts';
-import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
-import { interventionsFile } from './delivery/interventions.ts';
+import type { TakeGpusMode } from './cells/on-demand-gpus.ts';
+import {
+  ControlPlane,
+  type ControlPlaneObservers,
+  type ControlPlaneOptions,
+} from './control-plane.ts';
+import { interventionsFile } from './delivery/admin-interventions.ts';
 import { StoredCells } from './delivery/stored-cells.ts';
-import { exposed, exposedByNetwork } from './exposed.ts';
-import { twinOf } from './grants/accounts.ts';
+import { domainAliasOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
-import { rememberDrains } from './hosts/drains.ts';
+import { CommandProvisioner } from './hosts/command-provisioner.ts';
+import { persistDrainedHosts } from './hosts/drains.ts';
 import { Enrolment } from './hosts/enrolment.ts';
-import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
-import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
+import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
 import { rentalsFile } from './hosts/rental-list.ts';
-import { Rentals } from './hosts/rentals.ts';
+import { MachineRentals } from './hosts/rentals.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
-import { Jobs } from './jobs/jobs.ts';
+import { openNetworkError, usersExposedError } from './isolation-errors.ts';
+import { JobControl } from './jobs/jobs.ts';
 import { jobsFile } from './jobs/store.ts';
-import { archivedFile } from './kernel-control/archived.ts';
-import { homesFile } from './kernel-control/homes.ts';
-import { rememberRemoved } from './kernels/removed.ts';
+import { archivedKernelsFile } from './kernel-control/archived-kernels.ts';
+import { kernelHostsFile } from './kernel-control/last-known-hosts.ts';
+import { persistDeletedKernelIds } from './kernels/deleted-kernels.ts';
 import type { KernelSpecs } from './kernels/service.ts';
-import { Lab, type LabPlaces } from './lab/lab.ts';
+import { type LabSearchPaths, ServedJupyterLab } from './lab/lab.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
-import { cellLog } from './record/cell-log.ts';
-import { Disks } from './record/disks.ts';
-import { HostLogs, type HostLogsOptions } from './record/host-logs.ts';
-import { Journal } from './record/journal.ts';
-import { FactsRecorder } from './record/kernel-facts.ts';
+import { createCellLogger } from './record/cell-log.ts';
+import { DiskSpaceMonitor } from './record/disk-monitor.ts';
+import { HostLogCollector, type HostLogsOptions } from './record/host-logs.ts';
+import { JournalRecorder } from './record/journal.ts';
+import { KernelFactsRecorder } from './record/kernel-facts.ts';
 import { gatewayMetrics } from './record/metrics.ts';
-import { RunRecord } from './record/run-record.ts';
+import { RunReportWriter } from './record/run-report-writer.ts';
 import { siteMetrics } from './record/site-metrics.ts';
 import { UsageHistory } from './record/usage.ts';
-import { usageCounter } from './record/use-metrics.ts';
-import { firstFolders, type WorkspaceSettings } from './users/folders.ts';
-import { mergeTwins } from './users/merge-twins.ts';
+import { usageCounter } from './record/usage-metrics.ts';
+import { createInitialFolders, type WorkspaceSettings } from './users/folders.ts';
+import { mergeDomainAliases } from './users/merge-aliases.ts';
 import { quotasFile } from './users/quotas.ts';
-import { FIRST_USER, openUsers, type Users, type UsersSite } from './users/users.ts';
-import { openWorkloads, type WorkloadParts } from './workloads/open-workloads.ts';
+import { FIRST_USER, openUsers, type Users, type UsersDependencies } from './users/users.ts';
+import { openWorkloads, type WorkloadDependencies } from './workloads/open-workloads.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */
 export interface GatewayOptions {
@@ -106,14 +110,14 @@ export interface GatewayOptions {
   /** the policy's name or file path, as the operator gave it */
   policyName: string;
   /** agents that run in the gateway's own process; undefined for none */
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   config: Config;
   /** where kernels start, and what /api/contents shows */
   workspace: WorkspaceSettings;
-  labPlaces?: LabPlaces;
+  labPlaces?: LabSearchPaths;
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
-  /** see `JobsOptions` */
+  /** see `JobControlOptions` */
   terminalsKeptBefore?: number | undefined;
   /** the options in force, which each host is sent when it connects */
   hostOptions?: HostOptions | undefined;
@@ -122,18 +126,18 @@ export interface GatewayOptions {
   grants?: GrantOptions;
   enableFaults: boolean;
   /** what trace replays need; disabled if omitted */
-  workloads?: WorkloadParts;
+  workloads?: WorkloadDependencies;
   /** for testing: run each cell on another replica than the previous cell, if one has room */
   moveEveryCell?: boolean;
   /** When cells take their kernel's GPUs; by default `always`. */
-  takeGpus?: TakeGpus;
+  takeGpus?: TakeGpusMode;
   /** the first admin's token; '' generates one */
   token: string;
   version: string;
   log: Logger;
   /** the file to which the logs of joined hosts are copied; none are if omitted */
   hostLogs?: HostLogsOptions['file'] | undefined;
-  /** Called when the scheduler has failed and this gateway must be replaced; see KeptGateway. */
+  /** Called when the scheduler has failed and this gateway must be replaced; see RestartingGateway. */
   onBroken?: (error: unknown) => void;
   limits?: Partial<GatewayLimits>;
   httpLimits?: Partial<HttpLimits>;
@@ -152,7 +156,7 @@ export interface ElasticOptions {
 }
 
 /** Settings that can be changed while the gateway runs. */
-export interface Changeable {
+export interface ChangeableSettings {
   /** TLS certificate and private key, as PEM text */
   tls?: { cert: string; key: string };
   /**
@@ -173,7 +177,7 @@ export interface Gateway {
   /** Resolves once the hosts have reported their kernels, or the wait has timed out. */
   readonly recovered: Promise<void>;
   /** Applies changed limits and certificates. Throws when a key does not fit its certificate. */
-  change(now: Changeable): void;
+  change(now: ChangeableSettings): void;
   /** Stops serving. Agents and cells keep running, and the next gateway adopts them. */
   close(graceful: boolean): Promise<void>;
 }
@@ -184,7 +188,7 @@ const SAVE_QUOTAS_MS = 60_000;
  * Adapts the scheduler's options to a live system: the set of hosts is fixed unless `isElastic`,
  * and a cell that has started is never retried.
  */
-export function liveConfig(config: Config, hosts: number, isElastic = false): Config {
+export function toLiveSchedulerConfig(config: Config, hosts: number, isElastic = false): Config {
   return {
     ...config,
     hosts,
@@ -202,9 +206,9 @@ export function liveConfig(config: Config, hosts: number, isElastic = false): Co
  */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { data, log, policyName, version } = options;
-  refuseUnfit(options);
+  assertPolicyRunsLive(options);
   const max = Math.max(options.hosts.length, options.mostHosts ?? 1);
-  const config = liveConfig(options.config, max, options.elastic !== undefined);
+  const config = toLiveSchedulerConfig(options.config, max, options.elastic !== undefined);
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder, (user) =>
@@ -214,9 +218,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       options,
     ),
   );
-  const keys = await keyPair(keysFolder, 'gateway');
+  const keys = await loadOrCreateKeyPair(keysFolder, 'gateway');
   const { grants, ...ofUsers } = await openGrants(options, users, keys);
-  await mergeTwins(join(data, 'gateway'), { users, ...ofUsers }, log);
+  await mergeDomainAliases(join(data, 'gateway'), { users, ...ofUsers }, log);
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
     endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
@@ -227,7 +231,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     nearby: options.nearby,
     answerMs: limits.hostAnswerMs,
     refusal: (hello) =>
-      refusalOf(hello, keys, allowed, 'agent') ||
+      whyClaimRejected(hello, keys, allowed, 'agent') ||
       controlPlane.hosts.rivalOf(hello) ||
       foreign(hello, options) ||
       grants.unfit(hello) ||
@@ -268,19 +272,19 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       secretsNotes: (kernel) => ofUsers.secrets.names.notesFor(kernel),
     },
   );
-  const disks = new Disks(
+  const disks = new DiskSpaceMonitor(
     { gateway: data, workspace: options.workspace.reached },
     recording.registry,
   );
   const hostLogs =
     options.hostLogs &&
-    new HostLogs({
+    new HostLogCollector({
       links,
       hosts: () => links.hosts().filter((host) => controlPlane.hosts.get(host)?.hello?.offersLog),
       file: options.hostLogs,
       log,
     });
-  let jobs: Jobs | undefined;
+  let jobs: JobControl | undefined;
   const closeRest = async (): Promise<void> => {
     disks.close();
     hostLogs?.close();
@@ -296,7 +300,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     throw error;
   };
   try {
-    jobs = new Jobs({
+    jobs = new JobControl({
       controlPlane,
       folder: join(data, 'gateway'),
       file: jobsFile(join(data, 'gateway'), log, async () => {
@@ -324,7 +328,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     version,
     limits,
     revokeKey: async (host) => {
-      await revoke(keysFolder, host);
+      await revokeKey(keysFolder, host);
       links.dropRevoked(host);
       options.onRevoked?.(host);
     },
@@ -350,7 +354,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     workloads,
     settings: options.settings,
     jobs,
-    lab: new Lab(
+    lab: new ServedJupyterLab(
       options.labPlaces ?? { lab: [], extensions: [] },
       join(data, 'gateway', 'lab'),
       log,
@@ -401,11 +405,16 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
  * Applies a new certificate and new limits. Updates `limits` in place, because all components share
  * that object.
  */
-function change(now: Changeable, options: GatewayOptions, http: HttpServer, limits: GatewayLimits) {
+function change(
+  now: ChangeableSettings,
+  options: GatewayOptions,
+  http: HttpServer,
+  limits: GatewayLimits,
+) {
   if (now.tls !== undefined) http.useCertificate(now.tls);
   Object.assign(
     limits,
-    limitsOf({ ...options, limits: consistentLimits({ ...options.limits, ...now.limits }) }),
+    limitsOf({ ...options, limits: reconcileLimits({ ...options.limits, ...now.limits }) }),
   );
 }
 
@@ -421,23 +430,23 @@ function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
 async function usersOf(
   options: GatewayOptions,
   keysFolder: string,
-  exposureOf: UsersSite['exposureOf'],
+  exposureOf: UsersDependencies['exposureOf'],
 ) {
   const { workspace, trustUsers, token, log, http } = options;
   const hasAccounts = options.grants?.unix !== undefined;
   const maySeveral = workspace.isContained || trustUsers || hasAccounts;
   const others = http.jupyterhub ?? http.openid;
-  if (others !== undefined && !maySeveral) throw exposed(['those who sign in']);
+  if (others !== undefined && !maySeveral) throw usersExposedError(['those who sign in']);
   const { mostTokens, mostUsers } = { ...HTTP_LIMITS, ...options.httpLimits };
   const opened = await openUsers(keysFolder, token, maySeveral, mostTokens, {
-    twinOf: (name) => twinOf(name, options.grants?.settings().accounts),
+    twinOf: (name) => domainAliasOf(name, options.grants?.settings().accounts),
     exposureOf,
     mostUsers,
   });
   if (hasAccounts) return opened;
   const all = opened.users.list().map(({ name: id, admin }) => ({ id, admin }));
   // Not fatal: a user whose folder cannot be created gets the error on first use.
-  const told = await firstFolders(workspace, all).catch((error: Error) => error.message);
+  const told = await createInitialFolders(workspace, all).catch((error: Error) => error.message);
   // Log as an error: warnings do not reach the terminal.
   if (told !== '') log.error(told);
   return opened;
@@ -451,9 +460,9 @@ function exposureOn(
 ): NbosError | undefined {
   if (options.trustUsers || users.length === 0) return undefined;
   const plain = hosts.filter((each) => each.hasContainers === false).map(({ host }) => host);
-  if (plain.length > 0 && !options.grants?.unix) return exposed(users, plain);
+  if (plain.length > 0 && !options.grants?.unix) return usersExposedError(users, plain);
   const open = hosts.find((each) => each.openNetwork);
-  return open && exposedByNetwork(open.host, open.openNetwork!);
+  return open && openNetworkError(open.host, open.openNetwork!);
 }
 
 /** Why a host cannot serve the users that this system has; '' when it can. */
@@ -483,13 +492,13 @@ function createControlPlane(
   let recording!: Recording;
   const witness = (parts: ControlPlane): Recording => {
     recording = recordingOf(parts, options, () => links.counts.refused);
-    const named: Witness['named'] = (kernel) => {
+    const named: ControlPlaneObservers['named'] = (kernel) => {
       recording.named(kernel);
       if (kernel.isRetained || !users.hasLeft(kernel.meta.userId)) return;
       // Shut down this kernel of a removed user. The removal missed the kernel because it was still
       // starting, or its hosts were offline.
       const ended = parts.recovery.done.then(() => parts.kernels.remove(kernel.id));
-      inBackground(log, 'a kernel of a removed user was not shut down', ended);
+      runInBackground(log, 'a kernel of a removed user was not shut down', ended);
     };
     return { ...recording, named };
   };
@@ -507,8 +516,8 @@ function createControlPlane(
     files: {
       quotas: quotasFile(folder, log),
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
-      archived: archivedFile(folder, log),
-      homes: homesFile(folder, log),
+      archived: archivedKernelsFile(folder, log),
+      homes: kernelHostsFile(folder, log),
       interventions: interventionsFile(folder, log),
       cells: storedCells,
     },
@@ -529,11 +538,11 @@ function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits:
   const { command: path, invitationOf = () => undefined } = elastic;
   const { log, leadership } = options;
   const runMs = limits.provisionCommandMs;
-  return (hosts: KnownHosts): Provisioner =>
+  return (hosts: ProvisionerHostView): Provisioner =>
     path === ''
       ? new HostPool(hosts)
-      : new Rentals({
-          cloud: new HostCommand({ path, invitationOf, log, outer: process.env, runMs }),
+      : new MachineRentals({
+          cloud: new CommandProvisioner({ path, invitationOf, log, outer: process.env, runMs }),
           hosts,
           file: rentalsFile(join(options.data, 'gateway'), log),
           // Where no other machine may join, `hosts` only lists the ids that the program can start.
@@ -567,12 +576,12 @@ function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }:
  * Refuses a policy that cannot run in this live system.
  * @throws NbosError policy-invalid
  */
-export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): void {
+export function assertPolicyRunsLive({ policy, policyName, hasStore }: GatewayOptions): void {
   const what =
     policy.suspends === true ? 'suspends cells' : 'stops kernels without their variables';
   // The policy culling-saved relies on a checkpoint that only the simulator writes, so it would
   // lose variables in a live system.
-  const losesState = policy.defaults.reclaimKeepsState === false || policy === cullingSaved;
+  const losesState = policy.defaults.reclaimKeepsState === false || policy === cullingSavedPolicy;
   if (policy.suspends === true || losesState)
     throw new NbosError(
       'policy-invalid',
@@ -587,8 +596,8 @@ export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): v
   );
 }
 
-interface Recording extends Witness {
-  readonly journal: Journal;
+interface Recording extends ControlPlaneObservers {
+  readonly journal: JournalRecorder;
   readonly registry: Registry;
   /** Writes the reports of this gateway's run to disk. A failure is only logged. */
   writeRun(): Promise<void>;
@@ -605,14 +614,14 @@ function recordingOf(
   const { loop, table, hosts } = controlPlane;
   const folder = join(data, 'gateway');
   mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const removed = rememberRemoved(folder, table, log);
-  const drained = rememberDrains(folder, controlPlane.drains, log);
+  const removed = persistDeletedKernelIds(folder, table, log);
+  const drained = persistDrainedHosts(folder, controlPlane.drains, log);
   const savingQuotas = setInterval(() => controlPlane.quotas.save(), SAVE_QUOTAS_MS).unref();
   const { core, epochMs } = loop;
   const startedAt = Date.now();
   const { journalDays, journalMb } = limitsOf(options);
   const limits = { keepMs: journalDays * 86_400_000, keepBytes: journalMb * 1e6 };
-  const journal = new Journal({
+  const journal = new JournalRecorder({
     folder: join(folder, 'journal'),
     policy,
     core,
@@ -620,8 +629,8 @@ function recordingOf(
     log,
     limits,
   });
-  const facts = new FactsRecorder({ loop, table, states: controlPlane.states, journal });
-  const record = new RunRecord({ folder, policy, version, loop, log });
+  const facts = new KernelFactsRecorder({ loop, table, states: controlPlane.states, journal });
+  const record = new RunReportWriter({ folder, policy, version, loop, log });
   const registry = new Registry();
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
   usageCounter(registry, table, () => controlPlane.quotas.history().sinceStart);
@@ -640,7 +649,7 @@ function recordingOf(
       (event, effects) => record.after(event, effects),
       metrics.observe,
       controlPlane.quotas.observe,
-      cellLog(table, hosts, log),
+      createCellLogger(table, hosts, log),
     ],
     tick: () => facts.tick(),
     ended: (session, cell, outcome, owner) =>

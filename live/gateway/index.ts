@@ -1,34 +1,38 @@
 // All that the command line and the doctor use of the gateway. Its other files are private.
 
-export { pageRoutes } from './api/page.ts';
-export { Streams } from './api/stream.ts';
-export { TAKE_GPUS } from './cells/on-demand.ts';
+export { dashboardRoutes } from './api/dashboard-routes.ts';
+export { JournalStreams } from './api/journal-streams.ts';
+export { TAKE_GPUS_MODES } from './cells/on-demand-gpus.ts';
 export { isHomeElsewhere } from './contents/accounts/new-home.ts';
 export { AccountProcesses } from './contents/accounts/processes.ts';
-export { type Changeable, type GatewayOptions, liveConfig } from './gateway.ts';
+export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
 export { gatewayAccount } from './grants/accounts.ts';
-export { argvOf, containerOf, specsOf } from './grants/environments.ts';
+export {
+  containerSettingsOf,
+  environmentKernelSpecs,
+  ipykernelArgvOf,
+} from './grants/environments.ts';
 export type { GrantOptions } from './grants/open-grants.ts';
-export { SECRET_NAMES } from './grants/secret-names.ts';
+export { SECRET_NAMES_SCHEMA } from './grants/secret-names.ts';
 export { HTTP_LIMITS } from './http/limits.ts';
 export { listen, reservePort } from './http/listen.ts';
 export { ONE_TIME_LINK_MINUTES, OneTimeLink } from './http/one-time-link.ts';
 export type { ApiContext, ApiEnvironment } from './http/responses.ts';
-export { hostAllowed, isLoopback } from './http/secret-path.ts';
+export { isHostHeaderAllowed, isLoopback } from './http/secret-path.ts';
 export type { JobRequest } from './jobs/record.ts';
-export { KeptGateway } from './kept-gateway.ts';
 export { readHints } from './kernels/hints.ts';
 export type { KernelSpecs } from './kernels/service.ts';
 export { findJupyterLab } from './lab/installation.ts';
-export { EXTENSION_NAME, ownExtension } from './lab/own-extension.ts';
+export { EXTENSION_NAME, loadNbosExtension } from './lab/nbos-extension.ts';
 export { Leadership } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
-export { OPENID_SETTINGS, type OpenIdSettings } from './openid/provider.ts';
-export { Parts, partName, partsIn } from './record/parts.ts';
+export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './openid/provider.ts';
+export { JournalChunkReader, journalFileName, listJournalFiles } from './record/journal-files.ts';
+export { RestartingGateway } from './restarting-gateway.ts';
 export { stateFile } from './state-file.ts';
-export { checkedName, namesInTable } from './users/class-list.ts';
-export { readClassTable, UnclearColumn } from './users/class-table.ts';
-export { isIn, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
-export { checkName, foldedName } from './users/names.ts';
-export { pathSecret, usersIn } from './users/users.ts';
-export type { WorkloadParts } from './workloads/open-workloads.ts';
+export { parseUserName, userNamesInClassList } from './users/class-list.ts';
+export { AmbiguousColumnError, readClassTable } from './users/class-table.ts';
+export { isInsideFolder, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
+export { assertValidUserName, lowerCaseUserName } from './users/names.ts';
+export { pathSecret, userNamesInTokenFile } from './users/users.ts';
+export type { WorkloadDependencies } from './workloads/open-workloads.ts';

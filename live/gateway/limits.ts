@@ -1,12 +1,12 @@
 import { INBOX_LIMITS } from '../jupyter/inbox.ts';
 import {
-  defaultsOf,
-  HOST_ANSWER_MS,
+  BEYOND_TIMER_BOUNDS,
+  HOST_ANSWER_TIMEOUT_MS,
+  HOST_SILENCE_BOUNDS,
+  limitDefaultsOf,
+  limitsToOptions,
   MAX_MOVE_MS,
-  NO_TIMER,
-  OR_ZERO,
-  optionsOf,
-  SILENCE_BOUNDS,
+  ZERO_ALLOWED_BOUNDS,
 } from '../limits.ts';
 import { GRACE_PERIOD } from '../log/grace-period.ts';
 
@@ -16,7 +16,7 @@ const SLEEP = {
   hibernateAfterMin: [
     60,
     'idle time until a kernel on a rented machine hibernates, if it would lose nothing; 0: never',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   keepAwakeDays: [
     -1,
@@ -27,32 +27,36 @@ const SLEEP = {
     0,
     'idle time until a kernel hibernates even if it loses values; 0: never',
   ],
-  forgetAfterDays: [30, 'idle time until a kernel is archived in the store; 0: never', OR_ZERO],
+  forgetAfterDays: [
+    30,
+    'idle time until a kernel is archived in the store; 0: never',
+    ZERO_ALLOWED_BOUNDS,
+  ],
   keepDeletedDays: [
     7,
     'how long a shut-down kernel is retained for its notebook; 0: not at all',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   keepDetachedMs: [
     0,
     'idle time until a kernel whose cells outlived their client is shut down; 0: never',
-    NO_TIMER,
+    BEYOND_TIMER_BOUNDS,
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
   archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
-  standbyWarmMin: [15, 'idle time until standby processes end; 0: never', OR_ZERO],
+  standbyWarmMin: [15, 'idle time until standby processes end; 0: never', ZERO_ALLOWED_BOUNDS],
 
   /** Idle processes that one host stops concurrently. */
   sleepsAtOnce: 4,
 } as const;
 
 const GATEWAY = {
-  suspectMs: [1_500, 'silence after which a host gets no new work', SILENCE_BOUNDS],
+  suspectMs: [1_500, 'silence after which a host gets no new work', HOST_SILENCE_BOUNDS],
   patienceLeastMs: [GRACE_PERIOD.leastMs, 'grace period for a silent host', { min: 1_000 }],
   outageWaitMs: [
     600_000,
     'how long a running cell waits for a silent host, unless it is interrupted',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   diskWarnDays: [7, 'warn of a disk that will fill within this time'],
   startMs: [60_000, "timeout of a kernel's start"],
@@ -63,15 +67,15 @@ const GATEWAY = {
   schedulerFailures: [
     5,
     'scheduler failures within schedulerFailuresMs that the gateway survives',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   schedulerFailuresMs: [600_000, 'window in which scheduler failures are counted'],
-  waitNoticeMs: [2_000, 'wait after which the user is told why a cell waits', OR_ZERO],
+  waitNoticeMs: [2_000, 'wait after which the user is told why a cell waits', ZERO_ALLOWED_BOUNDS],
   kernelQueue: [1_000, 'most waiting cells per kernel'],
   kernelQueueBytes: [8 * MIB, 'most waiting code per kernel'],
   userQueueBytes: [32 * MIB, 'most waiting code per user, in all kernels'],
   userMessageBytes: [256 * MIB, "most of a user's other messages on their way to kernels"],
-  kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', OR_ZERO],
+  kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', ZERO_ALLOWED_BOUNDS],
   gpusPerUser: [
     0,
     "most GPUs that one user's cells hold at once; 0: unlimited",
@@ -91,7 +95,7 @@ const GATEWAY = {
   journalDays: [30, "retention time of the scheduler's journal"],
   journalMb: [256, "largest size of the scheduler's journal"],
   followMs: [4_000, 'how long a voter promises to follow one of two gateways'],
-  drainMs: [10_000, 'how long a stopping gateway waits for running cells', OR_ZERO],
+  drainMs: [10_000, 'how long a stopping gateway waits for running cells', ZERO_ALLOWED_BOUNDS],
   provisionMs: [300_000, 'how long a requested host may take to join'],
   provisionCommandMs: [120_000, 'timeout of --provision-command'],
   successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],
@@ -107,7 +111,7 @@ const GATEWAY = {
   /** Longest backoff for a flapping host. */
   unsteadyMostMs: 16_000,
   /** Timeout of a small request to a host. */
-  hostAnswerMs: HOST_ANSWER_MS,
+  hostAnswerMs: HOST_ANSWER_TIMEOUT_MS,
   /** How long a starting gateway waits for more hosts after the first. */
   recoveryMs: 2_500,
   /** How long a starting gateway waits for a majority of a kernel's hosts. */
@@ -133,9 +137,13 @@ const GATEWAY = {
 } as const;
 
 const CELLS = {
-  maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', NO_TIMER],
-  unattendedMs: [0, 'time without a client after which a cell is interrupted; 0: never', NO_TIMER],
-  idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', NO_TIMER],
+  maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', BEYOND_TIMER_BOUNDS],
+  unattendedMs: [
+    0,
+    'time without a client after which a cell is interrupted; 0: never',
+    BEYOND_TIMER_BOUNDS,
+  ],
+  idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', BEYOND_TIMER_BOUNDS],
   maxOutputMb: [0, 'output after which a cell is interrupted; 0: never'],
   cellWarnShare: [
     0.9,
@@ -151,7 +159,7 @@ const JOBS = {
   jobsPerUser: [
     200,
     'most unfinished jobs per user, and most finished ones that are kept; 0: jobs are switched off',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   jobsInLine: [4, "a user's like jobs that wait in the scheduler's queue; more wait behind them"],
   jobLogMb: [64, 'largest log of a job; the oldest output is dropped'],
@@ -170,12 +178,12 @@ const JOBS = {
 
 /** Limits of the gateway, with their defaults. */
 export const GATEWAY_LIMITS = {
-  ...defaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY, ...JOBS }),
+  ...limitDefaultsOf({ ...SLEEP, ...CELLS, ...GATEWAY, ...JOBS }),
   ...INBOX_LIMITS,
 };
 /** Timeouts, size limits and default quotas for kernels, cells, jobs and hosts. */
 export type GatewayLimits = typeof GATEWAY_LIMITS;
 export const GATEWAY_OPTIONS = {
-  ...optionsOf('sleep', SLEEP),
-  ...optionsOf('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
+  ...limitsToOptions('sleep', SLEEP),
+  ...limitsToOptions('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };

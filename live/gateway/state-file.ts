@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 import { writeWholeFile } from '../../traces/files/output.ts';
-import { refuseNewer } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
 
 const FORMAT = 1;
 
@@ -26,7 +26,7 @@ export function stateFile<State>(
     read() {
       try {
         const stored: unknown = JSON.parse(readFileSync(path, 'utf8'));
-        refuseNewer(path, stored, FORMAT);
+        assertSupportedVersion(path, stored, FORMAT);
         return shape.parse(stored);
       } catch (error) {
         if (error instanceof NbosError) throw error;

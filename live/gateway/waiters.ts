@@ -1,5 +1,5 @@
 /** Lets callers wait for a condition on the gateway's memory, without polling it. */
-export class Waiters {
+export class ConditionWaiters {
   readonly #checks = new Set<() => void>();
   #isDue = false;
 

@@ -1,13 +1,13 @@
 import { type ChildProcess, fork, type StdioOptions } from 'node:child_process';
 import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Account } from './grant.ts';
+import type { UnixAccount } from './grant.ts';
 
 /**
  * Forks the module `name`, which is in the same directory as the module `beside` (an
  * `import.meta.url`). The child gets an empty environment, because ours may hold tokens.
  */
-export function forkBeside(beside: string, name: string, stdio: StdioOptions): ChildProcess {
+export function forkSiblingModule(beside: string, name: string, stdio: StdioOptions): ChildProcess {
   const file = fileURLToPath(new URL(`${name}${extname(beside)}`, beside));
   // Pass our Node flags on only if the child is a .ts file, which needs the same TypeScript loader.
   const execArgv = file.endsWith('.ts') ? process.execArgv : [];
@@ -15,7 +15,11 @@ export function forkBeside(beside: string, name: string, stdio: StdioOptions): C
 }
 
 /** Drops root permanently. Load all modules first: the account may be unable to read them. */
-export function become({ uid, gid, groups }: Pick<Account, 'uid' | 'gid' | 'groups'>): void {
+export function switchToAccount({
+  uid,
+  gid,
+  groups,
+}: Pick<UnixAccount, 'uid' | 'gid' | 'groups'>): void {
   process.setgroups!([...groups]);
   process.setgid!(gid);
   process.setuid!(uid);

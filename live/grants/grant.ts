@@ -5,16 +5,16 @@ import { NbosError } from '../../core/errors.ts';
  * before each process start. So they are never in a log or on a host's disk, and a withdrawn right
  * lasts only until the process ends.
  */
-export interface Grant extends Rights {
+export interface KernelGrant extends KernelRights {
   /** the user's secrets by name, which the kernel process gets as environment variables */
   secrets?: Readonly<Record<string, string>>;
 }
 
 /** A kernel process's account, container settings and data sets, which are fixed once it starts. */
-export interface Rights {
-  account?: Account;
+export interface KernelRights {
+  account?: UnixAccount;
   /** image and resource limits of the kernel's container; if omitted, the host's defaults apply */
-  container?: ContainerChoice;
+  container?: ContainerOverrides;
   datasets?: readonly Dataset[];
   /**
    * The Unix user that owns the files which the gateway creates. Set only if users have no Unix
@@ -24,7 +24,7 @@ export interface Rights {
 }
 
 /** The Unix user that somebody's kernels and files belong to. */
-export interface Account {
+export interface UnixAccount {
   name: string;
   uid: number;
   gid: number;
@@ -38,7 +38,7 @@ export interface Account {
 }
 
 /** The image and resource limits with which a kernel environment overrides the host's defaults. */
-export interface ContainerChoice {
+export interface ContainerOverrides {
   image?: string;
   cpus?: number;
   memoryMb?: number;
@@ -86,7 +86,7 @@ export interface HostEnvironment {
 export const LOWEST_UID = 100;
 /** The highest uid or gid that Docker accepts. */
 export const HIGHEST_ID = 2 ** 31 - 1;
-export const VARIABLE_NAME = /^[A-Za-z_]\w{0,127}$/;
+export const VARIABLE_NAME_PATTERN = /^[A-Za-z_]\w{0,127}$/;
 /** Variables that only NotebookOS sets: they decide what runs, or which GPUs are seen. */
 export const RESERVED_VARIABLES =
   /^(NBOS_|LD_PRELOAD$|LD_AUDIT$|DYLD_INSERT|JPY_|CUDA_VISIBLE_DEVICES$|PYTHONHASHSEED$)/;
@@ -95,7 +95,10 @@ export const RESERVED_VARIABLES =
  * A final check before switching to an account: refuses system uids and root's group.
  * @throws NbosError account-refused
  */
-export function refuseRoot({ name, uid, gid, groups }: Account, minUid = LOWEST_UID): void {
+export function assertUnprivilegedAccount(
+  { name, uid, gid, groups }: UnixAccount,
+  minUid = LOWEST_UID,
+): void {
   const isId = (id: number): boolean => Number.isInteger(id) && id >= 1 && id <= HIGHEST_ID;
   if (uid >= minUid && [uid, gid, ...groups].every(isId)) return;
   throw new NbosError(

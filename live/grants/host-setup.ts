@@ -1,12 +1,12 @@
 /** What a host of plain processes reports about its machine, so that the gateway can compare hosts. */
 
 export interface HostSetup {
-  readonly accounts: readonly AccountTrouble[];
+  readonly accounts: readonly AccountMismatch[];
   readonly pythons: readonly PythonSetup[];
 }
 
 /** A Unix account of the site that does not fit a host's own. */
-export interface AccountTrouble {
+export interface AccountMismatch {
   readonly what: string;
   readonly advice: string;
   /** The host starts no kernel for the account. */

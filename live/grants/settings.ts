@@ -1,6 +1,6 @@
 import { isAbsolute, normalize } from 'node:path';
 import { z } from 'zod';
-import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME } from './grant.ts';
+import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from './grant.ts';
 
 /**
  * This file has the schemas of the site file's `accounts`, `environments` and `datasets` sections.
@@ -15,11 +15,11 @@ const NAME = z
 /**
  * Valid Unix account names. Strict, because a name is also a folder name and a `getent` argument.
  */
-export const ACCOUNT_NAME = /^[^\s\0/\\:.-][^\s\0/\\:]{0,254}$/;
-const ACCOUNT = z.string().regex(ACCOUNT_NAME, 'expected the name of a Unix account');
+export const ACCOUNT_NAME_PATTERN = /^[^\s\0/\\:.-][^\s\0/\\:]{0,254}$/;
+const ACCOUNT = z.string().regex(ACCOUNT_NAME_PATTERN, 'expected the name of a Unix account');
 const VARIABLE = z
   .string()
-  .regex(VARIABLE_NAME, 'expected the name of an environment variable')
+  .regex(VARIABLE_NAME_PATTERN, 'expected the name of an environment variable')
   .refine((name) => !RESERVED_VARIABLES.test(name), 'this variable is reserved for NotebookOS');
 const PATH = TEXT.refine(isAbsolute, 'expected an absolute path').overwrite((path) =>
   normalize(path).replace(/(?<=.)\/$/, ''),
@@ -32,7 +32,7 @@ const NUMBERS = z.strictObject({
   groups: z.array(ID).default([]),
 });
 
-export const ACCOUNTS = z.strictObject({
+export const ACCOUNTS_SCHEMA = z.strictObject({
   from: z
     .enum(['system', 'claims', 'table'])
     .default('system')
@@ -114,7 +114,7 @@ const DATASET = z.strictObject({
 
 export const GRANT_SECTIONS = {
   accounts: z
-    .union([z.literal(false), ACCOUNTS])
+    .union([z.literal(false), ACCOUNTS_SCHEMA])
     .optional()
     .describe('kernels run as [Unix accounts](../users.md#unix-accounts); `false` ends that'),
   environments: z
@@ -128,7 +128,7 @@ export const GRANT_SECTIONS = {
 };
 
 /** The site file's `accounts` section: how NotebookOS users map to Unix accounts. */
-export type AccountSettings = z.output<typeof ACCOUNTS>;
+export type AccountSettings = z.output<typeof ACCOUNTS_SCHEMA>;
 /** A kernel environment that users can choose: an image or Python, with variables and resources. */
 export type EnvironmentSettings = z.output<typeof ENVIRONMENT>;
 /** A data set in the site file: its directory, and the users and groups whose kernels get it. */

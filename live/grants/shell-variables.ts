@@ -1,4 +1,4 @@
-import { RESERVED_VARIABLES, VARIABLE_NAME } from './grant.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from './grant.ts';
 
 /** Which variables of a user's own shell reach that user's kernels and jobs. */
 
@@ -12,7 +12,7 @@ const LOOPBACK = /^(\w+:\/\/)?([^/@]*@)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/
 /** All variables of a shell but those that NotebookOS sets or keeps secret, such as its token. */
 export function shellVariables(all: Variables): Record<string, string> {
   const isPassed = (name: string): boolean =>
-    VARIABLE_NAME.test(name) && !RESERVED_VARIABLES.test(name) && !OF_PROCESS.test(name);
+    VARIABLE_NAME_PATTERN.test(name) && !RESERVED_VARIABLES.test(name) && !OF_PROCESS.test(name);
   const pairs = Object.entries(all).filter(
     ([name, value]) => isPassed(name) && value !== undefined,
   );

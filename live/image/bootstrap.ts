@@ -3,8 +3,8 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import type { Engine } from '../agent/index.ts';
-import { followAnswers } from './engine-progress.ts';
+import type { ContainerEngineClient } from '../agent/index.ts';
+import { followBuildProgress } from './engine-progress.ts';
 
 /** Name of the Debian base image that `nbos image build --bootstrap` creates with debootstrap. */
 export const BOOTSTRAPPED_BASE = 'notebookos/base:bookworm';
@@ -18,7 +18,7 @@ const STEP_MS = 20 * 60_000;
  * root on Linux. Rejects with `image-failed`.
  */
 export async function bootstrapBase(
-  engine: Engine,
+  engine: ContainerEngineClient,
   note: (text: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
@@ -49,7 +49,7 @@ export async function bootstrapBase(
 }
 
 async function importFolder(
-  engine: Engine,
+  engine: ContainerEngineClient,
   folder: string,
   name: { repo: string; tag: string },
   signal: AbortSignal,
@@ -70,7 +70,12 @@ async function importFolder(
       { ms: STEP_MS },
     );
     const what = `container engine ${engine.place}: import of the base image`;
-    await followAnswers(answers as AsyncIterable<Buffer>, what, 'Is its disk full?', () => {});
+    await followBuildProgress(
+      answers as AsyncIterable<Buffer>,
+      what,
+      'Is its disk full?',
+      () => {},
+    );
     await ended;
   } finally {
     tar.kill('SIGKILL');

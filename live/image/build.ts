@@ -5,9 +5,13 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
-import { type Engine, inheritedEnvironment, statusOf } from '../agent/index.ts';
+import {
+  type ContainerEngineClient,
+  engineErrorStatus,
+  inheritedEnvironment,
+} from '../agent/index.ts';
 import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
-import { followAnswers } from './engine-progress.ts';
+import { followBuildProgress } from './engine-progress.ts';
 
 /** The image label that holds the hash of its Dockerfile and build arguments. */
 const RECIPE_LABEL = 'org.notebookos.recipe';
@@ -21,7 +25,7 @@ export const TORCH_IMAGE = 'notebookos/torch:1';
 
 /** The options of one build of the Docker image in which kernels run. */
 export interface ImageBuild {
-  readonly engine: Engine;
+  readonly engine: ContainerEngineClient;
   /** NAME:TAG of the image to build */
   readonly tag: string;
   /** base image; '' for the Dockerfile's default */
@@ -46,7 +50,7 @@ export interface BuiltImage {
 /**
  * Builds the kernel image from the Dockerfile beside this file, unless Docker already has an image
  * from the same Dockerfile and build options. Rejects with `image-failed`, or with the errors of
- * `Engine.ask`.
+ * `ContainerEngineClient.ask`.
  */
 export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const { engine, tag, note } = build;
@@ -62,9 +66,9 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
     .update(readFileSync(join(folder, 'Dockerfile')))
     .update(JSON.stringify(chosen))
     .digest('hex');
-  const before = await imageAt(engine, tag);
+  const before = await findImage(engine, tag);
   if (before?.recipe === recipe) return { id: before.id, built: false };
-  if (build.bootstrap && (await imageAt(engine, base)) === undefined)
+  if (build.bootstrap && (await findImage(engine, base)) === undefined)
     await bootstrapBase(engine, note, signal);
   const from = base === '' ? '' : ` from ${base}`;
   const what = `container engine ${engine.place}: build of ${tag}${from}`;
@@ -86,11 +90,11 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
       (docker) => docker.buildImage({ context, src }, options),
       { ms: BUILD_MS },
     );
-    await followAnswers(answers as AsyncIterable<Buffer>, what, hintFor(build), note);
+    await followBuildProgress(answers as AsyncIterable<Buffer>, what, hintFor(build), note);
   } finally {
     await rm(context, { recursive: true });
   }
-  const after = await imageAt(engine, tag);
+  const after = await findImage(engine, tag);
   if (after === undefined)
     throw new NbosError('image-failed', `${what}: it ended without an image`, hintFor(build));
   if (before !== undefined && before.recipe !== '' && before.id !== after.id)
@@ -104,25 +108,25 @@ function hintFor({ bootstrap, base }: ImageBuild): string {
 }
 
 /** The image with this name, or undefined if the engine has none. */
-export async function imageAt(
-  engine: Engine,
+export async function findImage(
+  engine: ContainerEngineClient,
   name: string,
 ): Promise<{ id: string; recipe: string } | undefined> {
   try {
     const image = await engine.ask(`look at ${name}`, (docker) => docker.getImage(name).inspect());
     return { id: image.Id, recipe: image.Config?.Labels?.[RECIPE_LABEL] ?? '' };
   } catch (error) {
-    if (statusOf(error) === 404) return undefined;
+    if (engineErrorStatus(error) === 404) return undefined;
     throw error;
   }
 }
 
 /** Removes the image that a build has replaced, unless containers still use that image. */
-async function removeOld(engine: Engine, id: string): Promise<void> {
+async function removeOld(engine: ContainerEngineClient, id: string): Promise<void> {
   await engine
     .ask('removal of the image before', (docker) => docker.getImage(id).remove())
     .catch((error: unknown) => {
-      if (![404, 409].includes(statusOf(error))) throw error;
+      if (![404, 409].includes(engineErrorStatus(error))) throw error;
     });
 }
 

@@ -13,7 +13,7 @@ interface Progress {
  * Reads an engine's progress stream to its end, and calls `onStep` for each build step. Rejects
  * with `image-failed`, the last lines and `hint` if the engine reports an error or disconnects.
  */
-export async function followAnswers(
+export async function followBuildProgress(
   answers: AsyncIterable<Buffer | string>,
   what: string,
   hint: string,

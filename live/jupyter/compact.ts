@@ -1,13 +1,13 @@
 import type { JupyterMessage } from './message.ts';
 
-/** `compact` leaves a message unchanged if its JSON parts are larger than this. */
+/** `compactMessage` leaves a message unchanged if its JSON parts are larger than this. */
 const MAX_BYTES = 32 * 1024;
 
 /**
  * Copies a message's JSON parts into one buffer. Each part from a socket is a separate external
  * allocation, and keeping many of those is expensive for the garbage collector.
  */
-export function compact(message: JupyterMessage): JupyterMessage {
+export function compactMessage(message: JupyterMessage): JupyterMessage {
   const { header, parent, metadata, content, buffers } = message;
   const bytes = header.length + parent.length + metadata.length + content.length;
   if (bytes > MAX_BYTES) return message;

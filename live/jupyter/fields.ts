@@ -93,13 +93,13 @@ function skipSpace(json: Uint8Array, from: number): number {
 }
 
 /** Most strings, arrays and objects in one JSON text. Parsing time grows with their number. */
-export const MAX_VALUES = 500_000;
+export const MAX_JSON_VALUES = 500_000;
 
 /** Whether parsing would block the event loop: 16 MB of `[{},{},…]` take seconds. */
 export function hasTooManyValues(json: Uint8Array): boolean {
-  if (json.length <= MAX_VALUES) return false;
+  if (json.length <= MAX_JSON_VALUES) return false;
   let values = 0;
-  for (let at = 0; at < json.length && values <= MAX_VALUES; at++) {
+  for (let at = 0; at < json.length && values <= MAX_JSON_VALUES; at++) {
     const byte = json[at];
     if (byte === QUOTE || byte === 0x7b || byte === 0x5b) values++;
     // Estimate the count of numbers by commas, at a quarter each because numbers parse faster.
@@ -107,7 +107,7 @@ export function hasTooManyValues(json: Uint8Array): boolean {
     if (byte === QUOTE) at = endOfString(json, at);
     if (at < 0) break;
   }
-  return values > MAX_VALUES;
+  return values > MAX_JSON_VALUES;
 }
 
 /** Parses UTF-8 JSON. Undefined if it is invalid or has too many values. */

@@ -1,13 +1,13 @@
 import { parseObject } from './fields.ts';
-import { bytesOf } from './headers.ts';
+import { encodeUtf8 } from './headers.ts';
 
 /**
  * Whether a request comes from a guest: a client such as `nbos exec`, which shares a notebook's
  * kernel, sends cells without pauses between them, and fetches its outputs itself.
  */
-export function isFromGuest({ metadata }: { readonly metadata: string }): boolean {
+export function isFromGuestClient({ metadata }: { readonly metadata: string }): boolean {
   if (!metadata.includes('"guest"')) return false;
-  return 'guest' in Object(parseObject(bytesOf(metadata))?.['nbos']);
+  return 'guest' in Object(parseObject(encodeUtf8(metadata))?.['nbos']);
 }
 
 /** The field `nbos` in the metadata of a reply to a guest. Agents up to 0.7.0 send none. */

@@ -4,7 +4,7 @@ import type { JupyterMessage, MessageHeader } from './message.ts';
 /** Version of the messaging protocol that our own headers name. */
 const PROTOCOL_VERSION = '5.4';
 
-const EMPTY = bytesOf('{}');
+const EMPTY = encodeUtf8('{}');
 
 /** Creates a header. `session` distinguishes our messages from those of clients. */
 export function newHeader(type: string, session: string, username = 'nbos'): MessageHeader {
@@ -28,9 +28,9 @@ export interface MessageParts {
 }
 
 /** Builds a message. Missing parts default to `{}`. */
-export function messageOf(parts: MessageParts): JupyterMessage {
+export function buildMessage(parts: MessageParts): JupyterMessage {
   return {
-    header: bytesOf(JSON.stringify(parts.header)),
+    header: encodeUtf8(JSON.stringify(parts.header)),
     parent: parts.parent instanceof Uint8Array ? parts.parent : jsonBytes(parts.parent),
     metadata: jsonBytes(parts.metadata),
     content: jsonBytes(parts.content),
@@ -39,13 +39,13 @@ export function messageOf(parts: MessageParts): JupyterMessage {
 }
 
 function jsonBytes(value: object | undefined): Uint8Array {
-  return value === undefined ? EMPTY : bytesOf(JSON.stringify(value));
+  return value === undefined ? EMPTY : encodeUtf8(JSON.stringify(value));
 }
 
-export function bytesOf(text: string): Uint8Array {
+export function encodeUtf8(text: string): Uint8Array {
   return Buffer.from(text, 'utf8');
 }
 
-export function textOf(bytes: Uint8Array): string {
+export function decodeUtf8(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 }

@@ -1,8 +1,8 @@
-import { defaultsOf, optionsOf } from '../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../limits.ts';
 import { readField } from './fields.ts';
-import { messageOf, newHeader } from './headers.ts';
-import { type Channel, type JupyterMessage, sizeOf } from './message.ts';
-import { streamNote } from './notes.ts';
+import { buildMessage, newHeader } from './headers.ts';
+import { type Channel, type JupyterMessage, messageBytes } from './message.ts';
+import { streamNote } from './user-notes.ts';
 
 const INBOX = {
   maxQueuedBytes: [64 * 2 ** 20, 'largest size of client messages waiting for a kernel process'],
@@ -12,17 +12,17 @@ const INBOX = {
 } as const;
 
 /** Default limits on client messages queued for a kernel, both in the gateway and on its host. */
-export const INBOX_LIMITS = defaultsOf(INBOX);
+export const INBOX_LIMITS = limitDefaultsOf(INBOX);
 export type InboxLimits = typeof INBOX_LIMITS;
-export const INBOX_OPTIONS = optionsOf('kernel', INBOX);
+export const INBOX_OPTIONS = limitsToOptions('kernel', INBOX);
 
 /** Whether the queue of messages for a process has reached a limit. */
-export function isFull(
+export function isInboxFull(
   waiting: readonly { message: JupyterMessage }[],
   { maxQueued, maxQueuedBytes }: InboxLimits,
 ): boolean {
   if (waiting.length >= maxQueued) return true;
-  return waiting.reduce((bytes, { message }) => bytes + sizeOf(message), 0) >= maxQueuedBytes;
+  return waiting.reduce((bytes, { message }) => bytes + messageBytes(message), 0) >= maxQueuedBytes;
 }
 
 const WHY =
@@ -32,7 +32,7 @@ const WHY =
 /**
  * The response when a kernel's queue is full: an error reply to a request, else a stderr message.
  */
-export function refusalOf(
+export function inboxFullResponse(
   channel: Channel,
   { header: parent }: JupyterMessage,
   session: string,
@@ -41,5 +41,5 @@ export function refusalOf(
   if (!type.endsWith('_request')) return ['iopub', streamNote('limit', WHY, parent, session)];
   const header = newHeader(type.replace(/request$/, 'reply'), session);
   const content = { status: 'error', ename: 'KernelBusy', evalue: WHY, traceback: [] };
-  return [channel, messageOf({ header, parent, content })];
+  return [channel, buildMessage({ header, parent, content })];
 }

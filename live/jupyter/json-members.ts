@@ -9,7 +9,7 @@ const BACKSLASH = 0x5c;
  * counts, as with `JSON.parse`.
  * @throws NbosError message-invalid if the text is not a JSON object
  */
-export function membersOf(json: string): Map<string, string> {
+export function splitJsonMembers(json: string): Map<string, string> {
   let value: unknown;
   try {
     value = JSON.parse(json);

@@ -18,12 +18,18 @@ export interface JupyterMessage {
  * Estimated memory overhead of each binary buffer of a message. It counts toward the message's
  * size, because a message may have thousands of empty buffers.
  */
-export const BUFFER_BYTES = 200;
+export const BUFFER_OVERHEAD_BYTES = 200;
 
 /** Total bytes of all parts, including the overhead of buffers. */
-export function sizeOf({ header, parent, metadata, content, buffers }: JupyterMessage): number {
+export function messageBytes({
+  header,
+  parent,
+  metadata,
+  content,
+  buffers,
+}: JupyterMessage): number {
   const parts = header.length + parent.length + metadata.length + content.length;
-  return buffers.reduce((sum, buffer) => sum + buffer.length + BUFFER_BYTES, parts);
+  return buffers.reduce((sum, buffer) => sum + buffer.length + BUFFER_OVERHEAD_BYTES, parts);
 }
 
 /** The fields of a header that we read; others pass through. */

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import { hasTooManyValues, MAX_VALUES, parseObject } from './fields.ts';
-import { membersOf } from './json-members.ts';
+import { hasTooManyValues, MAX_JSON_VALUES, parseObject } from './fields.ts';
+import { splitJsonMembers } from './json-members.ts';
 import { CHANNELS, type Channel, type JupyterMessage, type MessageHeader } from './message.ts';
 import type { FramedMessage } from './websocket-v1.ts';
 
@@ -23,7 +23,7 @@ export function encodeLegacy(
 
 /** Serializes a message as the JSON object of a text frame, without its binary buffers. */
 export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
-  const { msg_id = '', msg_type = '' } = headerOf(message);
+  const { msg_id = '', msg_type = '' } = requireHeader(message);
   const ids = `,"msg_id":${JSON.stringify(msg_id)},"msg_type":${JSON.stringify(msg_type)}`;
   return Buffer.concat([
     Buffer.from('{"header":'),
@@ -39,7 +39,7 @@ export function legacyJson(channel: Channel, message: JupyterMessage): Buffer {
 }
 
 /** Parses a message's header. @throws NbosError message-invalid if it is not a JSON object */
-export function headerOf({ header }: JupyterMessage): MessageHeader {
+export function requireHeader({ header }: JupyterMessage): MessageHeader {
   const parsed = parseObject(header);
   if (parsed !== undefined) return parsed as MessageHeader;
   throw invalid('has a header that is not a JSON object');
@@ -76,8 +76,8 @@ export function decodeLegacy(data: Buffer, binary: boolean): FramedMessage {
 }
 
 function fromJson(json: Buffer, buffers: readonly Uint8Array[]): FramedMessage {
-  if (hasTooManyValues(json)) throw invalid(`has more than ${MAX_VALUES} values`);
-  const members = membersOf(json.toString());
+  if (hasTooManyValues(json)) throw invalid(`has more than ${MAX_JSON_VALUES} values`);
+  const members = splitJsonMembers(json.toString());
   const named = members.get('channel') ?? '"shell"';
   const channel = CHANNELS.find((each) => `"${each}"` === named);
   if (channel === undefined) throw invalid(`names the unknown channel ${named.slice(0, 40)}`);

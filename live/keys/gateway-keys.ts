@@ -3,19 +3,19 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../async/succeeds.ts';
-import { sealKeyOf, storeSealKey } from '../stores/seal.ts';
-import { HOST_KEYS_FORMAT, KEY, readKeysFile, SEAL_KEY } from './host-keys.ts';
-import { AllowList, allow, keyPair, revokedKeys, storePair } from './keys.ts';
+import { loadEncryptionKey, saveEncryptionKey } from '../stores/encryption.ts';
+import { CURVE_KEY_SCHEMA, HOST_KEYS_FORMAT, readKeysFile, STORE_KEY_SCHEMA } from './host-keys.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair, revokedKeys, storePair } from './keys.ts';
 
 /** The gateway's keys from DATA/keys, bundled in one file that can be deployed as a secret. */
 const GATEWAY_KEYS = z.object({
   v: z.literal(HOST_KEYS_FORMAT),
-  pair: z.object({ publicKey: KEY, secretKey: KEY }),
+  pair: z.object({ publicKey: CURVE_KEY_SCHEMA, secretKey: CURVE_KEY_SCHEMA }),
   /**
    * Public keys that may connect to the gateway, by host id (`agents` for the hosts' shared key).
    */
-  allowed: z.record(z.string().regex(/^[A-Za-z0-9_-]{1,64}$/), KEY),
-  seal: SEAL_KEY,
+  allowed: z.record(z.string().regex(/^[A-Za-z0-9_-]{1,64}$/), CURVE_KEY_SCHEMA),
+  seal: STORE_KEY_SCHEMA,
 });
 
 /**
@@ -24,12 +24,12 @@ const GATEWAY_KEYS = z.object({
 export type GatewayKeys = z.infer<typeof GATEWAY_KEYS>;
 
 /** Reads the gateway's keys from `folder`, creating any that are missing. */
-export async function gatewayKeysOf(folder: string): Promise<GatewayKeys> {
+export async function loadGatewayKeys(folder: string): Promise<GatewayKeys> {
   return {
     v: HOST_KEYS_FORMAT,
-    pair: await keyPair(folder, 'gateway'),
+    pair: await loadOrCreateKeyPair(folder, 'gateway'),
     allowed: Object.fromEntries(new AllowList(folder).names()),
-    seal: await sealKeyOf(folder),
+    seal: await loadEncryptionKey(folder),
   };
 }
 
@@ -43,10 +43,10 @@ export async function installGatewayKeys(folder: string, path: string): Promise<
   await mkdir(folder, { recursive: true, mode: 0o700 });
   const isThere = await succeeds(access(join(folder, 'gateway.key')));
   if (!isThere) {
-    await storeSealKey(folder, keys.seal);
+    await saveEncryptionKey(folder, keys.seal);
     await storePair(folder, 'gateway', keys.pair);
   }
-  if ((await keyPair(folder, 'gateway')).publicKey !== keys.pair.publicKey)
+  if ((await loadOrCreateKeyPair(folder, 'gateway')).publicKey !== keys.pair.publicKey)
     throw new NbosError(
       'key-invalid',
       `--keys: ${path} has the keys of another gateway than ${folder}`,
@@ -54,5 +54,5 @@ export async function installGatewayKeys(folder: string, path: string): Promise<
     );
   const revoked = revokedKeys(folder);
   for (const [name, key] of Object.entries(keys.allowed))
-    if (!revoked.includes(key)) await allow(folder, name, key);
+    if (!revoked.includes(key)) await allowKey(folder, name, key);
 }

@@ -1,12 +1,12 @@
 import { readFile, stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../files/format-version.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
 import type { KeyPair } from './keys.ts';
 
 export const HOST_KEYS_FORMAT = 1;
 /** Name of the key pair that hosts share when they cannot each have their own. */
-export const SHARED_KEYS = 'agents';
+export const SHARED_KEY_PAIR_NAME = 'agents';
 
 /** What a host needs to join a system: the file ID.keys that `nbos keys` writes for it. */
 export interface HostKeys {
@@ -22,15 +22,15 @@ export interface HostKeys {
   seal: string;
 }
 
-export const KEY = z.string().regex(/^[!-~]{40}$/);
-export const SEAL_KEY = z.string().regex(/^[0-9a-f]{64}$/);
+export const CURVE_KEY_SCHEMA = z.string().regex(/^[!-~]{40}$/);
+export const STORE_KEY_SCHEMA = z.string().regex(/^[0-9a-f]{64}$/);
 const HOST_KEYS = z.object({
   v: z.literal(HOST_KEYS_FORMAT),
   host: z.string().regex(/^[A-Za-z0-9_-]{0,32}$/),
-  pair: z.object({ publicKey: KEY, secretKey: KEY }),
-  gateway: KEY,
-  hosts: z.record(z.string(), KEY),
-  seal: SEAL_KEY,
+  pair: z.object({ publicKey: CURVE_KEY_SCHEMA, secretKey: CURVE_KEY_SCHEMA }),
+  gateway: CURVE_KEY_SCHEMA,
+  hosts: z.record(z.string(), CURVE_KEY_SCHEMA),
+  seal: STORE_KEY_SCHEMA,
 });
 
 /** Reads and validates a host's key file. Fails as `readKeysFile` does. */
@@ -52,7 +52,7 @@ export async function readKeysFile<T>(path: string, shape: z.ZodType<T>, whom: s
   // Docker secrets are exempt: they are mounted in a container that has no other users.
   if ((mode & 0o077) !== 0 && !path.startsWith('/run/secrets/'))
     throw new NbosError('key-invalid', `--keys: others can read ${path}`, `chmod 600 ${path}`);
-  const value = parseStored(`--keys: ${path}`, text, HOST_KEYS_FORMAT);
+  const value = parseVersionedJson(`--keys: ${path}`, text, HOST_KEYS_FORMAT);
   const parsed = shape.safeParse(value);
   if (parsed.success) return parsed.data;
   throw new NbosError('key-invalid', `--keys: ${path} holds no keys of ${whom}`, made);

@@ -4,8 +4,8 @@ import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../files/format-version.ts';
-import { writeWhole } from '../files/write-whole.ts';
+import { writeFileAtomically } from '../files/atomic-write.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
 
 const FORMAT = 1;
 const ID = /^[0-9a-f]{12}$/;
@@ -45,7 +45,7 @@ export class InvitationList {
     const times = { createdAt: new Date().toISOString(), endsAt: new Date(endsAt).toISOString() };
     const id = idOf(secret);
     // World-readable, because the gateway may run as a different user than `nbos invite`.
-    await writeWhole(join(this.#folder, id), JSON.stringify({ v: FORMAT, ...times }), {
+    await writeFileAtomically(join(this.#folder, id), JSON.stringify({ v: FORMAT, ...times }), {
       mode: 0o644,
     });
     return id;
@@ -87,7 +87,9 @@ export class InvitationList {
   async #all(): Promise<ListedInvitation[]> {
     const all = (await this.#ids()).map(async (id) => {
       const path = join(this.#folder, id);
-      const stored = STORED.safeParse(parseStored(path, await readFile(path, 'utf8'), FORMAT));
+      const stored = STORED.safeParse(
+        parseVersionedJson(path, await readFile(path, 'utf8'), FORMAT),
+      );
       if (stored.success) return { id, ...stored.data };
       throw new NbosError('file-corrupt', `${path} is no invitation`, 'Delete the file.');
     });

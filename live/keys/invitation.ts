@@ -1,11 +1,11 @@
 import { createHash, createHmac, timingSafeEqual, type X509Certificate } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
-import { KEY, SEAL_KEY } from './host-keys.ts';
+import { CURVE_KEY_SCHEMA, STORE_KEY_SCHEMA } from './host-keys.ts';
 import type { KeyPair } from './keys.ts';
 
 /** All that a host needs to ask a gateway for the keys and the site file. */
-export const INVITATION = z.object({
+export const INVITATION_SCHEMA = z.object({
   url: z.url({ protocol: /^https?$/ }),
   /**
    * Authorizes the host's join request. Either an expiry time signed by the gateway (from
@@ -18,12 +18,12 @@ export const INVITATION = z.object({
   sharedPaths: z.array(z.string()).optional(),
 });
 /** The decoded value of NBOS_INVITATION, with which a new host finds and joins a gateway. */
-export type Invitation = z.infer<typeof INVITATION>;
+export type Invitation = z.infer<typeof INVITATION_SCHEMA>;
 
-export const JOIN_REQUEST = z.object({
+export const JOIN_REQUEST_SCHEMA = z.object({
   host: z.string().regex(/^[A-Za-z0-9_-]{1,32}$/),
   /** Public key of a pair that the host has generated. */
-  key: KEY,
+  key: CURVE_KEY_SCHEMA,
   secret: z.string().max(200),
   /**
    * A random nonce. If set, the host does not join, but only asks the gateway to prove that the TLS
@@ -32,12 +32,12 @@ export const JOIN_REQUEST = z.object({
   challenge: z.string().max(200).optional(),
 });
 /** A host's request that the gateway allow its public key and send it the site file. */
-export type JoinRequest = z.infer<typeof JOIN_REQUEST>;
+export type JoinRequest = z.infer<typeof JOIN_REQUEST_SCHEMA>;
 
-export const JOIN_ANSWER = z.object({
-  gateway: KEY,
-  hosts: z.record(z.string(), KEY),
-  seal: SEAL_KEY,
+export const JOIN_ANSWER_SCHEMA = z.object({
+  gateway: CURVE_KEY_SCHEMA,
+  hosts: z.record(z.string(), CURVE_KEY_SCHEMA),
+  seal: STORE_KEY_SCHEMA,
   site: z.record(z.string(), z.unknown()),
   /**
    * A credential with which the host can repeat its join request for as long as its key is allowed.
@@ -47,10 +47,10 @@ export const JOIN_ANSWER = z.object({
 /**
  * The gateway's reply to a joining host: keys, the site file and a credential for later requests.
  */
-export type JoinAnswer = z.infer<typeof JOIN_ANSWER>;
+export type JoinAnswer = z.infer<typeof JOIN_ANSWER_SCHEMA>;
 
 /** Encodes an invitation as a single word that needs no shell quoting. */
-export function invitationText(invitation: Invitation): string {
+export function encodeInvitation(invitation: Invitation): string {
   return Buffer.from(JSON.stringify(invitation)).toString('base64url');
 }
 
@@ -60,7 +60,7 @@ export function invitationText(invitation: Invitation): string {
  */
 export function readInvitation(text: string): Invitation {
   try {
-    return INVITATION.parse(JSON.parse(Buffer.from(text.trim(), 'base64url').toString()));
+    return INVITATION_SCHEMA.parse(JSON.parse(Buffer.from(text.trim(), 'base64url').toString()));
   } catch {
     throw new NbosError(
       'usage',
@@ -79,19 +79,19 @@ export function invitationSecret(gateway: KeyPair, endsAt: number): string {
 }
 
 /** When an invitation expires, in ms since the epoch. Undefined if the signature is wrong. */
-export function endOfInvitation(gateway: KeyPair, secret: string): number | undefined {
+export function invitationExpiry(gateway: KeyPair, secret: string): number | undefined {
   const endsAt = Number.parseInt(secret, 10);
   return isSame(secret, invitationSecret(gateway, endsAt)) ? endsAt : undefined;
 }
 
 /** Signs a host's id and public key. The host uses this ticket to rejoin without an invitation. */
-export function ticketOf(gateway: KeyPair, { host, key }: JoinRequest): string {
+export function signRejoinTicket(gateway: KeyPair, { host, key }: JoinRequest): string {
   return signature(gateway, `ticket ${host} ${key}`);
 }
 
 /** Whether the request's secret is the ticket that the gateway issued for this host id and key. */
-export function hasTicket(gateway: KeyPair, request: JoinRequest): boolean {
-  return isSame(request.secret, ticketOf(gateway, request));
+export function hasRejoinTicket(gateway: KeyPair, request: JoinRequest): boolean {
+  return isSame(request.secret, signRejoinTicket(gateway, request));
 }
 
 /**
@@ -104,7 +104,7 @@ export function certificateProof(ticket: string, pin: string, challenge: string)
 }
 
 /** Hash of a certificate's public key. A host that pins it needs no certificate authority. */
-export function pinOf({ publicKey }: X509Certificate): string {
+export function certificatePinOf({ publicKey }: X509Certificate): string {
   const key = publicKey.export({ type: 'spki', format: 'der' });
   return createHash('sha256').update(key).digest('base64url');
 }
@@ -119,7 +119,7 @@ function isSame(a: string, b: string): boolean {
 }
 
 /** The gateway's answer to a host whose key was revoked. */
-export function revoked(host: string): NbosError {
+export function keyRevokedError(host: string): NbosError {
   return new NbosError(
     'token-invalid',
     `the key of ${host} was revoked`,

@@ -5,10 +5,10 @@ import {
   diffieHellman,
   timingSafeEqual,
 } from 'node:crypto';
-import { SHARED_KEYS } from './host-keys.ts';
+import { SHARED_KEY_PAIR_NAME } from './host-keys.ts';
 import type { KeyPair } from './keys.ts';
 import { decodeZ85 } from './z85.ts';
-import type { Gatekeeper } from './zap.ts';
+import type { KeyAuthorizer } from './zap-authentication.ts';
 
 type Purpose = 'agent' | 'peer';
 
@@ -31,7 +31,7 @@ export function keyProof(own: KeyPair, other: string, purpose: Purpose): string 
 }
 
 /** The identity that a connecting host claims in its first message (the hello). */
-export interface Claim {
+export interface HostIdentityClaim {
   host: string;
   /** the CURVE public key that the host claims as its own */
   key?: string | undefined;
@@ -43,10 +43,10 @@ export interface Claim {
  * accept it. A host with its own key must use the id under which that key is allowed. A host with
  * the shared key (agents.keys) may use any id that has no key of its own.
  */
-export function refusalOf(
-  claim: Claim,
+export function whyClaimRejected(
+  claim: HostIdentityClaim,
   own: KeyPair,
-  allowed: Gatekeeper,
+  allowed: KeyAuthorizer,
   purpose: Purpose,
 ): string {
   const { host, key = '', proof } = claim;
@@ -54,7 +54,8 @@ export function refusalOf(
   if (name === undefined) return 'the key that it names is not allowed here';
   if (!isProofOf(own, key, purpose, proof)) return 'it does not prove that it holds its key';
   if (name === host) return '';
-  if (name !== SHARED_KEYS) return `its key belongs to host ${name}, and it says it is ${host}`;
+  if (name !== SHARED_KEY_PAIR_NAME)
+    return `its key belongs to host ${name}, and it says it is ${host}`;
   if (allowed.keyOf?.(host) === undefined) return '';
   return `host ${host} has keys of its own, and it came with the shared ones`;
 }

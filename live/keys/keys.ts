@@ -4,8 +4,8 @@ import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { curveKeyPair } from 'zeromq';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../files/format-version.ts';
-import { writeFirst, writeWhole } from '../files/write-whole.ts';
+import { createFileIfAbsent, writeFileAtomically } from '../files/atomic-write.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
 import { InvitationList } from './invitation-list.ts';
 
 /** A CURVE key pair, Z85 text of 40 characters each. */
@@ -29,7 +29,7 @@ export function newKeyPair(): KeyPair {
  * Loads the key pair `name` from `folder`, or creates it. NAME.key (0600) holds both keys, and
  * NAME.pub the public key for the other side. Throws `key-invalid`.
  */
-export async function keyPair(folder: string, name: string): Promise<KeyPair> {
+export async function loadOrCreateKeyPair(folder: string, name: string): Promise<KeyPair> {
   assertName(name);
   await mkdir(folder, { recursive: true, mode: 0o700 });
   const path = join(folder, `${name}.key`);
@@ -43,9 +43,9 @@ export async function keyPair(folder: string, name: string): Promise<KeyPair> {
  */
 export async function storePair(folder: string, name: string, made: KeyPair): Promise<KeyPair> {
   const path = join(folder, `${name}.key`);
-  await writeFirst(path, `${JSON.stringify({ v: KEY_FORMAT, ...made })}\n`);
+  await createFileIfAbsent(path, `${JSON.stringify({ v: KEY_FORMAT, ...made })}\n`);
   const pair = parsePair(path, await readFile(path, 'utf8'));
-  await writeWhole(join(folder, `${name}.pub`), `${pair.publicKey}\n`, PUBLIC);
+  await writeFileAtomically(join(folder, `${name}.pub`), `${pair.publicKey}\n`, PUBLIC);
   return pair;
 }
 
@@ -68,7 +68,7 @@ export async function publicKeyOf(folder: string, name: string): Promise<string>
  * Revokes an earlier key of that name, since the key files of other hosts still list it.
  * @throws NbosError key-invalid for a key that was revoked
  */
-export async function allow(folder: string, name: string, publicKey: string): Promise<void> {
+export async function allowKey(folder: string, name: string, publicKey: string): Promise<void> {
   assertName(name);
   if (revokedKeys(folder).includes(publicKey))
     throw new NbosError(
@@ -77,7 +77,7 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
       `Make a new one: nbos keys --hosts ${name} --renew, or remove ${name}.key in ${folder}.`,
     );
   const before = await allowedKey(folder, name);
-  if (before !== undefined && before !== publicKey) await revoke(folder, name);
+  if (before !== undefined && before !== publicKey) await revokeKey(folder, name);
   await replaceKey(folder, name, publicKey);
 }
 
@@ -85,14 +85,14 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
 export async function replaceKey(folder: string, name: string, publicKey: string): Promise<void> {
   assertName(name);
   await mkdir(join(folder, 'allowed'), { recursive: true, mode: 0o700 });
-  await writeWhole(join(folder, 'allowed', name), `${publicKey}\n`, PUBLIC);
+  await writeFileAtomically(join(folder, 'allowed', name), `${publicKey}\n`, PUBLIC);
 }
 
 /**
  * Revokes a host's key permanently and withdraws all invitations. Does not close open links.
  * @throws NbosError change-refused when the host has no key of its own
  */
-export async function revoke(folder: string, name: string): Promise<void> {
+export async function revokeKey(folder: string, name: string): Promise<void> {
   const key = NAME.test(name) ? await allowedKey(folder, name) : undefined;
   if (key === undefined)
     throw new NbosError(
@@ -104,7 +104,7 @@ export async function revoke(folder: string, name: string): Promise<void> {
   await new InvitationList(folder).withdrawAll();
   const mark = createHash('sha256').update(key).digest('hex').slice(0, 32);
   await mkdir(join(folder, REVOKED), { recursive: true, mode: 0o700 });
-  await writeWhole(join(folder, REVOKED, mark), `${key}\n`, PUBLIC);
+  await writeFileAtomically(join(folder, REVOKED, mark), `${key}\n`, PUBLIC);
   await rm(join(folder, 'allowed', name), { force: true });
 }
 
@@ -177,7 +177,7 @@ function parsePair(path: string, text: string): KeyPair {
     `${path} does not hold a CURVE key pair`,
     'Remove the file to create a new pair, then restart every process that uses the old one.',
   );
-  const value = parseStored(path, text, KEY_FORMAT);
+  const value = parseVersionedJson(path, text, KEY_FORMAT);
   const { publicKey, secretKey } = (value ?? {}) as Record<string, unknown>;
   if (typeof publicKey !== 'string' || typeof secretKey !== 'string') throw damaged;
   if (!Z85.test(publicKey) || !Z85.test(secretKey)) throw damaged;

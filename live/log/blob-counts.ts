@@ -1,5 +1,5 @@
-import { filesOf, inlineBytes } from './delta.ts';
-import type { Unit } from './entries.ts';
+import { fileBlobsOf, inlineBytes } from './delta.ts';
+import type { StateUnit } from './entries.ts';
 
 /** Counts references to blob files, to track the bytes that only the undo history uses. */
 export class BlobCounts {
@@ -9,10 +9,10 @@ export class BlobCounts {
   pastTableBytes = 0;
   readonly #counts = new Map<string, { current: number; past: number }>();
 
-  add(unit: Unit | undefined, side: 'current' | 'past', by: 1 | -1): void {
+  add(unit: StateUnit | undefined, side: 'current' | 'past', by: 1 | -1): void {
     if (unit === undefined) return;
     if (side === 'past') this.pastTableBytes += by * inlineBytes({ units: [unit] });
-    for (const { hash, bytes } of filesOf([unit])) {
+    for (const { hash, bytes } of fileBlobsOf([unit])) {
       const count = this.#counts.get(hash) ?? { current: 0, past: 0 };
       if (count.current === 0 && count.past > 0) this.pastFileBytes -= bytes;
       count[side] += by;

@@ -1,6 +1,6 @@
 import { parseObject } from '../jupyter/fields.ts';
-import { isFromGuest } from '../jupyter/guest.ts';
-import { bytesOf } from '../jupyter/headers.ts';
+import { isFromGuestClient } from '../jupyter/guest.ts';
+import { encodeUtf8 } from '../jupyter/headers.ts';
 import type { SubmitEntry } from './entries.ts';
 
 /** The client that has sent a cell. */
@@ -21,13 +21,13 @@ interface RequestFlags {
   readonly isFromMenu?: boolean;
 }
 
-export function flagsOf({ metadata }: SubmitEntry): RequestFlags {
-  return Object(parseObject(bytesOf(metadata))?.['nbos']);
+export function requestFlagsOf({ metadata }: SubmitEntry): RequestFlags {
+  return Object(parseObject(encodeUtf8(metadata))?.['nbos']);
 }
 
 export function senderOf(submit: SubmitEntry): CellSender {
   const session = submit.session.slice(0, SESSION_CHARS);
-  if (isFromGuest(submit)) return { kind: 'exec', session };
+  if (isFromGuestClient(submit)) return { kind: 'exec', session };
   const isNotebook = /"(cellId|isFromMenu)"/.test(submit.metadata);
   return { kind: isNotebook ? 'notebook' : 'other', session };
 }

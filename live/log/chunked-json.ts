@@ -5,7 +5,7 @@
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** Characters of JSON to process between two yields to the event loop. */
-export const PIECE_CHARS = 256 * 1024;
+export const JSON_CHUNK_CHARS = 256 * 1024;
 /** Characters added per value when estimating the length of JSON, on top of any string's length. */
 const CHARS_A_VALUE = 16;
 /**
@@ -20,7 +20,7 @@ const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
 
 /** Like `JSON.parse`, but yields to the event loop while parsing large text. @throws SyntaxError */
 export async function parseInChunks(json: string, level = 0): Promise<unknown> {
-  if (json.length <= PIECE_CHARS || level === MAX_LEVELS) return JSON.parse(json);
+  if (json.length <= JSON_CHUNK_CHARS || level === MAX_LEVELS) return JSON.parse(json);
   const text = json.trim();
   const brackets = `${text.at(0)}${text.at(-1)}`;
   if (!/^[[{]/.test(brackets)) return JSON.parse(text);
@@ -37,33 +37,33 @@ export async function parseInChunks(json: string, level = 0): Promise<unknown> {
 }
 
 async function elementsIn(piece: string, level: number): Promise<unknown[]> {
-  return piece.length > PIECE_CHARS
+  return piece.length > JSON_CHUNK_CHARS
     ? [await parseInChunks(piece, level)]
     : JSON.parse(`[${piece}]`);
 }
 
 async function entriesIn(piece: string, level: number): Promise<[string, unknown][]> {
-  if (piece.length <= PIECE_CHARS) return Object.entries(JSON.parse(`{${piece}}`));
+  if (piece.length <= JSON_CHUNK_CHARS) return Object.entries(JSON.parse(`{${piece}}`));
   const [head = '', key = ''] = KEY.exec(piece) ?? [];
   return [[JSON.parse(key), await parseInChunks(piece.slice(head.length), level)]];
 }
 
 /**
  * Splits the contents of a JSON array or object into pieces at top-level commas. A piece is longer
- * than `PIECE_CHARS` only if it is a single element or property.
+ * than `JSON_CHUNK_CHARS` only if it is a single element or property.
  */
 async function piecesOf(members: string): Promise<string[]> {
   const pieces: string[] = [];
-  let [from, lastComma, depth, inString, yieldAt] = [0, -1, 0, false, PIECE_CHARS];
+  let [from, lastComma, depth, inString, yieldAt] = [0, -1, 0, false, JSON_CHUNK_CHARS];
   const memberEndsAt = (at: number): void => {
-    if (at - from > PIECE_CHARS && lastComma >= from) {
+    if (at - from > JSON_CHUNK_CHARS && lastComma >= from) {
       pieces.push(members.slice(from, lastComma));
       from = lastComma + 1;
     }
     lastComma = at;
   };
   for (let at = 0; at < members.length; at++) {
-    if (at >= yieldAt) yieldAt = await yieldToLoop(at + PIECE_CHARS);
+    if (at >= yieldAt) yieldAt = await yieldToLoop(at + JSON_CHUNK_CHARS);
     const code = members.charCodeAt(at);
     if (code === QUOTE) inString = !inString;
     else if (inString) at += Number(code === BACKSLASH);
@@ -79,9 +79,9 @@ function depthChange(code: number): number {
   return code === CLOSE_LIST || code === CLOSE_OBJECT ? -1 : 0;
 }
 
-/** Whether the value's JSON is estimated to be longer than `PIECE_CHARS` characters. */
-export function isLarge(value: unknown): boolean {
-  return roomAfter(value, PIECE_CHARS) < 0;
+/** Whether the value's JSON is estimated to be longer than `JSON_CHUNK_CHARS` characters. */
+export function isLargeJson(value: unknown): boolean {
+  return roomAfter(value, JSON_CHUNK_CHARS) < 0;
 }
 
 /**
@@ -89,16 +89,16 @@ export function isLarge(value: unknown): boolean {
  * must be plain data, and must not change until the promise settles.
  */
 export async function stringifyInChunks(value: unknown, level = 0): Promise<string> {
-  if (typeof value !== 'object' || level === MAX_LEVELS || !isLarge(value))
+  if (typeof value !== 'object' || level === MAX_LEVELS || !isLargeJson(value))
     return JSON.stringify(value);
   const isList = Array.isArray(value);
-  let [text, room] = ['', PIECE_CHARS];
+  let [text, room] = ['', JSON_CHUNK_CHARS];
   for (const [key, member] of isList ? value.entries() : Object.entries(value!)) {
     if (member === undefined && !isList) continue;
     room = roomAfter(member, room);
     const json = room < 0 ? await stringifyInChunks(member, level + 1) : JSON.stringify(member);
     text += `${text && ','}${isList ? '' : `${JSON.stringify(key)}:`}${json ?? 'null'}`;
-    if (room < 0) room = await yieldToLoop(PIECE_CHARS);
+    if (room < 0) room = await yieldToLoop(JSON_CHUNK_CHARS);
   }
   return isList ? `[${text}]` : `{${text}}`;
 }

@@ -1,5 +1,5 @@
-import type { Blob, Delta, Unit, Unreplicated } from './entries.ts';
-import { pinFields } from './pins.ts';
+import type { Blob, Delta, StateUnit, UnreplicatedVariable } from './entries.ts';
+import { pickPinFields } from './process-pins.ts';
 
 /**
  * Operations on a kernel's state table, which maps ids to units (saved groups of variables), and on
@@ -7,8 +7,8 @@ import { pinFields } from './pins.ts';
  */
 
 /** The units (groups of variables) that a process must load or drop to match the kernel's log. */
-export interface Difference {
-  readonly units: Unit[];
+export interface StateDifference {
+  readonly units: StateUnit[];
   readonly dropped: string[];
 }
 
@@ -16,11 +16,11 @@ export interface Difference {
  * Compares the kernel's saved groups of variables (`table`) with the versions that a process has
  * loaded (`have`), and returns the groups that the process must load or drop.
  */
-export function differenceOf(
-  table: ReadonlyMap<string, Unit>,
+export function diffStateUnits(
+  table: ReadonlyMap<string, StateUnit>,
   have: ReadonlyMap<string, number>,
-): Difference {
-  const units: Unit[] = [];
+): StateDifference {
+  const units: StateUnit[] = [];
   let shared = 0;
   for (const unit of table.values()) {
     const version = have.get(unit.id);
@@ -45,14 +45,14 @@ export function mergeDeltas(first: Delta, second: Delta): Delta {
   }
   const { unreplicated, stateBytes } = second;
   const changed = { units: [...units.values()], dropped: [...dropped] };
-  return { ...changed, unreplicated, ...pinFields(second), stateBytes };
+  return { ...changed, unreplicated, ...pickPinFields(second), stateBytes };
 }
 
 /**
  * Lists the distinct blobs (serialized data) of these groups of variables that are stored in files,
  * rather than inline in the Raft log.
  */
-export function filesOf(units: readonly Unit[]): Blob[] {
+export function fileBlobsOf(units: readonly StateUnit[]): Blob[] {
   const blobs = new Map<string, Blob>();
   for (const { skeleton, buffers } of units)
     for (const blob of [skeleton, ...buffers])
@@ -85,7 +85,7 @@ const SMALL_CHARS = 400;
  * fits in `most` bytes or only small blobs remain. `write` must resolve only once the blob is in
  * its file.
  */
-export async function withFewerInline(
+export async function moveInlineBlobsToFiles(
   delta: Delta,
   max: number,
   write: (blob: Blob, bytes: Uint8Array) => Promise<void>,
@@ -117,10 +117,11 @@ export async function withFewerInline(
 /** The kinds of saved kernel state in loading order: a later kind may depend on earlier ones. */
 const KINDS = ['definition', 'ambient', 'modules', 'names'];
 /** Id of the saved state that says in which directories the user's own modules are. */
-export const IMPORT_FOLDERS = 'ambient:import-folders';
+export const IMPORT_FOLDERS_UNIT_ID = 'ambient:import-folders';
 
-export function inLoadingOrder(units: readonly Unit[]): Unit[] {
-  const rank = ({ id, kind }: Unit): number => (id === IMPORT_FOLDERS ? -2 : KINDS.indexOf(kind));
+export function inLoadingOrder(units: readonly StateUnit[]): StateUnit[] {
+  const rank = ({ id, kind }: StateUnit): number =>
+    id === IMPORT_FOLDERS_UNIT_ID ? -2 : KINDS.indexOf(kind);
   return [...units].sort((a, b) => rank(a) - rank(b));
 }
 
@@ -128,10 +129,10 @@ export function inLoadingOrder(units: readonly Unit[]): Unit[] {
  * Lists the variables to report to the user as not replicated: `names`, plus the variables that the
  * kernel's process failed to load.
  */
-export function unreplicatedWith(
-  names: readonly Unreplicated[],
+export function unreplicatedVariables(
+  names: readonly UnreplicatedVariable[],
   failed: Iterable<{ readonly names: readonly string[]; readonly message: string }>,
-): Unreplicated[] {
+): UnreplicatedVariable[] {
   const all = new Map(names.map((each) => [each.name, each]));
   for (const { names: lost, message } of failed)
     for (const name of lost) all.set(name, { name, reason: message, isGone: true });
@@ -139,7 +140,7 @@ export function unreplicatedWith(
 }
 
 /** Whether IPython assigned the name itself: `_`, `__`, `___` or `Out[3]`. */
-export function isUnnamed(name: string): boolean {
+export function isIPythonResultName(name: string): boolean {
   return /^(_{1,3}|Out\[.*)$/.test(name);
 }
 
@@ -148,5 +149,5 @@ export function isUnnamed(name: string): boolean {
  * `Out[3]` or a description of process state such as "log handlers".
  */
 export function isVariable(name: string): boolean {
-  return !isUnnamed(name) && !name.includes(' ');
+  return !isIPythonResultName(name) && !name.includes(' ');
 }

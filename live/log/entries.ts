@@ -1,5 +1,5 @@
 import type { MemoryClaim } from '../../core/state/gpu.ts';
-import type { GpuWork } from '../../core/state/kept.ts';
+import type { GpuHandoverWork } from '../../core/state/idle-gpu-state.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { GracePeriod } from './grace-period.ts';
 
@@ -141,7 +141,7 @@ export interface KernelMeta {
   visits?: true;
   /** Id of the kernel that had this log, and went on without it while its host was away. */
   setAsideFrom?: string;
-  recovered?: Recovered;
+  recovered?: ForcedRecovery;
 }
 
 /** Names the variables that a kernel had when it was shut down. */
@@ -158,12 +158,12 @@ export function shutdownStateName({ number }: ShutdownState): string {
 }
 
 /** The day in UTC until which such a state is kept, as in 2027-01-12. */
-export function dayOf(dateMs: number): string {
+export function formatUtcDay(dateMs: number): string {
   return new Date(dateMs).toISOString().slice(0, 10);
 }
 
 /** An operator has continued the kernel without a majority of its replicas. */
-export interface Recovered {
+export interface ForcedRecovery {
   /** The first member of the new Raft group. Lower numbers belong to the old one. */
   readonly member: number;
   /** The new group has all that the old log had up to this index. */
@@ -372,7 +372,7 @@ export interface CellTimings {
    * Work needed to give the cell its GPUs. Absent if no process was parked (moved off its GPUs),
    * restored or rebuilt.
    */
-  cards?: GpuWork;
+  cards?: GpuHandoverWork;
 }
 
 /** Why a cell was ended without a result. */
@@ -438,13 +438,13 @@ export interface ResetEntry {
 }
 
 /** Updates KernelMeta, as when the notebook is renamed or the kernel is shut down or reopened. */
-export interface AnnotateEntry extends Annotation {
+export interface AnnotateEntry extends MutableKernelMeta {
   v: 1;
   type: 'annotate';
 }
 
 /** The fields of `KernelMeta` that can change after the kernel is created. */
-export interface Annotation {
+export interface MutableKernelMeta {
   path?: string;
   cwd?: string;
   movedTo?: string;
@@ -465,7 +465,7 @@ export interface Annotation {
   keepsRunning?: boolean;
   followers?: readonly string[];
   loss?: string;
-  recovered?: Recovered;
+  recovered?: ForcedRecovery;
   annotatedAt?: number;
 }
 
@@ -499,7 +499,7 @@ export function annotationOf(meta: KernelMeta): AnnotateEntry {
 }
 
 /** The resources that a cell gets unless it asks for others. */
-export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVector> {
+export function defaultCellResources({ need, cellNeed }: KernelMeta): Readonly<ResourceVector> {
   return cellNeed ?? need;
 }
 
@@ -510,11 +510,11 @@ export function usualNeed({ need, cellNeed }: KernelMeta): Readonly<ResourceVect
  */
 export interface Delta {
   /** The complete contents of each unit (group of variables) that is new or changed. */
-  units: readonly Unit[];
+  units: readonly StateUnit[];
   /** Ids of the units (groups of variables) that this change deletes. */
   dropped: readonly string[];
   /** All variables that exist but cannot be replicated, each with a reason for the user. */
-  unreplicated: readonly Unreplicated[];
+  unreplicated: readonly UnreplicatedVariable[];
   /**
    * Reasons why the kernel cannot leave its current process, such as live threads or open files.
    * Empty if the kernel is free to move.
@@ -532,7 +532,7 @@ export interface Delta {
 }
 
 /** A variable that cannot be copied to the kernel's other replicas, and the reason. */
-export interface Unreplicated {
+export interface UnreplicatedVariable {
   name: string;
   reason: string;
   /** The value is already closed or lost, so ending the process loses nothing more. */
@@ -546,7 +546,7 @@ export interface Unreplicated {
  * 'names' (variables and their objects), 'modules' (names of imported modules), 'definition' (a
  * function or class of __main__) or 'ambient' (random state, cwd, imports…).
  */
-export interface Unit {
+export interface StateUnit {
   id: string;
   version: number;
   kind: string;

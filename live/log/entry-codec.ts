@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Payload } from '../../core/raft/index.ts';
-import { refuseNewer } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
 import { parseInChunks, stringifyInChunks } from './chunked-json.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
-import { firstMistake } from './entry-shapes.ts';
+import { firstInvalidField } from './entry-shapes.ts';
 
 /** Serializes a kernel's log entry as the JSON payload of a Raft entry. */
 export function encodeEntry(entry: LogEntry): string {
@@ -49,9 +49,9 @@ export async function parseLargeEntry(payload: Payload): Promise<LogEntry> {
  */
 export function checkEntry(value: unknown): asserts value is LogEntry {
   const v = (value as { v?: unknown } | null)?.v;
-  refuseNewer("an entry of a kernel's log", value, ENTRY_FORMAT);
+  assertSupportedVersion("an entry of a kernel's log", value, ENTRY_FORMAT);
   if (v !== ENTRY_FORMAT) throw invalid('it has no format version');
-  const mistake = firstMistake(value);
+  const mistake = firstInvalidField(value);
   if (mistake !== '') throw invalid(`field ${mistake} is missing or invalid`);
 }
 

@@ -1,13 +1,13 @@
 import type { AbortReason, Delta, KernelMeta, LogEntry, LogEntryType } from './entries.ts';
 import {
-  areAll,
-  type Fields,
   hasShape,
+  isArrayOf,
   isCount,
   isDuration,
   isObject,
   isText,
   optional,
+  type UnknownRecord,
 } from './value-checks.ts';
 
 type Shape = Readonly<Record<string, (field: unknown) => boolean>>;
@@ -43,22 +43,22 @@ const UNIT: Shape = {
   id: isText,
   version: isCount,
   kind: isText,
-  names: (names) => areAll(names, isText),
+  names: (names) => isArrayOf(names, isText),
   skeleton: isBlob,
-  buffers: (buffers) => areAll(buffers, isBlob),
-  writes: optional((paths) => areAll(paths, isText)),
-  values: optional((hashes) => areAll(hashes, isText)),
+  buffers: (buffers) => isArrayOf(buffers, isBlob),
+  writes: optional((paths) => isArrayOf(paths, isText)),
+  values: optional((hashes) => isArrayOf(hashes, isText)),
 };
 
 const UNREPLICATED: Shape = { name: isText, reason: isText };
 
 const DELTA: Shape = {
-  units: (units) => areAll(units, (unit) => hasShape(unit, UNIT)),
-  dropped: (dropped) => areAll(dropped, isText),
-  unreplicated: (names) => areAll(names, (each) => hasShape(each, UNREPLICATED)),
-  pinned: (pinned) => areAll(pinned, isText),
-  pinKinds: optional((kinds) => areAll(kinds, isText)),
-  pinVariables: optional((names) => areAll(names, isText)),
+  units: (units) => isArrayOf(units, (unit) => hasShape(unit, UNIT)),
+  dropped: (dropped) => isArrayOf(dropped, isText),
+  unreplicated: (names) => isArrayOf(names, (each) => hasShape(each, UNREPLICATED)),
+  pinned: (pinned) => isArrayOf(pinned, isText),
+  pinKinds: optional((kinds) => isArrayOf(kinds, isText)),
+  pinVariables: optional((names) => isArrayOf(names, isText)),
   stateBytes: isCount,
 };
 
@@ -70,7 +70,7 @@ const DETACHMENT: Shape = {
   shutdownState: optional(isShutdownState),
   detachedAt: optional(isDuration),
   keepsRunning: optional((value) => typeof value === 'boolean'),
-  followers: optional((sessions) => areAll(sessions, isText)),
+  followers: optional((sessions) => isArrayOf(sessions, isText)),
   loss: optional(isText),
 };
 
@@ -80,7 +80,7 @@ const META: Shape = {
   isOwnSpec: optional((is) => is === true),
   isEnvironment: optional((is) => is === true),
   language: isText,
-  argv: (argv) => areAll(argv, isText),
+  argv: (argv) => isArrayOf(argv, isText),
   userId: isText,
   replayedUser: optional(isText),
   path: isText,
@@ -95,7 +95,7 @@ const META: Shape = {
   movedTo: optional(isText),
   folderId: optional(isText),
   firstCellId: optional(isText),
-  folders: optional((folders) => areAll(folders, isText)),
+  folders: optional((folders) => isArrayOf(folders, isText)),
   need: (need) => hasShape(need, NEED),
   cellNeed: optional((need) => hasShape(need, NEED)),
   wholeGpus: optional((value) => typeof value === 'boolean'),
@@ -122,7 +122,7 @@ const GRACE_PERIOD_SHAPE: Shape = { leastMs: isDuration, mostMs: isDuration, sha
 const CELL: Shape = { cell: isCount, attempt: isCount, epoch: isCount };
 
 const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
-  create: { meta: isMeta },
+  create: { meta: isKernelMeta },
   submit: {
     cell: isCount,
     session: isText,
@@ -135,20 +135,20 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     header: isText,
     metadata: isText,
     content: isText,
-    buffers: (buffers) => areAll(buffers, isText),
+    buffers: (buffers) => isArrayOf(buffers, isText),
   },
   start: {
     ...CELL,
     attempt: isFromOne,
     executor: isFromOne,
     count: isCount,
-    devices: (devices) => areAll(devices, isCount),
+    devices: (devices) => isArrayOf(devices, isCount),
     claim: optional((claim) =>
       hasShape(claim, {
         needMb: isDuration,
         spareMb: isDuration,
         forMs: optional(isDuration),
-        givingWay: optional((kernels) => areAll(kernels, isText)),
+        givingWay: optional((kernels) => isArrayOf(kernels, isText)),
       }),
     ),
     isAssigned: optional((value) => value === true),
@@ -156,7 +156,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     startedAt: optional(isDuration),
     patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),
     losses: optional((losses) =>
-      hasShape(losses, { texts: (texts) => areAll(texts, isText), accepted: optional(isText) }),
+      hasShape(losses, { texts: (texts) => isArrayOf(texts, isText), accepted: optional(isText) }),
     ),
   },
   yield: { ...CELL, gpus: optional(isCount), why: optional(isText) },
@@ -187,7 +187,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     index: isCount,
     generation: optional(isCount),
     unnamedBytes: optional(isCount),
-    lost: optional((hashes) => areAll(hashes, isText)),
+    lost: optional((hashes) => isArrayOf(hashes, isText)),
   },
   reset: { epoch: isCount, keeps: optional(isShutdownState) },
   annotate: {
@@ -219,7 +219,7 @@ export function isHistoryLimits(value: unknown): boolean {
   return hasShape(value, { states: isCount, bytes: isCount });
 }
 
-export function isMeta(value: unknown): value is KernelMeta {
+export function isKernelMeta(value: unknown): value is KernelMeta {
   return hasShape(value, META);
 }
 
@@ -229,18 +229,18 @@ export function isDelta(value: unknown): value is Delta {
 
 /** Whether a value has the shape of an entry. The caller must check the format version. */
 export function isEntry(value: unknown): value is LogEntry {
-  return firstMistake(value) === '';
+  return firstInvalidField(value) === '';
 }
 
 /** Validates a log entry. Returns the name of its first missing or invalid field, or '' if none. */
-export function firstMistake(value: unknown): string {
+export function firstInvalidField(value: unknown): string {
   if (!isObject(value)) return 'entry';
   const type = value['type'];
   if (!isText(type) || !Object.hasOwn(SHAPES, type)) return 'type';
   return wrongField(value, SHAPES[type as LogEntryType]);
 }
 
-function wrongField(value: Fields, shape: Shape): string {
+function wrongField(value: UnknownRecord, shape: Shape): string {
   for (const name in shape) if (!shape[name]!(value[name])) return name;
   return '';
 }

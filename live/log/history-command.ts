@@ -9,11 +9,11 @@ export interface HistoryCommand {
 
 export const HISTORY_MAGIC = /^%(undo|restore|states|keep)(?=$|[\s?])([^#]*)/;
 /** A cheap pre-check, which works on a cell's code and on the JSON of an execute_request. */
-export const MAY_BE_COMMAND = /%(undo|restore|states|keep)/;
+export const HISTORY_COMMAND_PRECHECK = /%(undo|restore|states|keep)/;
 
 /** Parses a cell that has only one such command and comments. Undefined for others. */
 export function historyCommandOf(code: string): HistoryCommand | undefined {
-  if (!MAY_BE_COMMAND.test(code)) return undefined;
+  if (!HISTORY_COMMAND_PRECHECK.test(code)) return undefined;
   const lines = code
     .split('\n')
     .map((line) => line.trim())

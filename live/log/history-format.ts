@@ -1,8 +1,8 @@
-import { refuseNewer } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
 import { type CellSender, SENDER_KINDS } from './cell-sender.ts';
-import type { Delta, HistoryLimits, Unit } from './entries.ts';
+import type { Delta, HistoryLimits, StateUnit } from './entries.ts';
 import { isDelta, isHistoryLimits } from './entry-shapes.ts';
-import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';
+import { hasShape, isArrayOf, isCount, isText, optional } from './value-checks.ts';
 
 /**
  * Format version of the undo history inside a kernel's state. It is versioned separately, so that
@@ -11,7 +11,7 @@ import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';
 export const HISTORY_FORMAT = 1;
 
 /** Describes the cell that produced a state in the undo history. */
-export interface Origin {
+export interface StateOrigin {
   /** Execution count of the cell that produced the state; 0 for the initial empty state. */
   readonly count: number;
   /** The beginning of the cell's first line of code. */
@@ -25,10 +25,10 @@ export interface Origin {
 /**
  * Metadata of a kernel's state: its size, unreplicated variables and reasons to keep its process.
  */
-export type Condition = Omit<Delta, 'units' | 'dropped'>;
+export type StateMetadata = Omit<Delta, 'units' | 'dropped'>;
 
 /** Identifies a past state in the undo history by the cells around it and an optional name. */
-export interface StateLabel extends Origin {
+export interface StateLabel extends StateOrigin {
   /**
    * Execution count of the last cell after which the variables were in this state, or -1 if the
    * kernel has restarted since.
@@ -46,7 +46,7 @@ export interface StateLabel extends Origin {
 export interface StoredHistory {
   readonly v: number;
   readonly limits: HistoryLimits;
-  readonly head: Origin;
+  readonly head: StateOrigin;
   /**
    * The past states, oldest first. Each is stored as a reverse diff (`back`), which recreates the
    * state when applied to the next newer state.
@@ -61,7 +61,7 @@ const SENDER = {
 const ORIGIN = {
   count: isCount,
   code: isText,
-  changed: (all: unknown) => areAll(all, isText),
+  changed: (all: unknown) => isArrayOf(all, isText),
   sender: optional((sender) => hasShape(sender, SENDER)),
 };
 const STATE = {
@@ -75,18 +75,18 @@ const STATE = {
 
 /** Whether a value is a valid stored undo history. @throws NbosError format-version if too new */
 export function isHistory(value: unknown): value is StoredHistory {
-  refuseNewer("a kernel's undo history", value, HISTORY_FORMAT);
+  assertSupportedVersion("a kernel's undo history", value, HISTORY_FORMAT);
   return hasShape(value, {
     limits: isHistoryLimits,
     head: (head) => hasShape(head, ORIGIN),
-    states: (states) => areAll(states, (state) => hasShape(state, STATE)),
+    states: (states) => isArrayOf(states, (state) => hasShape(state, STATE)),
   });
 }
 
 /** All groups of variables in a snapshot: the current groups, then those kept for `%undo`. */
 export function allUnits(state: {
-  readonly units: readonly Unit[];
+  readonly units: readonly StateUnit[];
   readonly history?: StoredHistory | undefined;
-}): Unit[] {
+}): StateUnit[] {
   return [...state.units, ...(state.history?.states.flatMap(({ back }) => back.units) ?? [])];
 }

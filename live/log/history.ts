@@ -1,42 +1,42 @@
 import { BlobCounts } from './blob-counts.ts';
 import { senderOf } from './cell-sender.ts';
-import { filesOf, isVariable } from './delta.ts';
+import { fileBlobsOf, isVariable } from './delta.ts';
 import {
   type Delta,
   type HistoryLimits,
   type SavedEntry,
   type ShutdownState,
+  type StateUnit,
   type SubmitEntry,
   shutdownStateName,
-  type Unit,
 } from './entries.ts';
+import { HISTORY_TABLE_BYTES, HistoryBudget } from './history-budget.ts';
 import {
-  type Condition,
   HISTORY_FORMAT,
-  type Origin,
   type StateLabel,
+  type StateMetadata,
+  type StateOrigin,
   type StoredHistory,
 } from './history-format.ts';
-import { HISTORY_TABLE_BYTES, Room } from './history-room.ts';
-import { pinFields } from './pins.ts';
+import { pickPinFields } from './process-pins.ts';
 
 /** An earlier state of a kernel's variables. */
 export interface PastState {
   label: StateLabel;
-  readonly condition: Condition;
+  readonly condition: StateMetadata;
   /**
    * A reverse diff from the next newer state: maps the id of each unit (group of variables) that
    * differs to its contents in this state, or to undefined if this state lacks the unit.
    */
-  readonly back: Map<string, Unit | undefined>;
+  readonly back: Map<string, StateUnit | undefined>;
 }
 
-export const CHANGED_NAMES = 6;
+export const MAX_CHANGED_NAMES = 6;
 const CODE_CHARS = 40;
-export const CELL_ID_CHARS = 64;
+export const MAX_CELL_ID_CHARS = 64;
 /** A kernel keeps the variables of this many shutdowns. */
 export const MAX_SHUTDOWN_STATES = 20;
-const EMPTY: Origin = { count: 0, code: '', changed: [] };
+const EMPTY: StateOrigin = { count: 0, code: '', changed: [] };
 
 /**
  * A kernel's current variables, with the earlier states that `%undo` can return to. Each past state
@@ -44,9 +44,9 @@ const EMPTY: Origin = { count: 0, code: '', changed: [] };
  * changes. The history's size limits come from Raft log entries, so that all replicas evict the
  * same states.
  */
-export class History {
+export class UndoHistory {
   /** The kernel's current units (groups of variables) by id. Modify them only through `change`. */
-  readonly units = new Map<string, Unit>();
+  readonly units = new Map<string, StateUnit>();
   /** The past states that `%undo` can return to, oldest first. */
   readonly states: PastState[] = [];
   /** The cell that led to the current state. */
@@ -63,8 +63,8 @@ export class History {
   get namedBytes(): number {
     const units = this.named.flatMap((state) => present(this.tableOf(state)));
     if (units.length === 0) return 0;
-    const current = new Set(filesOf(present(this.units)).map(({ hash }) => hash));
-    return filesOf(units).reduce(
+    const current = new Set(fileBlobsOf(present(this.units)).map(({ hash }) => hash));
+    return fileBlobsOf(units).reduce(
       (sum, { hash, bytes }) => sum + (current.has(hash) ? 0 : bytes),
       0,
     );
@@ -79,12 +79,12 @@ export class History {
     return this.states.filter(({ label }) => label.until !== undefined);
   }
 
-  pastUnits(): Unit[] {
+  pastUnits(): StateUnit[] {
     return this.states.flatMap(({ back }) => present(back));
   }
 
   /** Reconstructs a past state's groups of variables by reverting later changes, newest first. */
-  tableOf(state: PastState): Map<string, Unit> {
+  tableOf(state: PastState): Map<string, StateUnit> {
     const table = new Map(this.units);
     for (const { back } of this.states.slice(this.states.indexOf(state)).reverse())
       for (const [id, unit] of back) unit === undefined ? table.delete(id) : table.set(id, unit);
@@ -105,22 +105,22 @@ export class History {
    * Adds the current state to the undo history, before the cell with execution count `count` makes
    * its first change.
    */
-  beginCell(count: number, submit: SubmitEntry, condition: Condition): void {
+  beginCell(count: number, submit: SubmitEntry, condition: StateMetadata): void {
     if (this.limits.states === 0 || count <= this.head.count) return;
-    const nextCellId = textField(submit.metadata, 'cellId').slice(0, CELL_ID_CHARS);
+    const nextCellId = textField(submit.metadata, 'cellId').slice(0, MAX_CELL_ID_CHARS);
     this.#push({ ...this.head, last: count - 1, nextCellId }, condition);
     const code = firstLine(textField(submit.content, 'code'));
     this.head = { count, code, changed: [], sender: senderOf(submit) };
   }
 
   /** Keeps the current state under a name, in place of any state that had this name. */
-  keep(name: string, count: number, condition: Condition): void {
+  keep(name: string, count: number, condition: StateMetadata): void {
     this.drop(({ label }) => label.name === name);
     this.#push({ ...this.head, last: count, nextCellId: '', name }, condition);
   }
 
   /** Keeps the current state for a notebook that is reopened after a shutdown. */
-  keepForShutdown(state: ShutdownState, count: number, condition: Condition): void {
+  keepForShutdown(state: ShutdownState, count: number, condition: StateMetadata): void {
     this.keep(shutdownStateName(state), count, condition);
     const kept = this.states.at(-1)!;
     kept.label = { ...kept.label, until: state.until };
@@ -137,16 +137,16 @@ export class History {
   /**
    * Updates the state that `%keep` named after the last cell with the result of its verification.
    */
-  amendKept({ unreplicated, stateBytes, ...pins }: Condition): void {
+  amendKept({ unreplicated, stateBytes, ...pins }: StateMetadata): void {
     const state = this.states.at(-1);
     if (state?.label.name === undefined) return;
     if (state.label.last < 0 || state.label.count !== this.head.count) return;
-    const condition = { unreplicated, stateBytes, ...pinFields(pins) };
+    const condition = { unreplicated, stateBytes, ...pickPinFields(pins) };
     this.states[this.states.length - 1] = { ...state, condition };
   }
 
-  #push(label: StateLabel, { unreplicated, stateBytes, ...pins }: Condition): void {
-    const condition = { unreplicated, stateBytes, ...pinFields(pins) };
+  #push(label: StateLabel, { unreplicated, stateBytes, ...pins }: StateMetadata): void {
+    const condition = { unreplicated, stateBytes, ...pickPinFields(pins) };
     this.states.push({ label, condition, back: new Map() });
   }
 
@@ -160,7 +160,7 @@ export class History {
     );
     const { gone, written } = changedNames(before, units);
     const names = [...gone, ...written];
-    const changed = [...new Set([...this.head.changed, ...names])].slice(0, CHANGED_NAMES);
+    const changed = [...new Set([...this.head.changed, ...names])].slice(0, MAX_CHANGED_NAMES);
     this.head = { ...this.head, changed };
     for (const id of dropped) this.#set(id, undefined);
     for (const unit of units) this.#set(unit.id, unit);
@@ -179,7 +179,7 @@ export class History {
    */
   trim(bytes: number): boolean {
     const { length } = this.states;
-    const room = new Room({ ...this.limits, bytes }, [
+    const room = new HistoryBudget({ ...this.limits, bytes }, [
       this.units,
       ...this.named.map((state) => this.tableOf(state)),
     ]);
@@ -201,7 +201,7 @@ export class History {
     }
   }
 
-  #set(id: string, unit: Unit | undefined): void {
+  #set(id: string, unit: StateUnit | undefined): void {
     const before = this.units.get(id);
     this.#remember(this.states.at(-1), id, before);
     this.#counts.add(before, 'current', -1);
@@ -210,7 +210,7 @@ export class History {
     else this.units.set(id, unit);
   }
 
-  #remember(state: PastState | undefined, id: string, unit: Unit | undefined): void {
+  #remember(state: PastState | undefined, id: string, unit: StateUnit | undefined): void {
     if (state === undefined || state.back.has(id)) return;
     state.back.set(id, unit);
     this.#counts.add(unit, 'past', 1);
@@ -223,7 +223,9 @@ export class History {
   /** Removes from the undo history every past state that needs a lost file with one of `hashes`. */
   dropLost(hashes: readonly string[]): void {
     const lost = new Set(hashes);
-    this.drop((state) => filesOf(present(this.tableOf(state))).some(({ hash }) => lost.has(hash)));
+    this.drop((state) =>
+      fileBlobsOf(present(this.tableOf(state))).some(({ hash }) => lost.has(hash)),
+    );
   }
 
   /**
@@ -276,7 +278,7 @@ export class History {
   }
 
   /** Fills an empty history from a snapshot. */
-  load(units: readonly Unit[], stored: StoredHistory | undefined): void {
+  load(units: readonly StateUnit[], stored: StoredHistory | undefined): void {
     for (const unit of units) this.#set(unit.id, unit);
     if (stored === undefined) return;
     this.limits = stored.limits;
@@ -293,8 +295,8 @@ export class History {
  * Names of the user's variables that are deleted or written when the units `after` replace the
  * units `before`. Importing a module again, or giving a value another name, does not write it.
  */
-export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
-  const namesOf = (units: readonly Unit[]): string[] =>
+export function changedNames(before: readonly StateUnit[], after: readonly StateUnit[]) {
+  const namesOf = (units: readonly StateUnit[]): string[] =>
     units
       .flatMap(({ names }) => names)
       .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
@@ -316,7 +318,10 @@ export function changedNames(before: readonly Unit[], after: readonly Unit[]) {
  * Texts that stay equal while a variable keeps its value, and shares objects with the same other
  * variables: after `b = a` it has changed, even if both were equal.
  */
-function valuesOf(units: readonly Unit[], counts: (name: string) => boolean): Map<string, string> {
+function valuesOf(
+  units: readonly StateUnit[],
+  counts: (name: string) => boolean,
+): Map<string, string> {
   return new Map(
     units.flatMap(({ names, values = [] }) => {
       const company = names.filter(counts);
@@ -331,7 +336,7 @@ function valuesOf(units: readonly Unit[], counts: (name: string) => boolean): Ma
  * Plans how to free `bytes` of unnamed undo states, from the kernels in the given order. Each comes
  * with the size of those states, and gets an entry for its log.
  */
-export function planTrims<Kernel>(
+export function planHistoryTrims<Kernel>(
   kernels: readonly (readonly [Kernel, number])[],
   bytes: number,
 ): [Kernel, SavedEntry][] {
@@ -348,7 +353,7 @@ export function planTrims<Kernel>(
   return trims;
 }
 
-function present(units: ReadonlyMap<string, Unit | undefined>): Unit[] {
+function present(units: ReadonlyMap<string, StateUnit | undefined>): StateUnit[] {
   return [...units.values()].filter((unit) => unit !== undefined);
 }
 
@@ -373,6 +378,6 @@ function firstLine(code: string): string {
 const UNNAMED_DISK_SHARE = 0.25;
 
 /** The size limit for unnamed undo states, which now take `heldBytes` of the disk. */
-export function unnamedBudget(heldBytes: number, freeBytes: number): number {
+export function unnamedStatesBudget(heldBytes: number, freeBytes: number): number {
   return Math.floor(UNNAMED_DISK_SHARE * (heldBytes + freeBytes));
 }

@@ -9,23 +9,23 @@ import type {
   ShutdownState,
   StartEntry,
   StateEntry,
+  StateUnit,
   SubmitEntry,
-  Unit,
-  Unreplicated,
+  UnreplicatedVariable,
   YieldEntry,
 } from './entries.ts';
-import { History } from './history.ts';
-import type { Condition } from './history-format.ts';
+import { UndoHistory } from './history.ts';
+import type { StateMetadata } from './history-format.ts';
 import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
-import { pinFields } from './pins.ts';
-import { stopsLatecomer, stopsQueue } from './queue-stop.ts';
+import { pickPinFields } from './process-pins.ts';
 import { RecentRequests } from './recent-requests.ts';
+import { stopsLateArrivingCell, stopsQueue } from './stop-on-error.ts';
 import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
 
 /** How many finished or aborted cells the log remembers. */
-export const DECIDED_KEPT = 64;
+export const MAX_DECIDED_CELLS = 64;
 /** How many recent requests the log remembers, to detect duplicates. */
-export const REQUESTS_KEPT = 4096;
+export const MAX_RECENT_REQUESTS = 4096;
 
 /**
  * Finds `stop_on_error: false` in an execute_request's JSON text. The same text in the cell's code
@@ -49,7 +49,7 @@ export interface LoggedCell {
 }
 
 /** The result of applying an entry. */
-export interface Applied {
+export interface EntryApplyResult {
   readonly index: number;
   readonly entry: LogEntry;
   /** False if the entry was ignored as conflicting, stale or duplicate. */
@@ -63,7 +63,7 @@ export interface Applied {
  * replica. It holds the cell queue and the saved variables. Its pins say what only the executor's
  * process has.
  */
-export class KernelLog {
+export class KernelLogStateMachine {
   meta: KernelMeta | undefined;
   /** index of the last entry applied */
   applied = 0;
@@ -82,9 +82,9 @@ export class KernelLog {
   readonly open = new Map<number, LoggedCell>();
   /** The most recently finished or aborted cells, oldest first. */
   decided: DecidedCell[] = [];
-  readonly history = new History();
-  readonly units: ReadonlyMap<string, Unit> = this.history.units;
-  unreplicated: readonly Unreplicated[] = [];
+  readonly history = new UndoHistory();
+  readonly units: ReadonlyMap<string, StateUnit> = this.history.units;
+  unreplicated: readonly UnreplicatedVariable[] = [];
   pinned: readonly string[] = [];
   pinKinds: readonly string[] | undefined;
   pinVariables: readonly string[] | undefined;
@@ -113,16 +113,16 @@ export class KernelLog {
    */
   replacedAt = 0;
   #stateSeq = -1;
-  readonly #requests = new RecentRequests(REQUESTS_KEPT);
+  readonly #requests = new RecentRequests(MAX_RECENT_REQUESTS);
 
-  get condition(): Condition {
-    return { unreplicated: this.unreplicated, ...pinFields(this), stateBytes: this.stateBytes };
+  get condition(): StateMetadata {
+    return { unreplicated: this.unreplicated, ...pickPinFields(this), stateBytes: this.stateBytes };
   }
 
   /** Applies the next committed entry. Never throws: an inapplicable entry is ignored. */
-  apply(index: number, entry: LogEntry): Applied {
+  apply(index: number, entry: LogEntry): EntryApplyResult {
     this.applied = index;
-    const done = (changed: boolean, notice: AppliedEntry): Applied => {
+    const done = (changed: boolean, notice: AppliedEntry): EntryApplyResult => {
       return { index, entry, changed, notice };
     };
     switch (entry.type) {
@@ -214,7 +214,7 @@ export class KernelLog {
     this.nextCell = entry.cell + 1;
     const ended = this.decided.findLast(({ cell }) => cell === entry.behind);
     const isStopped = ended
-      ? stopsLatecomer(ended)
+      ? stopsLateArrivingCell(ended)
       : this.open.get(entry.behind ?? -1)?.isStopped === true;
     this.open.set(entry.cell, { submit: entry, start: undefined, yields: 0, isStopped });
     return true;
@@ -269,7 +269,7 @@ export class KernelLog {
     return start.attempt === attempt && epoch >= start.epoch;
   }
 
-  #decide(index: number, entry: EndEntry | AbortEntry, wins: boolean): Applied {
+  #decide(index: number, entry: EndEntry | AbortEntry, wins: boolean): EntryApplyResult {
     const { cell } = entry;
     if (!wins) {
       const before = this.decided.find((decided) => decided.cell === cell)?.entry;
@@ -335,7 +335,7 @@ export class KernelLog {
     const how = GOES_ON.test(content) ? { goesOn: true } : {};
     const { applied: at } = this;
     this.decided.push({ cell, session, msgId, header, count, at, ...how, entry });
-    if (this.decided.length > DECIDED_KEPT) this.decided.shift();
+    if (this.decided.length > MAX_DECIDED_CELLS) this.decided.shift();
   }
 
   #changeState({ epoch, executor, n, delta, history, count }: StateEntry): boolean {
@@ -452,9 +452,9 @@ export class KernelLog {
   }
 
   /** Rebuilds a log from any member's `state()`. Throws `format-version` or `log-corrupt`. */
-  static from(value: unknown): KernelLog {
+  static from(value: unknown): KernelLogStateMachine {
     const state = readState(value);
-    const log = new KernelLog();
+    const log = new KernelLogStateMachine();
     const { meta, v: _v, open, requests, units, stateSeq, decided, history, ...plain } = state;
     Object.assign(log, plain);
     log.meta = meta ?? undefined;

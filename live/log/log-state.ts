@@ -1,16 +1,22 @@
 import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../files/format-version.ts';
-import type { KernelMeta, StartEntry, SubmitEntry, Unit, Unreplicated } from './entries.ts';
-import { isDelta, isEntry, isMeta } from './entry-shapes.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
+import type {
+  KernelMeta,
+  StartEntry,
+  StateUnit,
+  SubmitEntry,
+  UnreplicatedVariable,
+} from './entries.ts';
+import { isDelta, isEntry, isKernelMeta } from './entry-shapes.ts';
 import { isHistory, type StoredHistory } from './history-format.ts';
-import type { PinFields } from './pins.ts';
+import type { PinFields } from './process-pins.ts';
 import type { DecidedCell } from './summaries.ts';
-import { areAll, isCount, isObject, isText, optional } from './value-checks.ts';
+import { isArrayOf, isCount, isObject, isText, optional } from './value-checks.ts';
 
 /** The format of a kernel's state in snapshots that this build writes, and the newest it reads. */
 export const STATE_FORMAT = 1;
 
-/** A KernelLog as plain data; see there for the meaning of the fields. */
+/** A KernelLogStateMachine as plain data; see there for the meaning of the fields. */
 export interface KernelLogState extends PinFields {
   v: number;
   applied: number;
@@ -38,8 +44,8 @@ export interface KernelLogState extends PinFields {
   }[];
   decided: readonly DecidedCell[];
   requests: readonly (readonly [string, number])[];
-  units: readonly Unit[];
-  unreplicated: readonly Unreplicated[];
+  units: readonly StateUnit[];
+  unreplicated: readonly UnreplicatedVariable[];
   stateBytes: number;
   history?: StoredHistory | undefined;
   replacedAt?: number;
@@ -59,7 +65,7 @@ const COUNTS = [
 /** Validates the state from a snapshot. Throws `format-version` or `log-corrupt`. */
 export function readState(value: unknown): KernelLogState {
   if (!isObject(value)) throw corrupt('it is no object');
-  refuseNewer('the state of a kernel', value, STATE_FORMAT);
+  assertSupportedVersion('the state of a kernel', value, STATE_FORMAT);
   if (value['v'] !== STATE_FORMAT) throw corrupt('it has no format version');
   for (const name of COUNTS) if (!isCount(value[name])) throw corrupt(`${name} is no count`);
   for (const name of ['resets', 'stateBytes'])
@@ -80,10 +86,10 @@ export function readState(value: unknown): KernelLogState {
     pinVariables,
     stateBytes,
   } = value;
-  if (meta !== null && !isMeta(meta)) throw corrupt('meta is not what describes a kernel');
-  if (!areAll(open, isOpen)) throw corrupt('an open cell is damaged');
-  if (!areAll(decided, isDecided)) throw corrupt('a decided cell is damaged');
-  if (!areAll(requests, isRequest)) throw corrupt('a remembered request is damaged');
+  if (meta !== null && !isKernelMeta(meta)) throw corrupt('meta is not what describes a kernel');
+  if (!isArrayOf(open, isOpen)) throw corrupt('an open cell is damaged');
+  if (!isArrayOf(decided, isDecided)) throw corrupt('a decided cell is damaged');
+  if (!isArrayOf(requests, isRequest)) throw corrupt('a remembered request is damaged');
   if (!isDelta({ units, dropped: [], unreplicated, pinned, pinKinds, pinVariables, stateBytes }))
     throw corrupt('the table of units is damaged');
   if (!optional(isHistory)(value['history'])) throw corrupt('the undo history is damaged');

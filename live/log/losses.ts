@@ -1,18 +1,18 @@
-import { isUnnamed } from './delta.ts';
+import { isIPythonResultName } from './delta.ts';
 import type { Delta } from './entries.ts';
 import {
-  graphHolders,
-  heldReasons,
   isExcluded,
   knownLosses,
-  lagOf,
-  type Pin,
   type PinFields,
   type PinKind,
-  pinFieldsOf,
+  type ProcessPin,
   pinReason,
   pinsOf,
-} from './pins.ts';
+  pinsToFields,
+  unsavedCellsText,
+  unsavedStateReasons,
+  variablesWithAutograd,
+} from './process-pins.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 
@@ -21,41 +21,42 @@ type Held = PinFields & Pick<Delta, 'unreplicated'>;
 const MAX_LISTED = 8;
 const ALL_CHANGES = 'all changes since the last saved cell';
 
-export const ALL_LOST = 'All variables are lost with it: only Python variables can be restored.';
+export const ALL_VARIABLES_LOST_TEXT =
+  'All variables are lost with it: only Python variables can be restored.';
 
 /** To which point the variables return when a process is lost during a cell. */
-export function asSaved(state: PinFields): string {
-  const lag = lagOf(state);
+export function rollbackPointText(state: PinFields): string {
+  const lag = unsavedCellsText(state);
   if (lag !== '') return `as they were before ${lag}, or at a later nbos.save()`;
   return 'as they were before this cell, or at its last nbos.save()';
 }
 
 /** Sentences on the cells and variables that were not saved when a process was lost. */
-export function lossesOf(state: Held): string[] {
+export function unsavedLossSentences(state: Held): string[] {
   const names = (wasGone: boolean): string[] => {
     const values = state.unreplicated.filter(({ isGone = false }) => isGone === wasGone);
     return [...new Set(values.map(({ name }) => (name === '*' ? ALL_CHANGES : name)))];
   };
-  const lag = lagOf(state);
+  const lag = unsavedCellsText(state);
   const unsaved = new Set(state.unreplicated.map(({ name }) => name));
   const others = pinsOf(state)
     .filter(({ kind, variable }) => !['lag', 'unrecorded'].includes(kind) && !unsaved.has(variable))
     .map(({ reason }) => reason);
   return [
     lag && `Also lost, since the saved state lagged: ${lag}.`,
-    listed('Lost with the process, in whole or in part', names(false)),
+    nameListSentence('Lost with the process, in whole or in part', names(false)),
     others.length > 0 ? `A new process also differs in this: ${firstFew(others, '; ')}.` : '',
-    listed('Still unavailable', names(true)),
+    nameListSentence('Still unavailable', names(true)),
   ].filter(Boolean);
 }
 
 /** Lists the variables and activities that would be lost if the process ended, or returns ''. */
-export function allHeldBy(state: Held): string {
-  return shortList(heldReasons(state));
+export function allUnsavedStateText(state: Held): string {
+  return shortList(unsavedStateReasons(state));
 }
 
-/** As `allHeldBy`, with the caveats. */
-export function allKnownLosses(state: Held): string {
+/** As `allUnsavedStateText`, with the caveats. */
+export function lossesAndCaveatsText(state: Held): string {
   return shortList(knownLosses(state));
 }
 
@@ -69,10 +70,12 @@ function shortList(reasons: readonly string[]): string {
  * values that failed verification are saved, and the new process says which of them do not load.
  * The user has accepted the loss of what `nbos.exclude` names.
  */
-export function lostWithProcess(state: Held): string {
-  const lost = allHeldBy({
-    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'import' && kind !== 'unverified')),
-    unreplicated: state.unreplicated.filter((each) => !isExcluded(each) && !isUnnamed(each.name)),
+export function lostWithProcessText(state: Held): string {
+  const lost = allUnsavedStateText({
+    ...pinsToFields(pinsOf(state).filter(({ kind }) => kind !== 'import' && kind !== 'unverified')),
+    unreplicated: state.unreplicated.filter(
+      (each) => !isExcluded(each) && !isIPythonResultName(each.name),
+    ),
   });
   const doubt = pinReason(state, 'unverified').replace(/\.$/, '');
   const sentences = [
@@ -83,12 +86,12 @@ export function lostWithProcess(state: Held): string {
 }
 
 /** The pins of the variables that are not saved for lack of disk space or memory. */
-export function shortagePins(state: PinFields): Pin[] {
+export function shortagePins(state: PinFields): ProcessPin[] {
   return pinsOf(state).filter(({ kind }) => kind === 'disk' || kind === 'memory');
 }
 
 /** Names those variables with the cause, or returns ''. */
-export function shortageOf(state: PinFields): string {
+export function unsavedForShortageText(state: PinFields): string {
   const pins = shortagePins(state);
   const clause = (cause: PinKind, resource: string): string[] => {
     const names = pins.filter(({ kind }) => kind === cause).map((pin) => `\`${pin.variable}\``);
@@ -100,21 +103,23 @@ export function shortageOf(state: PinFields): string {
 }
 
 /** Sentences on what a kernel lacks after hibernation. Values behind an import are saved. */
-export function lossesInSleep(state: Held): string[] {
-  const lost = allHeldBy({
-    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'import')),
+export function hibernationLosses(state: Held): string[] {
+  const lost = allUnsavedStateText({
+    ...pinsToFields(pinsOf(state).filter(({ kind }) => kind !== 'import')),
     unreplicated: state.unreplicated,
   });
   return [
     lost && `Lost in hibernation: ${lost}.`,
-    listed('Restored without their autograd graph', graphHolders(state)),
+    nameListSentence('Restored without their autograd graph', variablesWithAutograd(state)),
   ].filter(Boolean);
 }
 
 /** A sentence that lists the first few names, with private ones last; '' if there are none. */
-export function listed(what: string, all: readonly string[]): string {
+export function nameListSentence(what: string, all: readonly string[]): string {
   const isPrivate = (name: string): number => Number(name.startsWith('_'));
-  const names = all.filter((name) => !isUnnamed(name)).sort((a, b) => isPrivate(a) - isPrivate(b));
+  const names = all
+    .filter((name) => !isIPythonResultName(name))
+    .sort((a, b) => isPrivate(a) - isPrivate(b));
   return names.length === 0 ? '' : `${what}: ${firstFew(names, ', ')}.`;
 }
 

@@ -80,7 +80,7 @@ export interface HistoryReport {
 }
 
 /** Picks the history's fields out of a larger report. */
-export function historyOf({
+export function pickHistoryReport({
   historyBytes,
   hasNamedStates,
   unnamedBytes,

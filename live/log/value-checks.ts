@@ -1,8 +1,8 @@
 /** Type guards for validating untrusted values. */
 
-export type Fields = Readonly<Record<string, unknown>>;
+export type UnknownRecord = Readonly<Record<string, unknown>>;
 
-export function isObject(value: unknown): value is Fields {
+export function isObject(value: unknown): value is UnknownRecord {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
@@ -19,7 +19,7 @@ export function isDuration(value: unknown): value is number {
   return typeof value === 'number' && Number.isFinite(value) && value >= 0;
 }
 
-export function areAll(value: unknown, is: (each: unknown) => boolean): value is unknown[] {
+export function isArrayOf(value: unknown, is: (each: unknown) => boolean): value is unknown[] {
   return Array.isArray(value) && value.every((each) => is(each));
 }
 
@@ -27,7 +27,7 @@ export function areAll(value: unknown, is: (each: unknown) => boolean): value is
 export function hasShape(
   value: unknown,
   shape: Readonly<Record<string, (field: unknown) => boolean>>,
-): value is Fields {
+): value is UnknownRecord {
   if (!isObject(value)) return false;
   for (const name in shape) if (!shape[name]!(value[name])) return false;
   return true;

@@ -4,8 +4,8 @@ import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../async/succeeds.ts';
-import { refuseNewer } from '../files/format-version.ts';
-import { writeFirst, writeWhole } from '../files/write-whole.ts';
+import { createFileIfAbsent, writeFileAtomically } from '../files/atomic-write.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
 
 const FORMAT = 1;
 const KIND = 'nbos-backup';
@@ -65,7 +65,7 @@ export type Backup = z.infer<typeof BODY>;
 type Outside = NonNullable<Backup['outside']>;
 
 /** Creates a backup of a data directory. Its gateway may keep running. */
-export async function backupOf(data: string, state: Backup['state']): Promise<Backup> {
+export async function createBackup(data: string, state: Backup['state']): Promise<Backup> {
   const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE, [LAB_FOLDER]);
   if (files[JOBS_FILE]) files[JOBS_FILE] = jobsForRestore(files[JOBS_FILE]).text;
   return { state, createdAt: new Date().toISOString(), files };
@@ -83,7 +83,7 @@ export function jobsForRestore(text: string): { text: string; held: number } {
   return { text: open.length === 0 ? text : `${JSON.stringify(list)}\n`, held: open.length };
 }
 
-export function heldJobsIn({ files }: Backup): number {
+export function countHeldJobs({ files }: Backup): number {
   return jobsForRestore(files[JOBS_FILE] ?? '').held;
 }
 
@@ -127,7 +127,7 @@ async function filesIn(data: string, folder: string): Promise<string[]> {
 export async function writeBackup(path: string, backup: Backup): Promise<void> {
   const body = `${JSON.stringify(backup, null, 1)}\n`;
   const head = { kind: KIND, v: FORMAT, bytes: Buffer.byteLength(body), sha256: sumOf(body) };
-  await writeWhole(path, `${JSON.stringify(head)}\n${body}`).catch((error) => {
+  await writeFileAtomically(path, `${JSON.stringify(head)}\n${body}`).catch((error) => {
     if (error.code !== 'ENOENT')
       throw new NbosError('file-unwritable', `${path}: ${error.message}`);
     throw new NbosError('file-unwritable', `${path}: its directory does not exist`, 'Create it.');
@@ -146,7 +146,7 @@ export async function readBackup(path: string): Promise<Backup> {
   const head = HEAD.safeParse(parsed(text.slice(0, end)));
   if (!head.success)
     throw new NbosError('file-corrupt', `${path} is no backup`, 'nbos backup FILE writes one.');
-  refuseNewer(path, head.data, FORMAT);
+  assertSupportedVersion(path, head.data, FORMAT);
   const { bytes, sha256 } = head.data;
   const body = text.slice(end);
   const length = Buffer.byteLength(body);
@@ -172,7 +172,10 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
     for (const [name, text] of Object.entries(files)) {
       await mkdir(dirname(join(coming, name)), { recursive: true, mode: 0o700 });
       // Backups of 0.3.0 do not hold their jobs yet.
-      await writeWhole(join(coming, name), name === JOBS_FILE ? jobsForRestore(text).text : text);
+      await writeFileAtomically(
+        join(coming, name),
+        name === JOBS_FILE ? jobsForRestore(text).text : text,
+      );
     }
     let isReplaced = false;
     for (const name of TOP) {
@@ -192,7 +195,7 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
 }
 
 /** Reads files outside the data directory. Calls `onUnread` for each one that is skipped. */
-export async function readOutside(
+export async function readExternalFiles(
   paths: readonly string[],
   onUnread: (path: string, error: Error) => void,
 ): Promise<Outside> {
@@ -210,14 +213,17 @@ export async function readOutside(
  * Restores missing files outside the data directory, such as the site file and certificate, but
  * overwrites none. Returns messages for the operator.
  */
-export async function restoreOutside(data: string, { outside = {} }: Backup): Promise<string[]> {
+export async function restoreExternalFiles(
+  data: string,
+  { outside = {} }: Backup,
+): Promise<string[]> {
   const told: string[] = [];
   for (const [path, { text, mode }] of Object.entries(outside)) {
     if ((await readFile(path, 'utf8').catch(() => undefined)) === text) continue;
     const wasThere = await isThere(path);
     const putBack = async (): Promise<void> => {
       await mkdir(dirname(path), { recursive: true });
-      await writeFirst(path, text, { mode: mode & 0o644 });
+      await createFileIfAbsent(path, text, { mode: mode & 0o644 });
     };
     if (!wasThere && (await succeeds(putBack()))) {
       told.push(`${path} is back.`);
@@ -225,7 +231,7 @@ export async function restoreOutside(data: string, { outside = {} }: Backup): Pr
     }
     const copy = join(data, 'from-backup', resolve(path));
     await mkdir(dirname(copy), { recursive: true, mode: 0o700 });
-    await writeWhole(copy, text);
+    await writeFileAtomically(copy, text);
     const why = wasThere ? 'differs from the backup and stays' : 'is needed and cannot be written';
     told.push(`${path} ${why}; the backup's is in ${copy}.`);
   }

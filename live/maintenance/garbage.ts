@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
 
 /** Something that garbage collection may delete. */
-export interface Garbage {
+export interface GarbageItem {
   readonly what: string;
   readonly why: string;
   readonly bytes: number;
@@ -17,13 +17,13 @@ export interface Garbage {
  * whose saved state this system cannot decrypt: on the gateway's machine, a host's store URL may
  * lead to another system's store.
  */
-export async function strayKernels(
+export async function findOrphanedKernels(
   store: Pick<KernelStore, 'name' | 'usage' | 'remove' | 'latestTable'>,
   known: ReadonlySet<string>,
   keepMs: number,
-): Promise<{ strays: Garbage[]; foreign: string[] }> {
+): Promise<{ strays: GarbageItem[]; foreign: string[] }> {
   const before = Date.now() - keepMs;
-  const strays: Garbage[] = [];
+  const strays: GarbageItem[] = [];
   const foreign: string[] = [];
   for (const { kernel, bytes, changedAt } of await store.usage()) {
     if (known.has(kernel) || changedAt >= before) continue;
@@ -41,7 +41,7 @@ export async function strayKernels(
 }
 
 /** Finds log files, and folders left by backup restores, that are older than `keepMs`. */
-export async function oldFiles(data: string, keepMs: number): Promise<Garbage[]> {
+export async function findExpiredFiles(data: string, keepMs: number): Promise<GarbageItem[]> {
   const logs = await namesIn(join(data, 'logs'));
   const asides = (await namesIn(data)).filter((name) => /^(before-restore|restoring)-/.test(name));
   const all = [
@@ -49,7 +49,7 @@ export async function oldFiles(data: string, keepMs: number): Promise<Garbage[]>
     ...asides.map((name) => ({ path: join(data, name), why: 'a backup has taken its place' })),
   ];
   const found = await Promise.all(
-    all.map(async ({ path, why }): Promise<Garbage[]> => {
+    all.map(async ({ path, why }): Promise<GarbageItem[]> => {
       const { mtimeMs } = await stat(path);
       if (Date.now() - mtimeMs < keepMs) return [];
       const remove = (): Promise<void> => rm(path, { recursive: true, force: true });

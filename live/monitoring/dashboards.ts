@@ -1,5 +1,13 @@
-import { REASONS } from '../../core/reasons.ts';
-import { type Board, graph, logs, logTable, number, stack, table } from './panels.ts';
+import { DELAY_REASONS } from '../../core/reasons.ts';
+import {
+  type DashboardDefinition,
+  graphPanel,
+  logsPanel,
+  logTablePanel,
+  stackedPanel,
+  statPanel,
+  tablePanel,
+} from './panels.ts';
 
 /** This file defines the Grafana dashboards for NotebookOS's metrics and logs. */
 
@@ -9,36 +17,39 @@ const rate = (metric: string): string => `rate(${metric}[$__rate_interval])`;
 const percentile = (share: number, metric: string): string =>
   `histogram_quantile(${share}, sum by (le) (${rate(`${metric}_bucket`)}))`;
 
-const CLUSTER: Board = {
+const CLUSTER: DashboardDefinition = {
   name: 'cluster',
   title: 'GPUs and people',
   description: 'Who holds GPU memory, who waits and why, and what rented machines cost.',
   panels: [
-    number(
+    statPanel(
       { title: 'GPU memory in use', description: 'On all GPUs in service', unit: 'bytes' },
       `sum(${IN_USE})`,
     ),
-    number(
+    statPanel(
       { title: 'GPU memory free', description: 'Idle notebooks can give up more.', unit: 'bytes' },
       'sum(nbos_gpu_memory_bytes{state="free"})',
     ),
-    number({ title: 'Cells running', description: 'Cells that hold GPUs' }, 'nbos_cells_running'),
-    number(
+    statPanel(
+      { title: 'Cells running', description: 'Cells that hold GPUs' },
+      'nbos_cells_running',
+    ),
+    statPanel(
       { title: 'Cells waiting', description: 'Waiting for GPUs or their memory' },
       'nbos_cells_waiting',
     ),
-    number(
+    statPanel(
       { title: 'Parked', description: 'Idle notebooks whose GPU memory is in RAM' },
       'nbos_kernels_parked',
     ),
-    number(
+    statPanel(
       {
         title: 'Out of memory',
         description: 'Cells that failed for lack of GPU memory, in the selected time range',
       },
       'round(increase(nbos_gpu_out_of_memory_total[$__range]))',
     ),
-    stack(
+    stackedPanel(
       {
         title: 'GPU memory by state',
         description:
@@ -49,7 +60,7 @@ const CLUSTER: Board = {
       ['nbos_gpu_parked_bytes', 'parked in RAM'],
       ['nbos_gpu_queued_bytes', 'queued'],
     ).span(12),
-    stack(
+    stackedPanel(
       {
         title: 'GPU memory by user',
         description: 'Held by their notebooks and jobs',
@@ -57,7 +68,7 @@ const CLUSTER: Board = {
       },
       ['nbos_user_gpu_memory_bytes', '{{user}}'],
     ).span(12),
-    graph(
+    graphPanel(
       {
         title: 'Memory in use by GPU',
         description: 'With programs outside NotebookOS',
@@ -65,13 +76,13 @@ const CLUSTER: Board = {
       },
       [`sum by (host, gpu) (${IN_USE})`, '{{host}}:{{gpu}}'],
     ),
-    graph(
+    graphPanel(
       { title: 'Making room', description: 'Events in the last hour' },
       ['increase(nbos_parkings_total[1h])', 'notebooks parked'],
       ['increase(nbos_suspensions_total[1h])', 'cells suspended'],
       ['increase(nbos_gpu_out_of_memory_total[1h])', 'out-of-memory errors'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Host RAM',
         description: 'Parked notebooks need RAM. When it runs short, idle notebooks hibernate.',
@@ -80,7 +91,7 @@ const CLUSTER: Board = {
       ['nbos_host_memory_available_bytes', '{{host}}: available'],
       ['nbos_host_memory_bytes', '{{host}}: total'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Waiting now',
         description: 'Cells queued for GPUs, and all waiting cells by reason',
@@ -89,27 +100,27 @@ const CLUSTER: Board = {
       ['nbos_cells_waiting_for_memory', 'queued for room on a shared GPU'],
       ['nbos_cells_pending', '{{reason}}'],
     ),
-    graph(
+    graphPanel(
       { title: 'Longest wait', description: 'Of a cell that still waits for GPUs', unit: 's' },
       ['nbos_cells_longest_wait_seconds', 'longest wait'],
     ),
-    graph(
+    graphPanel(
       { title: 'Delay', description: 'From submission until user code starts', unit: 's' },
       [percentile(0.5, 'nbos_cell_delay_seconds'), 'median'],
       [percentile(0.95, 'nbos_cell_delay_seconds'), 'p95'],
       [percentile(0.99, 'nbos_cell_delay_seconds'), 'p99'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Reasons',
-        description: Object.entries(REASONS)
+        description: Object.entries(DELAY_REASONS)
           .map(([reason, meaning]) => `* **${reason}**: ${meaning}`)
           .join('\n'),
         unit: 'cpm',
       },
       [`60 * sum by (reason) (${rate('nbos_cells_total')})`, '{{reason}}'],
     ).span(16),
-    table(
+    tablePanel(
       {
         title: 'GPU-hours by user',
         description: 'Used by cells in the selected time range',
@@ -118,7 +129,7 @@ const CLUSTER: Board = {
       'sort_desc(sum by (user) (increase(nbos_user_gpu_seconds_total[$__range])) / 3600)',
       'GPU-hours',
     ),
-    graph(
+    graphPanel(
       {
         title: 'Notebooks and jobs',
         description: 'Open notebooks, and unfinished jobs and terminals',
@@ -128,11 +139,11 @@ const CLUSTER: Board = {
       ['count(nbos_user_kernels)', 'users'],
       ['nbos_jobs', 'jobs: {{state}}'],
     ),
-    graph({ title: 'Rented machines', description: 'Machines that the site pays for' }, [
+    graphPanel({ title: 'Rented machines', description: 'Machines that the site pays for' }, [
       'nbos_rented_machines',
       '{{state}}',
     ]),
-    graph(
+    graphPanel(
       {
         title: 'Hourly cost of rented machines',
         description:
@@ -143,13 +154,13 @@ const CLUSTER: Board = {
   ],
 };
 
-const HEALTH: Board = {
+const HEALTH: DashboardDefinition = {
   name: 'health',
   title: 'health and logs',
   description: 'For operators: what to look at when the system is slow or an alert fires.',
   texts: [{ name: 'kernel', label: 'Kernel' }],
   panels: [
-    graph(
+    graphPanel(
       { title: 'Hosts', description: 'Registered hosts include released and drained ones.' },
       ['nbos_hosts', 'registered'],
       ['nbos_hosts_up', 'in service'],
@@ -158,14 +169,14 @@ const HEALTH: Board = {
       ['sum(nbos_host_absent) or vector(0)', 'absent since the start'],
       ['sum(nbos_host_reaches_standby) or vector(0)', 'reach a standby gateway'],
     ),
-    graph(
+    graphPanel(
       { title: 'Whole GPUs', description: 'A GPU counts as bound while any cell runs on it.' },
       ['nbos_gpus', 'in service'],
       ['nbos_gpus_committed', 'bound to cells'],
       ['sum(nbos_host_gpus_unfit)', 'failed, or used by another program'],
       ['sum(nbos_host_driver_unreadable)', 'hosts that cannot read their driver'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Replicas',
         description: 'Moves and losses in the last hour, and kernels that cannot run a cell now',
@@ -174,7 +185,7 @@ const HEALTH: Board = {
       ['increase(nbos_hosts_lost_total[1h])', 'hosts lost'],
       ['nbos_kernels_without_majority', 'kernels without quorum'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Gateway: CPU',
         description: 'At 100 % of a core the gateway responds slowly.',
@@ -182,11 +193,11 @@ const HEALTH: Board = {
       },
       [rate('process_cpu_seconds_total{job="nbos"}'), 'of a core'],
     ),
-    graph(
+    graphPanel(
       { title: 'Gateway: memory', description: 'Resident memory of the process', unit: 'bytes' },
       ['process_resident_memory_bytes{job="nbos"}', 'memory'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Gateway: event loop',
         description: 'Since the start: duration of iterations, and timer delay',
@@ -195,16 +206,16 @@ const HEALTH: Board = {
       ['nbos_loop_turn_seconds{percentile="99.9"}', 'iteration, p99.9'],
       ['nbos_loop_late_seconds{percentile="99.9"}', 'timer delay, p99.9'],
     ),
-    graph({ title: 'Requests', description: 'Per second, by HTTP status', unit: 'reqps' }, [
+    graphPanel({ title: 'Requests', description: 'Per second, by HTTP status', unit: 'reqps' }, [
       `sum by (status) (${rate('nbos_http_requests_total')})`,
       '{{status}}',
     ]),
-    graph(
+    graphPanel(
       { title: 'Client messages', description: 'Per second, through WebSockets', unit: 'cps' },
       [`sum by (direction) (${rate('nbos_websocket_messages_total')})`, '{{direction}}'],
       ['nbos_websocket_connections', 'open connections'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Refused',
         description: 'Per hour: requests without a valid token, hosts without a valid key',
@@ -212,7 +223,7 @@ const HEALTH: Board = {
       ['sum(increase(nbos_http_refused_total[1h])) or vector(0)', 'requests'],
       ['increase(nbos_links_refused_total[1h])', 'agent connections'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Agents: event loop delay',
         description: 'Timer delay; beyond 1 s a host seems lost',
@@ -220,7 +231,7 @@ const HEALTH: Board = {
       },
       ['nbos_host_loop_late_seconds', '{{host}}'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Agents: disk sync',
         description: 'Longest sync of the logs; cells wait for it',
@@ -228,7 +239,7 @@ const HEALTH: Board = {
       },
       ['nbos_host_sync_seconds', '{{host}}'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Agents: memory',
         description: "Of the agent's process, without kernels",
@@ -236,17 +247,17 @@ const HEALTH: Board = {
       },
       ['nbos_host_agent_memory_bytes', '{{host}}'],
     ),
-    graph(
+    graphPanel(
       { title: 'Free disk', description: 'A full disk stops replicas.', unit: 'bytes' },
       ['nbos_host_disk_free_bytes', '{{host}}'],
       ['nbos_disk_free_bytes', '{{disk}}'],
     ),
-    graph(
+    graphPanel(
       { title: 'Stopped replicas', description: 'For example, because of a full disk' },
       ['nbos_host_replicas_stopped', '{{host}}'],
       ['nbos_host_failing', '{{host}}: 1 if it cannot start kernels'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Store: lag',
         description: 'How long state has been waiting for upload. Until then it is on hosts only.',
@@ -254,7 +265,7 @@ const HEALTH: Board = {
       },
       ['nbos_store_lag_seconds', 'longest'],
     ),
-    graph(
+    graphPanel(
       {
         title: 'Store: pending bytes',
         description: 'State that the store does not have yet',
@@ -262,32 +273,32 @@ const HEALTH: Board = {
       },
       ['nbos_store_unsaved_bytes', 'bytes'],
     ),
-    graph({ title: 'Store: pending kernels', description: 'Kernels with pending uploads' }, [
+    graphPanel({ title: 'Store: pending kernels', description: 'Kernels with pending uploads' }, [
       'nbos_store_unsaved_kernels',
       'kernels',
     ]),
-    graph({ title: 'Store: losses', description: 'Times that lost state was saved again' }, [
+    graphPanel({ title: 'Store: losses', description: 'Times that lost state was saved again' }, [
       'nbos_host_store_losses',
       '{{host}}',
     ]),
-    graph({ title: 'Variables', description: 'Awake kernels, by save status' }, [
+    graphPanel({ title: 'Variables', description: 'Awake kernels, by save status' }, [
       'nbos_kernels_saving',
       '{{state}}',
     ]),
-    graph({ title: 'Outcomes', description: 'Cells per minute, by outcome', unit: 'cpm' }, [
+    graphPanel({ title: 'Outcomes', description: 'Cells per minute, by outcome', unit: 'cpm' }, [
       `60 * sum by (status) (${rate('nbos_cells_total')})`,
       '{{status}}',
     ]),
-    graph(
+    graphPanel(
       { title: 'Completion time', description: 'From submission until the reply', unit: 's' },
       [percentile(0.5, 'nbos_cell_completion_seconds'), 'median'],
       [percentile(0.95, 'nbos_cell_completion_seconds'), 'p95'],
     ),
-    logs(
+    logsPanel(
       { title: 'Warnings and errors', description: 'From the gateway and the agents' },
       `${LINES} | json | level=~"warn|error" | line_format "{{.part}} {{.level}} {{.msg}} {{.err_message}}"`,
     ),
-    logTable(
+    logTablePanel(
       {
         title: 'Notebooks that ran cells',
         description: 'Click a row to show the log of that notebook below.',
@@ -296,7 +307,7 @@ const HEALTH: Board = {
       'cells',
       'kernel',
     ).span(24),
-    logs(
+    logsPanel(
       {
         title: 'Kernel log',
         description:
@@ -308,4 +319,4 @@ const HEALTH: Board = {
 };
 
 /** All Grafana dashboards. `npm run dashboards` writes one JSON file for each. */
-export const BOARDS: readonly Board[] = [CLUSTER, HEALTH];
+export const GRAFANA_DASHBOARDS: readonly DashboardDefinition[] = [CLUSTER, HEALTH];

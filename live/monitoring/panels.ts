@@ -29,10 +29,10 @@ const [WHOLE, THIRD, SIXTH] = [24, 8, 4];
 const [HIGH, LOW] = [8, 4];
 
 /** A PromQL expression, and Grafana's template for the names of its lines. */
-export type Line = readonly [expr: string, legend: string];
+export type PromQuery = readonly [expr: string, legend: string];
 
 /** The title, help text and unit of a Grafana panel. */
-export interface About {
+export interface PanelInfo {
   title: string;
   /** help text that explains the panel to a first-time viewer */
   description: string;
@@ -41,7 +41,10 @@ export interface About {
 }
 
 /** A panel that draws each expression as a line over time. */
-export function graph({ title, description, unit = 'short' }: About, ...lines: Line[]) {
+export function graphPanel(
+  { title, description, unit = 'short' }: PanelInfo,
+  ...lines: PromQuery[]
+) {
   const panel = new Graph().title(title).description(description).unit(unit).min(0);
   for (const [at, [expr, legend]] of lines.entries()) {
     const query = new PrometheusQuery().expr(expr).legendFormat(legend).refId('ABCDEF'[at]!);
@@ -51,14 +54,14 @@ export function graph({ title, description, unit = 'short' }: About, ...lines: L
 }
 
 /** A panel that draws the expressions as areas on top of each other. */
-export function stack(about: About, ...lines: Line[]) {
-  return graph(about, ...lines)
+export function stackedPanel(about: PanelInfo, ...lines: PromQuery[]) {
+  return graphPanel(about, ...lines)
     .stacking(new StackingConfigBuilder().mode(StackingMode.Normal))
     .fillOpacity(60);
 }
 
 /** A panel that shows the current value of a PromQL expression as a single number. */
-export function number({ title, description, unit = 'short' }: About, expr: string) {
+export function statPanel({ title, description, unit = 'short' }: PanelInfo, expr: string) {
   return new Stat()
     .title(title)
     .description(description)
@@ -72,7 +75,11 @@ export function number({ title, description, unit = 'short' }: About, expr: stri
 /**
  * A table panel with a row per series: its labels, and its current value in a column named `value`.
  */
-export function table({ title, description, unit = 'short' }: About, expr: string, value: string) {
+export function tablePanel(
+  { title, description, unit = 'short' }: PanelInfo,
+  expr: string,
+  value: string,
+) {
   const query = new PrometheusQuery().refId('A').expr(expr).instant().format(PromQueryFormat.Table);
   return tableOf({ title, description, unit }, query.datasource(PROMETHEUS), value);
 }
@@ -81,7 +88,7 @@ export function table({ title, description, unit = 'short' }: About, expr: strin
  * A table panel for a Loki query that counts log lines. Clicking a row copies the row's value in
  * the column `label` into the dashboard variable of the same name.
  */
-export function logTable(about: About, expr: string, value: string, label: string) {
+export function logTablePanel(about: PanelInfo, expr: string, value: string, label: string) {
   const query = new LokiQuery().refId('A').expr(expr).queryType('instant').datasource(LOKI);
   const link = new DashboardLinkBuilder('Its lines')
     .type(DashboardLinkType.Link)
@@ -90,7 +97,7 @@ export function logTable(about: About, expr: string, value: string, label: strin
 }
 
 function tableOf(
-  { title, description, unit = 'short' }: About,
+  { title, description, unit = 'short' }: PanelInfo,
   query: Builder<Dataquery>,
   value: string,
 ) {
@@ -110,7 +117,7 @@ function tableOf(
 }
 
 /** A panel that lists the log lines matching a Loki query, newest first. */
-export function logs({ title, description }: About, expr: string) {
+export function logsPanel({ title, description }: PanelInfo, expr: string) {
   return new Logs()
     .title(title)
     .description(description)
@@ -124,9 +131,9 @@ export function logs({ title, description }: About, expr: string) {
 }
 
 /**
- * The definition of one Grafana dashboard, which `dashboardOf` converts to Grafana's JSON model.
+ * The definition of one Grafana dashboard, which `toGrafanaJson` converts to Grafana's JSON model.
  */
-export interface Board {
+export interface DashboardDefinition {
   /** the dashboard's file name without .json; its Grafana uid is "nbos-" plus this name */
   name: string;
   title: string;
@@ -137,7 +144,13 @@ export interface Board {
 }
 
 /** The dashboard as Grafana reads it from a file. */
-export function dashboardOf({ name, title, description, panels, texts = [] }: Board) {
+export function toGrafanaJson({
+  name,
+  title,
+  description,
+  panels,
+  texts = [],
+}: DashboardDefinition) {
   const board = new DashboardBuilder(`NotebookOS: ${title}`)
     .uid(`nbos-${name}`)
     .description(description)

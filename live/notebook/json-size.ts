@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 
 /** The default of `contentsBytes`, the largest notebook that the gateway opens. */
-export const USUAL_MAX_BYTES = 64 * 2 ** 20;
+export const DEFAULT_MAX_NOTEBOOK_BYTES = 64 * 2 ** 20;
 /** Python, and so plain Jupyter, cannot read a notebook that is nested more deeply. */
 const MAX_DEPTH = 500;
 /** Most values of a notebook, by the weights below. Parsed, they take up to about 300 MB. */
@@ -63,7 +63,7 @@ export function measureJson(json: Uint8Array): JsonSize {
 }
 
 /** Whether the text, written as Jupyter writes it, stays within `maxBytes` and can be parsed. */
-export function fitsIndented({ indented }: JsonSize, maxBytes: number): boolean {
+export function fitsWhenIndented({ indented }: JsonSize, maxBytes: number): boolean {
   return indented.bytes <= maxBytes && indented.values <= MAX_VALUES;
 }
 
@@ -74,11 +74,13 @@ export function fitsIndented({ indented }: JsonSize, maxBytes: number): boolean 
 export function checkParsable(json: Uint8Array): JsonSize {
   const size = measureJson(json);
   if (size.depth > MAX_DEPTH)
-    throw tooLarge(`it is nested ${size.depth} levels deep, and the limit is ${MAX_DEPTH}`);
-  if (size.values > MAX_VALUES) throw tooLarge('it holds too many separate values');
+    throw notebookTooLargeError(
+      `it is nested ${size.depth} levels deep, and the limit is ${MAX_DEPTH}`,
+    );
+  if (size.values > MAX_VALUES) throw notebookTooLargeError('it holds too many separate values');
   return size;
 }
 
-export function tooLarge(reason: string): NbosError {
+export function notebookTooLargeError(reason: string): NbosError {
   return new NbosError('file-too-large', reason, 'Clear its largest outputs.');
 }

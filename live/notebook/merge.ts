@@ -1,35 +1,35 @@
-import { Matching } from './matching.ts';
-import type { Cell, Notebook } from './model.ts';
+import { CellMatching } from './cell-matching.ts';
 import {
-  type CellOutline,
-  type Digest,
-  type MetadataOutline,
-  type Outline,
-  outlineOf,
-} from './outline.ts';
+  type CellFingerprints,
+  type DigestFunction,
+  fingerprintNotebook,
+  type MetadataFingerprints,
+  type NotebookFingerprints,
+} from './fingerprints.ts';
+import type { ContentsCell, ContentsNotebook } from './model.ts';
 
 /** The tag of the other author's version of a cell that two authors have edited. */
 export const CONFLICT_TAG = 'conflicting-edit';
 
 export interface MergeInput {
   /** What the author of `mine` last read or saved. If that is unknown, no cell counts as deleted. */
-  base: Outline | undefined;
-  mine: Notebook;
+  base: NotebookFingerprints | undefined;
+  mine: ContentsNotebook;
   /** the file as it is now */
-  theirs: Notebook;
-  digest: Digest;
+  theirs: ContentsNotebook;
+  digest: DigestFunction;
   newId(): string;
 }
 
 export interface MergedCell {
-  cell: Cell;
+  cell: ContentsCell;
   /** the cell's index in `mine`; undefined for a cell that only the file has */
   mineAt?: number;
   /** whether this is the file's version of a cell that both authors have edited */
   isConflict?: boolean;
 }
 
-export interface Merged {
+export interface MergedNotebook {
   cells: MergedCell[];
   metadata: Record<string, unknown>;
 }
@@ -37,8 +37,8 @@ export interface Merged {
 /** One author's version of a cell. */
 interface Version {
   at: number;
-  cell: Cell;
-  outline: CellOutline;
+  cell: ContentsCell;
+  outline: CellFingerprints;
   /** the index of the same cell in the base; undefined for a new cell */
   baseAt: number | undefined;
   /** the other author's version of the same cell */
@@ -50,10 +50,10 @@ interface Version {
  * the author who has changed them. No edit of a source is lost: two edits give two cells, and an
  * edit outlives a deletion. Any other deleted cell stays deleted.
  */
-export function mergeNotebooks(input: MergeInput): Merged {
+export function mergeNotebooks(input: MergeInput): MergedNotebook {
   const base = input.base ?? { cells: [], metadata: [] };
-  const myOutline = outlineOf(input.mine, input.digest);
-  const theirOutline = outlineOf(input.theirs, input.digest);
+  const myOutline = fingerprintNotebook(input.mine, input.digest);
+  const theirOutline = fingerprintNotebook(input.theirs, input.digest);
   const mine = versionsOf(input.mine, myOutline, base);
   const theirs = versionsOf(input.theirs, theirOutline, base);
   pairVersions(mine, theirs, input.base === undefined);
@@ -92,9 +92,17 @@ function withUniqueIds(cells: readonly MergedCell[], newId: () => string): Merge
   });
 }
 
-function versionsOf({ cells }: Notebook, outline: Outline, base: Outline): Version[] {
+function versionsOf(
+  { cells }: ContentsNotebook,
+  outline: NotebookFingerprints,
+  base: NotebookFingerprints,
+): Version[] {
   // Equal source counts for more than an equal id, because one of two edits gets a new id.
-  const matching = new Matching(base.cells, outline.cells).unedited().bySource().byId().byPlace();
+  const matching = new CellMatching(base.cells, outline.cells)
+    .unedited()
+    .bySource()
+    .byId()
+    .byPlace();
   return cells.map((cell, at) => ({
     at,
     cell,
@@ -115,8 +123,9 @@ function pairVersions(mine: Version[], theirs: Version[], isBaseUnknown: boolean
       pair(each, theirsByBase.get(each.baseAt)!);
   const myNew = mine.filter(({ baseAt }) => baseAt === undefined);
   const theirNew = theirs.filter(({ baseAt }) => baseAt === undefined);
-  const outlinesOf = (versions: Version[]): CellOutline[] => versions.map(({ outline }) => outline);
-  const matching = new Matching(outlinesOf(myNew), outlinesOf(theirNew)).byId();
+  const outlinesOf = (versions: Version[]): CellFingerprints[] =>
+    versions.map(({ outline }) => outline);
+  const matching = new CellMatching(outlinesOf(myNew), outlinesOf(theirNew)).byId();
   if (isBaseUnknown) matching.bySource();
   for (const [myAt, theirAt] of matching.laterOf) pair(myNew[myAt]!, theirNew[theirAt]!);
 }
@@ -130,7 +139,7 @@ function isReordered(versions: readonly Version[]): boolean {
 type Gap = Version | 'start' | 'end';
 
 /** The cells that only this author has, and that are new or edited, by their place. */
-function gapsOf(versions: readonly Version[], base: Outline): Map<Gap, Version[]> {
+function gapsOf(versions: readonly Version[], base: NotebookFingerprints): Map<Gap, Version[]> {
   const gaps = new Map<Gap, Version[]>();
   let gap: Gap = 'start';
   let cells: Version[] = [];
@@ -168,7 +177,7 @@ function nextCounts(versions: readonly Version[]): (number | undefined)[] {
 }
 
 function mergeCell(
-  base: Outline,
+  base: NotebookFingerprints,
   mine: Version,
   theirs: Version,
   newId: () => string,
@@ -207,10 +216,10 @@ function mergeCell(
   return [{ cell, mineAt: mine.at }];
 }
 
-type Metadata = [values: Record<string, unknown>, outline: MetadataOutline];
+type Metadata = [values: Record<string, unknown>, outline: MetadataFingerprints];
 
 /** Takes the keys that only the file has changed. */
-function mergeMetadata(base: MetadataOutline, mine: Metadata, theirs: Metadata) {
+function mergeMetadata(base: MetadataFingerprints, mine: Metadata, theirs: Metadata) {
   const before = new Map(base);
   const myDigests = new Map(mine[1]);
   const theirDigests = new Map(theirs[1]);

@@ -1,5 +1,5 @@
 /** A cell as Jupyter's contents API has it. Texts are whole strings, not lists of lines. */
-export interface Cell {
+export interface ContentsCell {
   id?: string | undefined;
   cell_type: string;
   source: string;
@@ -9,17 +9,17 @@ export interface Cell {
   execution_count?: number | null | undefined;
 }
 
-export interface Notebook {
-  cells: Cell[];
+export interface ContentsNotebook {
+  cells: ContentsCell[];
   metadata: Record<string, unknown>;
   nbformat: number;
   nbformat_minor: number;
 }
 
 /** Cells have ids from this minor version of nbformat 4. */
-export const MINOR_WITH_IDS = 5;
+export const NBFORMAT_MINOR_WITH_IDS = 5;
 
-export function isObject(value: unknown): value is Record<string, unknown> {
+export function isJsonObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
@@ -27,12 +27,12 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 export function withSortedKeys(value: unknown): unknown {
   if (Array.isArray(value))
     return value.some((each) => typeof each === 'object') ? value.map(withSortedKeys) : value;
-  if (!isObject(value)) return value;
+  if (!isJsonObject(value)) return value;
   const keys = Object.keys(value).sort();
   return Object.fromEntries(keys.map((key) => [key, withSortedKeys(value[key])]));
 }
 
-export function linesOf(text: string): string[] {
+export function splitIntoLines(text: string): string[] {
   return text.match(/[^\n]*\n|[^\n]+/g) ?? [];
 }
 
@@ -40,11 +40,11 @@ export function linesOf(text: string): string[] {
 const TEXT_TYPE = /^(text\/.*|application\/javascript|image\/svg\+xml)$/;
 
 export function objectsIn(list: unknown): Record<string, unknown>[] {
-  return Array.isArray(list) ? list.filter(isObject) : [];
+  return Array.isArray(list) ? list.filter(isJsonObject) : [];
 }
 
 /** Adds the empty fields that people leave out when they write a cell by hand. */
-export function completeCells(cells: unknown): void {
+export function fillMissingCellFields(cells: unknown): void {
   for (const cell of objectsIn(cells)) {
     cell['metadata'] ??= {};
     if (cell['cell_type'] === 'code') cell['outputs'] ??= [];
@@ -68,7 +68,7 @@ function changeTexts(cells: unknown, change: (text: unknown) => unknown): void {
 
 /** Turns the cells' texts into lists of lines, which keep the diffs of a file small. */
 export function splitTexts(cells: unknown): void {
-  changeTexts(cells, (text) => (typeof text === 'string' ? linesOf(text) : text));
+  changeTexts(cells, (text) => (typeof text === 'string' ? splitIntoLines(text) : text));
 }
 
 export function joinTexts(cells: unknown): void {
@@ -76,17 +76,18 @@ export function joinTexts(cells: unknown): void {
 }
 
 /** The start of nbformat's schema: the mistakes for which clients cannot show a notebook. */
-export function faultOf({
+export function notebookSchemaError({
   nbformat,
   metadata,
   cells,
-}: Partial<Record<keyof Notebook, unknown>>): string {
+}: Partial<Record<keyof ContentsNotebook, unknown>>): string {
   if (nbformat !== 4) return 'nbformat is not 4';
-  if (!isObject(metadata) || !Array.isArray(cells)) return 'it needs metadata and a list of cells';
+  if (!isJsonObject(metadata) || !Array.isArray(cells))
+    return 'it needs metadata and a list of cells';
   const isValid = (cell: unknown): boolean =>
-    isObject(cell) &&
+    isJsonObject(cell) &&
     ['code', 'markdown', 'raw'].includes(cell['cell_type'] as string) &&
-    isObject(cell['metadata']) &&
+    isJsonObject(cell['metadata']) &&
     [cell['source']].flat().every((line) => typeof line === 'string') &&
     (cell['cell_type'] !== 'code' || Array.isArray(cell['outputs']));
   const at = cells.findIndex((cell) => !isValid(cell));

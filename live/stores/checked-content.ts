@@ -1,39 +1,39 @@
 import { createHash, type Hash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import type { Content } from './store.ts';
-import { corrupt, reasonIn } from './store-errors.ts';
+import type { ObjectContent } from './store.ts';
+import { rootCauseMessage, storeCorruptError } from './store-errors.ts';
 
 /**
  * Chunk size for streaming objects: large enough to need few event loop iterations, and small
  * enough to hash a chunk without stalling the loop.
  */
-export const PIECE_BYTES = 256 * 1024;
+export const STORE_CHUNK_BYTES = 256 * 1024;
 
 /** Content backed by bytes in memory. */
-export function contentOf(bytes: Uint8Array): Content {
+export function contentOf(bytes: Uint8Array): ObjectContent {
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   return {
     bytes: bytes.byteLength,
     sha256,
     async *open() {
-      yield* inPieces(bytes);
+      yield* splitIntoChunks(bytes);
     },
   };
 }
 
-export function* inPieces(bytes: Uint8Array): Generator<Uint8Array> {
-  for (let at = 0; at < bytes.byteLength; at += PIECE_BYTES)
-    yield bytes.subarray(at, at + PIECE_BYTES);
+export function* splitIntoChunks(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let at = 0; at < bytes.byteLength; at += STORE_CHUNK_BYTES)
+    yield bytes.subarray(at, at + STORE_CHUNK_BYTES);
 }
 
 /** Content backed by a file, which must not change any more. */
-export function contentOfFile(path: string, bytes: number, sha256: string): Content {
+export function contentOfFile(path: string, bytes: number, sha256: string): ObjectContent {
   return {
     bytes,
     sha256,
     path,
-    open: () => createReadStream(path, { highWaterMark: PIECE_BYTES }),
+    open: () => createReadStream(path, { highWaterMark: STORE_CHUNK_BYTES }),
   };
 }
 
@@ -41,11 +41,16 @@ export function contentOfFile(path: string, bytes: number, sha256: string): Cont
  * Wraps content so that its last piece is withheld until length and checksum are verified. A store
  * therefore never receives a complete corrupt object.
  */
-export function guarded(store: string, key: string, content: Content, onPiece: () => void) {
+export function withChecksumGuard(
+  store: string,
+  key: string,
+  content: ObjectContent,
+  onPiece: () => void,
+) {
   return {
     ...content,
     async *open(): AsyncGenerator<Uint8Array> {
-      const sum = new Sum();
+      const sum = new RunningChecksum();
       let held: Uint8Array | undefined;
       for await (const piece of readable(key, content)) {
         onPiece();
@@ -57,24 +62,24 @@ export function guarded(store: string, key: string, content: Content, onPiece: (
       sum.check(store, key, content.bytes, content.sha256);
       if (held !== undefined) yield held;
     },
-  } satisfies Content;
+  } satisfies ObjectContent;
 }
 
 /** Reports a local read error as `file-not-found`, so that the store is not blamed. */
-async function* readable(key: string, content: Content): AsyncGenerator<Uint8Array> {
+async function* readable(key: string, content: ObjectContent): AsyncGenerator<Uint8Array> {
   try {
     yield* content.open();
   } catch (error) {
     throw new NbosError(
       'file-not-found',
-      `what was to be stored as ${key} cannot be read: ${reasonIn(error)}`,
+      `what was to be stored as ${key} cannot be read: ${rootCauseMessage(error)}`,
       'A newer version is stored instead, as soon as there is one.',
     );
   }
 }
 
 /** Running length and SHA-256 of a stream. */
-export class Sum {
+export class RunningChecksum {
   bytes = 0;
   readonly #hash: Hash = createHash('sha256');
 
@@ -93,7 +98,8 @@ export class Sum {
    * skips the hash comparison.
    */
   check(store: string, key: string, bytes: number, sha256: string): void {
-    if (this.bytes !== bytes) throw corrupt(store, key, `${this.bytes} bytes instead of ${bytes}`);
+    if (this.bytes !== bytes)
+      throw storeCorruptError(store, key, `${this.bytes} bytes instead of ${bytes}`);
     checkHash(store, key, this.digest(), sha256);
   }
 }
@@ -101,5 +107,5 @@ export class Sum {
 /** Throws `store-corrupt` if an object's hash differs from `expected`, unless `expected` is ''. */
 export function checkHash(store: string, key: string, found: string, expected: string): void {
   if (expected !== '' && found !== expected)
-    throw corrupt(store, key, 'its SHA-256 is not the one it was stored under');
+    throw storeCorruptError(store, key, 'its SHA-256 is not the one it was stored under');
 }

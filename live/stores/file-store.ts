@@ -3,14 +3,19 @@ import { access, link, mkdir, open, readdir, rename, rm, rmdir, stat } from 'nod
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../async/succeeds.ts';
-import { inSteps } from '../files/disk-queue.ts';
-import { syncFolder } from '../files/write-whole.ts';
-import { PIECE_BYTES } from './checked-content.ts';
-import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
-import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
+import { syncFolder } from '../files/atomic-write.ts';
+import { appenderWithPeriodicSync } from '../files/disk-queue.ts';
+import { STORE_CHUNK_BYTES } from './checked-content.ts';
+import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
+import {
+  rootCauseMessage,
+  storeDeniedError,
+  storeFullError,
+  storeUnreachableError,
+} from './store-errors.ts';
 
 /** Directory of temporary files. It cannot clash with a key: no key begins with a dot. */
-export const PARTS = '.parts';
+export const TEMPORARY_FOLDER = '.parts';
 /** A temporary file unmodified for this long was left by a dead process. */
 const OLD_PART_MS = 3_600_000;
 
@@ -30,13 +35,18 @@ export class FileStore implements ObjectStore {
     this.name = `file:${this.#root}`;
   }
 
-  async put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  async put(
+    key: string,
+    content: ObjectContent,
+    mode: PutMode,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     return this.#told(async () => {
       await this.#prepare();
       const path = this.#path(key);
       if (mode === 'create' && (await exists(path))) return false;
       await this.#folder(dirname(path));
-      const part = join(this.#root, PARTS, `${process.pid}-${Date.now()}-${++parts}`);
+      const part = join(this.#root, TEMPORARY_FOLDER, `${process.pid}-${Date.now()}-${++parts}`);
       try {
         if (!(await linked(content, part))) await write(part, content, signal);
         if (mode === 'create') {
@@ -52,12 +62,12 @@ export class FileStore implements ObjectStore {
     });
   }
 
-  get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     return this.#told(async () => {
       const file = await open(this.#path(key), 'r').catch(absent);
       if (file === undefined) return undefined;
       const { size } = await file.stat();
-      const options = { start: from, highWaterMark: PIECE_BYTES, signal };
+      const options = { start: from, highWaterMark: STORE_CHUNK_BYTES, signal };
       // Open a read stream only if bytes remain after `from`; otherwise return an empty stream.
       if (from < size) return { bytes: size, stream: file.createReadStream(options) };
       await file.close();
@@ -80,7 +90,7 @@ export class FileStore implements ObjectStore {
     });
     for (const name of names) {
       const path = relative(this.#root, join(top, name));
-      if (path.startsWith(PARTS)) continue;
+      if (path.startsWith(TEMPORARY_FOLDER)) continue;
       const info = await this.head(path.split(sep).join('/'));
       if (info !== undefined) yield info;
     }
@@ -116,7 +126,7 @@ export class FileStore implements ObjectStore {
   }
 
   async #makeRoot(): Promise<void> {
-    const folder = join(this.#root, PARTS);
+    const folder = join(this.#root, TEMPORARY_FOLDER);
     await mkdir(folder, { recursive: true, mode: 0o700 });
     await access(folder, constants.W_OK);
     for (const name of await readdir(folder)) {
@@ -160,17 +170,18 @@ export class FileStore implements ObjectStore {
   #errorOf(error: unknown): NbosError {
     if (error instanceof NbosError) return error;
     const { code } = error as NodeJS.ErrnoException;
-    if (code === 'ENOSPC' || code === 'EDQUOT') return storeFull(this.name, reasonIn(error));
+    if (code === 'ENOSPC' || code === 'EDQUOT')
+      return storeFullError(this.name, rootCauseMessage(error));
     if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')
-      return denied(this.name, reasonIn(error));
-    return unreachable(this.name, reasonIn(error));
+      return storeDeniedError(this.name, rootCauseMessage(error));
+    return storeUnreachableError(this.name, rootCauseMessage(error));
   }
 }
 
-async function write(path: string, content: Content, signal: AbortSignal): Promise<void> {
+async function write(path: string, content: ObjectContent, signal: AbortSignal): Promise<void> {
   const file = await open(path, 'wx', 0o600);
   try {
-    const append = inSteps(file);
+    const append = appenderWithPeriodicSync(file);
     for await (const piece of content.open()) {
       signal.throwIfAborted();
       await append(piece);
@@ -182,7 +193,7 @@ async function write(path: string, content: Content, signal: AbortSignal): Promi
 }
 
 /** Hard-links the content's file to `part`. False if impossible, as across file systems. */
-async function linked({ path, bytes }: Content, part: string): Promise<boolean> {
+async function linked({ path, bytes }: ObjectContent, part: string): Promise<boolean> {
   if (path === undefined) return false;
   try {
     if ((await stat(path)).size !== bytes) return false;

@@ -1,32 +1,37 @@
 import { NbosError } from '../../core/errors.ts';
-import { refuseNewer } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../files/format-version.ts';
 import { parseInChunks } from '../log/chunked-json.ts';
-import type { Blob, Unit } from '../log/entries.ts';
+import type { Blob, StateUnit } from '../log/entries.ts';
 import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';
-import { contentOfFile, PIECE_BYTES, Sum } from './checked-content.ts';
-import type { CheckedStore } from './checked-store.ts';
-import { type Begun, type Claim, Claims, claimsIn } from './claims.ts';
-import type { Seal } from './seal.ts';
-import { corrupt } from './store-errors.ts';
+import { contentOfFile, RunningChecksum, STORE_CHUNK_BYTES } from './checked-content.ts';
+import type { StoreCipher } from './encryption.ts';
+import {
+  type AcquiredClaim,
+  claimsIn,
+  type OwnershipClaim,
+  OwnershipClaims,
+} from './ownership-claims.ts';
+import type { RetryingStore } from './retrying-store.ts';
+import { storeCorruptError } from './store-errors.ts';
 
 /**
  * A snapshot of a kernel's state at one Raft log index. Together with the data files (blobs) that
  * it refers to, it is enough to restore the kernel.
  */
-export interface SavedTable {
+export interface SavedSnapshot {
   readonly index: number;
-  /** A snapshot of the kernel's replicated state, from which `KernelLog.from` rebuilds the log. */
+  /** A snapshot of the kernel's replicated state, from which `KernelLogStateMachine.from` rebuilds the log. */
   readonly state: KernelLogState;
 }
 
-export interface LatestTable extends SavedTable {
+export interface LatestSnapshot extends SavedSnapshot {
   readonly key: string;
   /** True if this is an older snapshot of the kernel's state, because the newest is damaged. */
   readonly isFallback?: true;
 }
 
 /** The store's listing entry for one saved snapshot of a kernel's state (a state table). */
-export interface StoredTable {
+export interface SnapshotListing {
   readonly key: string;
   readonly index: number;
   /** Generation of the Raft group that saved the table: 0 at first, higher after each restore. */
@@ -50,9 +55,9 @@ export interface SavedObjects {
    */
   readonly blobs: readonly StoredBlob[];
   /** The kernel's saved state snapshots, oldest first. */
-  readonly tables: readonly StoredTable[];
+  readonly tables: readonly SnapshotListing[];
   /** The claims of Raft groups to own the kernel, oldest first. */
-  readonly claims: readonly Claim[];
+  readonly claims: readonly OwnershipClaim[];
 }
 
 /** Number of kernels whose blob keys are cached. */
@@ -67,21 +72,21 @@ const BLOB = /^kernels\/[^/]+\/blobs\/([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
  * kernels/ID/claims/, and its keys end in a generation number that rises with each restore. Objects
  * are immutable and named by checksum. The kernel's state is the newest intact snapshot that no
  * restore has superseded.
- * @throws NbosError as CheckedStore
+ * @throws NbosError as RetryingStore
  */
 export class KernelStore {
-  readonly claims: Claims;
-  readonly #store: CheckedStore;
-  readonly #seal: Seal;
+  readonly claims: OwnershipClaims;
+  readonly #store: RetryingStore;
+  readonly #seal: StoreCipher;
   /**
    * Cache of each blob's object key, by kernel id and content hash, from the last store listing.
    */
   readonly #places = new Map<string, ReadonlyMap<string, string>>();
 
-  constructor(store: CheckedStore, seal: Seal) {
+  constructor(store: RetryingStore, seal: StoreCipher) {
     this.#store = store;
     this.#seal = seal;
-    this.claims = new Claims(store, seal);
+    this.claims = new OwnershipClaims(store, seal);
   }
 
   get name(): string {
@@ -124,10 +129,10 @@ export class KernelStore {
    */
   async saveTable(
     kernel: string,
-    { index, state }: SavedTable,
+    { index, state }: SavedSnapshot,
     generation: number,
-  ): Promise<StoredTable> {
-    const sum = new Sum();
+  ): Promise<SnapshotListing> {
+    const sum = new RunningChecksum();
     const pieces: Uint8Array[] = [];
     for (const piece of this.#seal.close(sealName(kernel, index, generation), linesOf(state))) {
       sum.add(piece);
@@ -151,11 +156,11 @@ export class KernelStore {
    * Reads the kernel's newest intact state snapshot, ignoring those of superseded generations.
    * Undefined if there is none. Rejects with `store-corrupt` if all candidates are damaged.
    */
-  async latestTable(kernel: string): Promise<LatestTable | undefined> {
+  async latestTable(kernel: string): Promise<LatestSnapshot | undefined> {
     const { tables, claims } = await this.objects(kernel);
     const begun = await this.claims.begun(kernel, claims);
     let last: unknown;
-    for (const stored of counting(tables, begun).reverse())
+    for (const stored of validSnapshots(tables, begun).reverse())
       try {
         const state = await this.readTable(kernel, stored);
         if (state === undefined) continue;
@@ -172,23 +177,23 @@ export class KernelStore {
   /** Reads and decrypts a state snapshot. Undefined if it was deleted after it was listed. */
   async readTable(
     kernel: string,
-    { key, index, generation }: StoredTable,
+    { key, index, generation }: SnapshotListing,
   ): Promise<KernelLogState | undefined> {
     const sealed = await this.#store.readWhole(key, TABLE.exec(key)?.[2] ?? '');
     if (sealed === undefined) return undefined;
     const text = this.#seal.open(sealName(kernel, index, generation), sealed);
     if (text === undefined)
-      throw corrupt(this.name, key, 'it was sealed by another system, or changed');
+      throw storeCorruptError(this.name, key, 'it was sealed by another system, or changed');
     const [head = '{}', ...units] = text.toString().trimEnd().split('\n');
     const state = JSON.parse(head);
-    refuseNewer(`${this.name}: ${key}`, state, STATE_FORMAT);
-    return { ...state, units: (await parseInChunks(`[${units.join()}]`)) as Unit[] };
+    assertSupportedVersion(`${this.name}: ${key}`, state, STATE_FORMAT);
+    return { ...state, units: (await parseInChunks(`[${units.join()}]`)) as StateUnit[] };
   }
 
   async objects(kernel: string): Promise<SavedObjects> {
     const objects = await this.#store.list(`${folderOf(kernel)}/`);
     const blobs: StoredBlob[] = [];
-    const tables: StoredTable[] = [];
+    const tables: SnapshotListing[] = [];
     for (const { key, bytes } of objects) {
       const [, hash, owner = 0] = BLOB.exec(key) ?? [];
       if (hash !== undefined) blobs.push({ key, hash, bytes, generation: Number(owner) });
@@ -273,7 +278,10 @@ function named(key: string, generation: number): string {
  * Selects the state snapshots that are still valid: those of the kernel's current generation, and
  * the snapshot from which that generation was restored.
  */
-export function counting(tables: readonly StoredTable[], begun: Begun | undefined): StoredTable[] {
+export function validSnapshots(
+  tables: readonly SnapshotListing[],
+  begun: AcquiredClaim | undefined,
+): SnapshotListing[] {
   if (begun === undefined) return tables.filter(({ generation }) => generation === 0);
   const { generation, from } = begun;
   return tables.filter((table) => table.generation === generation || table.key === from);
@@ -287,7 +295,7 @@ function* linesOf({ units, ...head }: KernelLogState): Generator<Buffer> {
   let lines = `${JSON.stringify(head)}\n`;
   for (const unit of units) {
     lines += `${JSON.stringify(unit)}\n`;
-    if (lines.length < PIECE_BYTES) continue;
+    if (lines.length < STORE_CHUNK_BYTES) continue;
     yield Buffer.from(lines);
     lines = '';
   }

@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { FileStore } from './file-store.ts';
 import { RedisStore } from './redis-store.ts';
 import { httpsAgentOf } from './s3-connections.ts';
-import { CONNECT_MS, type S3Place, S3Store } from './s3-store.ts';
+import { S3_CONNECT_TIMEOUT_MS, type S3Location, S3Store } from './s3-store.ts';
 import { isKey, type ObjectStore } from './store.ts';
 import { WebHdfsStore } from './webhdfs-store.ts';
 
@@ -15,12 +15,12 @@ const FORMS =
   'file:FOLDER, s3://BUCKET/PREFIX, redis://HOST/DB/PREFIX or webhdfs://HOST:PORT/FOLDER';
 
 /** Overrides the default timeouts of the S3 and Redis clients. */
-export interface StoreWaits {
+export interface StoreTimeouts {
   storeConnectMs: number;
   redisCommandMs: number;
 }
 
-const KINDS: Record<string, (url: URL, env: Environment, waits?: StoreWaits) => ObjectStore> = {
+const KINDS: Record<string, (url: URL, env: Environment, waits?: StoreTimeouts) => ObjectStore> = {
   's3:': s3Of,
   'redis:': redisOf,
   'rediss:': redisOf,
@@ -36,7 +36,7 @@ const KINDS: Record<string, (url: URL, env: Environment, waits?: StoreWaits) => 
 export function openStore(
   text: string,
   env: Environment = process.env,
-  waits?: StoreWaits,
+  waits?: StoreTimeouts,
 ): ObjectStore {
   if (/^file:/.test(text)) return new FileStore(folderOf(text));
   let url: URL;
@@ -58,7 +58,7 @@ export function openStore(
 }
 
 /** Makes a relative `file:` URL absolute, so that it works from any directory. */
-export function absoluteStore(text: string): string {
+export function absoluteStoreUrl(text: string): string {
   return /^file:/.test(text) ? `file:${folderOf(text)}` : text;
 }
 
@@ -77,9 +77,9 @@ function folderOf(text: string): string {
  * The URL by which another machine reaches the same store. Includes settings from the environment,
  * but nothing that could be a secret. `text` must be valid for `openStore`.
  */
-export function sharedUrl(text: string, env: Environment = process.env): string {
+export function portableStoreUrl(text: string, env: Environment = process.env): string {
   const { name } = openStore(text, env);
-  if (name.startsWith('file:')) return absoluteStore(text);
+  if (name.startsWith('file:')) return absoluteStoreUrl(text);
   const url = new URL(text);
   const query: string[] = [];
   if (url.protocol === 's3:') {
@@ -91,8 +91,8 @@ export function sharedUrl(text: string, env: Environment = process.env): string 
   return query.length === 0 ? name : `${name}?${query.join('&')}`;
 }
 
-function s3Of(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
-  const connectionTimeout = waits?.storeConnectMs ?? CONNECT_MS;
+function s3Of(url: URL, env: Environment, waits?: StoreTimeouts): ObjectStore {
+  const connectionTimeout = waits?.storeConnectMs ?? S3_CONNECT_TIMEOUT_MS;
   const place = s3PlaceOf(url, env);
   const isPlain = place.endpoint.startsWith('http:');
   const httpsAgent = isPlain ? undefined : httpsAgentOf(env, connectionTimeout);
@@ -100,7 +100,7 @@ function s3Of(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
   return new S3Store(place, config);
 }
 
-function s3PlaceOf(url: URL, env: Environment): S3Place {
+function s3PlaceOf(url: URL, env: Environment): S3Location {
   if (url.hostname === '') throw wrong(url.href, 'it names no bucket', 'Write s3://BUCKET/PREFIX.');
   const { endpoint: given = '', region, ...others } = Object.fromEntries(url.searchParams);
   const [other] = Object.keys(others);
@@ -124,7 +124,7 @@ function s3PlaceOf(url: URL, env: Environment): S3Place {
   };
 }
 
-function redisOf(url: URL, env: Environment, waits?: StoreWaits): ObjectStore {
+function redisOf(url: URL, env: Environment, waits?: StoreTimeouts): ObjectStore {
   const [db = '', ...rest] = url.pathname.slice(1).split('/');
   if (!/^\d{0,4}$/.test(db))
     throw wrong(url.href, `"${db}" is not a database number`, 'Write redis://HOST:PORT/0/PREFIX.');

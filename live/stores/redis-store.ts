@@ -3,12 +3,25 @@ import { isIP } from 'node:net';
 import type { Redis, RedisOptions } from 'ioredis';
 import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
-import { parseStored } from '../files/format-version.ts';
-import type { Content, ObjectInfo, ObjectStore, PutMode, Reading, Risk } from './store.ts';
-import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
+import { parseVersionedJson } from '../files/format-version.ts';
+import type {
+  DataLossRisk,
+  ObjectContent,
+  ObjectInfo,
+  ObjectStore,
+  OpenedObject,
+  PutMode,
+} from './store.ts';
+import {
+  rootCauseMessage,
+  storeCorruptError,
+  storeDeniedError,
+  storeFullError,
+  storeUnreachableError,
+} from './store-errors.ts';
 
 /** The address, credentials and key prefix of an object store in Redis. */
-export interface RedisPlace {
+export interface RedisLocation {
   host: string;
   port: number;
   db: number;
@@ -78,7 +91,7 @@ interface Manifest {
 /** An ObjectStore in a Redis server with persistence. An object is a manifest plus chunks. */
 export class RedisStore implements ObjectStore {
   readonly name: string;
-  readonly #place: RedisPlace;
+  readonly #place: RedisLocation;
   readonly #options: Options;
   #opened: Promise<Redis> | undefined;
   /**
@@ -87,7 +100,7 @@ export class RedisStore implements ObjectStore {
    */
   #lastError: unknown;
 
-  constructor(place: RedisPlace, options: Options = {}) {
+  constructor(place: RedisLocation, options: Options = {}) {
     this.#place = place;
     this.#options = options;
     const { host, port, db, tls, prefix } = place;
@@ -95,7 +108,7 @@ export class RedisStore implements ObjectStore {
     this.name = `${tls ? 'rediss' : 'redis'}://${isIP(host) === 6 ? `[${host}]` : host}:${port}/${path}`;
   }
 
-  put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  put(key: string, content: ObjectContent, mode: PutMode, signal: AbortSignal): Promise<boolean> {
     return this.#told(async () => {
       const redis = await this.#open();
       const own = this.#key(key);
@@ -125,7 +138,10 @@ export class RedisStore implements ObjectStore {
         if (done === 1) return true;
         if (chunks.length > 0) await redis.unlink(chunks);
         if (done === 0) return false;
-        throw unreachable(this.name, `it dropped parts of ${key} while they were written`);
+        throw storeUnreachableError(
+          this.name,
+          `it dropped parts of ${key} while they were written`,
+        );
       } catch (error) {
         // Delete the uploaded chunks; Redis runs commands in order, so UNLINK follows the last SET.
         // Keep them if the commit was sent, since it may have succeeded. If it failed, they expire.
@@ -135,7 +151,7 @@ export class RedisStore implements ObjectStore {
     });
   }
 
-  get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     return this.#told(async () => {
       const manifest = await this.#manifest(key);
       if (manifest === undefined) return undefined;
@@ -178,10 +194,10 @@ export class RedisStore implements ObjectStore {
     });
   }
 
-  risks(): Promise<Risk[]> {
+  risks(): Promise<DataLossRisk[]> {
     return this.#told(async () => {
       const info = await (await this.#open()).info();
-      const risks: Risk[] = [];
+      const risks: DataLossRisk[] = [];
       const policy = /^maxmemory_policy:(allkeys-\S+)/m.exec(info)?.[1];
       if (policy !== undefined)
         risks.push({
@@ -248,9 +264,9 @@ export class RedisStore implements ObjectStore {
   async #manifest(key: string): Promise<Manifest | undefined> {
     const text = await (await this.#open()).get(this.#key(key));
     if (text === null) return undefined;
-    const manifest = parseStored(`${this.name}: ${key}`, text, 1) as Manifest | undefined;
+    const manifest = parseVersionedJson(`${this.name}: ${key}`, text, 1) as Manifest | undefined;
     if (manifest?.v === 1 && manifest.chunkBytes > 0) return manifest;
-    throw corrupt(this.name, key, 'the value is not a NotebookOS object');
+    throw storeCorruptError(this.name, key, 'the value is not a NotebookOS object');
   }
 
   async *#read(
@@ -272,7 +288,8 @@ export class RedisStore implements ObjectStore {
       signal.throwIfAborted();
       const chunk = await this.#told(() => ahead.shift()!);
       // The object was replaced during the read, or the chunk was evicted.
-      if (chunk === null) throw unreachable(this.name, `part ${at} of ${key} is not there`);
+      if (chunk === null)
+        throw storeUnreachableError(this.name, `part ${at} of ${key} is not there`);
       yield at === first ? chunk.subarray(from - first * chunkBytes) : chunk;
     }
   }
@@ -288,9 +305,9 @@ export class RedisStore implements ObjectStore {
   #errorOf(error: unknown): NbosError {
     if (error instanceof NbosError) return error;
     const gaveUp = (error as Error).name === 'MaxRetriesPerRequestError';
-    const reason = reasonIn(gaveUp ? (this.#lastError ?? error) : error);
-    if (/^OOM |MISCONF|No space left/i.test(reason)) return storeFull(this.name, reason);
-    if (DENIED.test(reason)) return denied(this.name, reason);
+    const reason = rootCauseMessage(gaveUp ? (this.#lastError ?? error) : error);
+    if (/^OOM |MISCONF|No space left/i.test(reason)) return storeFullError(this.name, reason);
+    if (DENIED.test(reason)) return storeDeniedError(this.name, reason);
     if (/DB index is out of range/.test(reason))
       return new NbosError(
         'store-denied',
@@ -303,11 +320,11 @@ export class RedisStore implements ObjectStore {
         `${this.name}: Redis Cluster is not supported`,
         'Use a single primary, with or without replicas.',
       );
-    return unreachable(this.name, reason);
+    return storeUnreachableError(this.name, reason);
   }
 }
 
-async function* inChunks(content: Content): AsyncGenerator<Buffer> {
+async function* inChunks(content: ObjectContent): AsyncGenerator<Buffer> {
   let chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, content.bytes));
   let filled = 0;
   let left = content.bytes;

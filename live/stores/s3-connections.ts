@@ -5,7 +5,7 @@ import { BlockList, isIP, isIPv6 } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { NbosError } from '../../core/errors.ts';
-import { reasonIn } from './store-errors.ts';
+import { rootCauseMessage } from './store-errors.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -30,7 +30,7 @@ function readBundle(path: string): Buffer {
     return readFileSync(path);
   } catch (error) {
     const hint = 'Name a readable file of PEM certificates, or unset the variable.';
-    throw new NbosError('config-bad-value', `AWS_CA_BUNDLE: ${reasonIn(error)}`, hint);
+    throw new NbosError('config-bad-value', `AWS_CA_BUNDLE: ${rootCauseMessage(error)}`, hint);
   }
 }
 
@@ -43,7 +43,7 @@ function proxyUrl(text: string): URL {
 }
 
 /** Whether a NO_PROXY list names the host, one of its domains, or its network. */
-export function isExempt(list: string, host: string, port: number): boolean {
+export function matchesNoProxy(list: string, host: string, port: number): boolean {
   const family = isIPv6(host) ? 'ipv6' : 'ipv4';
   return list.split(/[\s,]+/).some((entry) => {
     const [, network = '', bits] = /^(.+)\/(\d+)$/.exec(entry) ?? [];
@@ -78,13 +78,13 @@ class TunnelAgent extends Agent {
     done?: (error: Error | null, socket: Duplex) => void,
   ): Duplex | undefined {
     const [host, port, tls] = [options.host!, Number(options.port), options as ConnectionOptions];
-    if (isExempt(this.#exempt, host, port)) return connect(tls);
+    if (matchesNoProxy(this.#exempt, host, port)) return connect(tls);
     this.#tunnel(`${isIPv6(host) ? `[${host}]` : host}:${port}`)
       .then((socket) => connect({ ...tls, socket }))
       .then(
         (socket) => done?.(null, socket),
         (error: unknown) => {
-          const message = `the proxy ${this.#proxy.host} (HTTPS_PROXY): ${reasonIn(error)}`;
+          const message = `the proxy ${this.#proxy.host} (HTTPS_PROXY): ${rootCauseMessage(error)}`;
           done?.(new Error(message), undefined as never);
         },
       );

@@ -2,12 +2,17 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { PutObjectCommand, S3Client, S3ClientConfig } from '@aws-sdk/client-s3';
 import { NbosError } from '../../core/errors.ts';
-import { inPieces } from './checked-content.ts';
-import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
-import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
+import { splitIntoChunks } from './checked-content.ts';
+import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
+import {
+  rootCauseMessage,
+  storeDeniedError,
+  storeFullError,
+  storeUnreachableError,
+} from './store-errors.ts';
 
 /** The bucket, key prefix and server of an object store in S3. */
-export interface S3Place {
+export interface S3Location {
   bucket: string;
   /** Prefix of all object keys: '' or a path that ends in '/'. */
   prefix: string;
@@ -22,7 +27,7 @@ const PARTS_AT_ONCE = 4;
 /** Most parts into which an upload is split, safely below S3's limit of 10,000. */
 const MAX_PARTS = 9_000;
 const MAX_REMOVED = 1_000;
-export const CONNECT_MS = 5_000;
+export const S3_CONNECT_TIMEOUT_MS = 5_000;
 /** Age at which an unfinished multipart upload is aborted: its process died, and it costs money. */
 const OLD_UPLOAD_MS = 24 * 3_600_000;
 
@@ -31,12 +36,12 @@ type Sdk = typeof import('@aws-sdk/client-s3');
 /** An ObjectStore in Amazon S3 or a compatible server. Uses the SDK's default credentials. */
 export class S3Store implements ObjectStore {
   readonly name: string;
-  readonly #place: S3Place;
+  readonly #place: S3Location;
   readonly #config: S3ClientConfig;
   #opened: Promise<{ sdk: Sdk; client: S3Client }> | undefined;
   #swept = false;
 
-  constructor(place: S3Place, config: S3ClientConfig = {}) {
+  constructor(place: S3Location, config: S3ClientConfig = {}) {
     this.#place = place;
     this.#config = config;
     this.name = `s3://${place.bucket}/${place.prefix}`.replace(/\/$/, '');
@@ -44,7 +49,7 @@ export class S3Store implements ObjectStore {
 
   put(
     key: string,
-    content: Content,
+    content: ObjectContent,
     mode: PutMode,
     signal: AbortSignal,
     onSent = (): void => undefined,
@@ -72,7 +77,7 @@ export class S3Store implements ObjectStore {
     });
   }
 
-  get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     return this.#told(async () => {
       const { sdk, client } = await this.#open();
       const range = from > 0 ? { Range: `bytes=${from}-` } : {};
@@ -82,7 +87,7 @@ export class S3Store implements ObjectStore {
         const total = /\/(\d+)$/.exec(found.ContentRange ?? '')?.[1];
         // A server that ignores ranges sends the whole object.
         if (from > 0 && total === undefined)
-          throw unreachable(this.name, 'it does not serve ranges of objects');
+          throw storeUnreachableError(this.name, 'it does not serve ranges of objects');
         const stream = this.#pieces(found.Body as Readable);
         const bytes = total ?? found.ContentLength ?? (await this.#head(key, signal))?.bytes;
         return bytes === undefined ? undefined : { bytes: Number(bytes), stream };
@@ -122,7 +127,10 @@ export class S3Store implements ObjectStore {
       // Some servers end a listing with an empty token.
       const next = page.IsTruncated === false ? undefined : page.NextContinuationToken || undefined;
       if (next === undefined ? page.IsTruncated : next === after)
-        throw unreachable(this.name, 'the server cut a listing short, and gave no way to continue');
+        throw storeUnreachableError(
+          this.name,
+          'the server cut a listing short, and gave no way to continue',
+        );
       after = next;
     } while (after !== undefined);
   }
@@ -179,7 +187,7 @@ export class S3Store implements ObjectStore {
         responseChecksumValidation: 'WHEN_REQUIRED',
         maxAttempts: 1,
         logger: SILENT,
-        requestHandler: { connectionTimeout: CONNECT_MS },
+        requestHandler: { connectionTimeout: S3_CONNECT_TIMEOUT_MS },
         ...(endpoint === '' ? {} : { endpoint, forcePathStyle: true }),
         ...(region === '' ? {} : { region }),
         ...this.#config,
@@ -198,7 +206,7 @@ export class S3Store implements ObjectStore {
       if (found.ContentLength !== undefined) return { key, bytes: found.ContentLength, modifiedAt };
       // A proxy may drop Content-Length. A listing has the size in its body.
       for await (const each of this.list(key, signal)) if (each.key === key) return each;
-      throw unreachable(this.name, `it reports no size for ${key}`);
+      throw storeUnreachableError(this.name, `it reports no size for ${key}`);
     } catch (error) {
       if (isAbsent(error)) return undefined;
       throw error;
@@ -242,9 +250,9 @@ export class S3Store implements ObjectStore {
     if (error instanceof NbosError) return error;
     const { name } = error as Error;
     const status = statusOf(error);
-    const reason = `${name}: ${reasonIn(error)}`;
+    const reason = `${name}: ${rootCauseMessage(error)}`;
     if (/StorageFull|InsufficientStorage|QuotaExceeded/i.test(name) || status === 507)
-      return storeFull(this.name, reason);
+      return storeFullError(this.name, reason);
     const region = regionOf(error);
     if (
       status === 301 ||
@@ -257,8 +265,8 @@ export class S3Store implements ObjectStore {
         `Add region=${region ?? 'NAME'} to the query of the store's URL, or set AWS_REGION.`,
       );
     if (status === 401 || status === 403 || DENIED.test(name) || DENIED.test(reason))
-      return denied(this.name, reason);
-    return unreachable(this.name, reason);
+      return storeDeniedError(this.name, reason);
+    return storeUnreachableError(this.name, reason);
   }
 }
 
@@ -282,7 +290,7 @@ function uploadingClient(
   onSent: () => void,
 ): S3Client {
   function* sending(part: Uint8Array): Generator<Uint8Array> {
-    for (const piece of inPieces(part)) {
+    for (const piece of splitIntoChunks(part)) {
       yield piece;
       onSent();
     }

@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 
 /** The error for a temporary outage or malfunction of the store. */
-export function unreachable(store: string, reason: string): NbosError {
+export function storeUnreachableError(store: string, reason: string): NbosError {
   return new NbosError(
     'store-unreachable',
     `${store}: ${reason}`,
@@ -9,7 +9,7 @@ export function unreachable(store: string, reason: string): NbosError {
   );
 }
 
-export function denied(store: string, reason: string): NbosError {
+export function storeDeniedError(store: string, reason: string): NbosError {
   return new NbosError(
     'store-denied',
     `${store}: ${reason}`,
@@ -17,11 +17,11 @@ export function denied(store: string, reason: string): NbosError {
   );
 }
 
-export function storeFull(store: string, reason: string): NbosError {
+export function storeFullError(store: string, reason: string): NbosError {
   return new NbosError('disk-full', `${store}: ${reason}`, 'Make room in the store.');
 }
 
-export function corrupt(store: string, key: string, reason: string): NbosError {
+export function storeCorruptError(store: string, key: string, reason: string): NbosError {
   return new NbosError(
     'store-corrupt',
     `${store}: object ${key}: ${reason}`,
@@ -30,7 +30,7 @@ export function corrupt(store: string, key: string, reason: string): NbosError {
 }
 
 /** The message of an error's innermost cause, as one line. */
-export function reasonIn(error: unknown): string {
+export function rootCauseMessage(error: unknown): string {
   let inner = error as { message?: string; cause?: unknown; errors?: unknown[]; code?: string };
   while (inner?.cause instanceof Error) inner = inner.cause as typeof inner;
   // When several addresses were tried, the first error is enough.

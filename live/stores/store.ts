@@ -1,6 +1,6 @@
 /**
  * An object store with atomic writes: readers never see a partial object. Adapters only move bytes;
- * CheckedStore adds checksums, retries and timeouts.
+ * RetryingStore adds checksums, retries and timeouts.
  *
  * All methods reject with an NbosError: `store-unreachable` (temporary outage), `store-denied`
  * (credentials, permissions), `disk-full` (the store is full) or `store-corrupt` (unrecognized
@@ -16,25 +16,25 @@ export interface ObjectStore {
    */
   put(
     key: string,
-    content: Content,
+    content: ObjectContent,
     mode: PutMode,
     signal: AbortSignal,
     onSent?: () => void,
   ): Promise<boolean>;
   /** Reads an object from byte offset `from` on. Undefined if there is no such object. */
-  get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined>;
+  get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined>;
   head(key: string, signal: AbortSignal): Promise<ObjectInfo | undefined>;
   /** Lists the objects under `prefix`, which ends in '/' or is '', in any order. */
   list(prefix: string, signal: AbortSignal): AsyncIterable<ObjectInfo>;
   /** Deletes the objects with these keys. Ignores keys that do not exist. */
   remove(keys: readonly string[], signal: AbortSignal): Promise<void>;
   /** Server settings that can lose objects. Only some stores can report them. */
-  risks?(): Promise<Risk[]>;
+  risks?(): Promise<DataLossRisk[]>;
   close(): Promise<void>;
 }
 
 /** A setting of the storage server that can lose data (`found`), and how to fix it (`todo`). */
-export interface Risk {
+export interface DataLossRisk {
   /** The store loses objects in normal operation, not only after a failure. */
   readonly isCertain: boolean;
   readonly found: string;
@@ -44,7 +44,7 @@ export interface Risk {
 export type PutMode = 'replace' | 'create';
 
 /** Data to store. It can be opened repeatedly, for retries. */
-export interface Content {
+export interface ObjectContent {
   readonly bytes: number;
   /** Checksum of the whole content. Content that does not match is not stored. */
   readonly sha256: string;
@@ -54,7 +54,7 @@ export interface Content {
 }
 
 /** An object that has been opened for reading: its size and a stream of its bytes. */
-export interface Reading {
+export interface OpenedObject {
   /** Size of the whole object, regardless of the starting offset. */
   readonly bytes: number;
   readonly stream: AsyncIterable<Uint8Array>;

@@ -3,11 +3,17 @@ import { request as requestHttps } from 'node:https';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../core/errors.ts';
-import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store.ts';
-import { corrupt, denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
+import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
+import {
+  rootCauseMessage,
+  storeCorruptError,
+  storeDeniedError,
+  storeFullError,
+  storeUnreachableError,
+} from './store-errors.ts';
 
 /** The servers, directory and user name of an object store in HDFS. */
-export interface WebHdfsPlace {
+export interface WebHdfsLocation {
   /** HOST:PORT of each name node, of which one is active at a time; or of an HttpFS server */
   nodes: readonly string[];
   tls: boolean;
@@ -35,18 +41,18 @@ let parts = 0;
 /** An ObjectStore in HDFS, through its REST API. */
 export class WebHdfsStore implements ObjectStore {
   readonly name: string;
-  readonly #place: WebHdfsPlace;
+  readonly #place: WebHdfsLocation;
   #swept = false;
   /** index of the name node that is believed to be active */
   #active = 0;
 
-  constructor(place: WebHdfsPlace) {
+  constructor(place: WebHdfsLocation) {
     this.#place = place;
     const { nodes, tls, folder } = place;
     this.name = `${tls ? 'swebhdfs' : 'webhdfs'}://${nodes[0]}${folder}`;
   }
 
-  put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  put(key: string, content: ObjectContent, mode: PutMode, signal: AbortSignal): Promise<boolean> {
     return this.#told(async () => {
       await this.#sweep(signal);
       if (mode === 'create' && (await this.#status(key, signal)) !== undefined) return false;
@@ -55,7 +61,10 @@ export class WebHdfsStore implements ObjectStore {
         await this.#write(part, content, signal);
         const written = await this.#status(part, signal);
         if (written?.length !== content.bytes)
-          throw unreachable(this.name, `${key} arrived with ${written?.length ?? 0} bytes`);
+          throw storeUnreachableError(
+            this.name,
+            `${key} arrived with ${written?.length ?? 0} bytes`,
+          );
         await this.#step('PUT', parentOf(key), { op: 'MKDIRS', permission: '700' }, signal);
         if (await this.#rename(part, key, mode, signal)) return true;
         if (mode === 'create') {
@@ -66,7 +75,7 @@ export class WebHdfsStore implements ObjectStore {
         // temporary file is gone: an earlier attempt has then already renamed that file.
         if ((await this.#status(part, signal)) !== undefined) await this.#remove(key, signal);
         if (await this.#rename(part, key, mode, signal)) return true;
-        throw unreachable(this.name, `${key} could not be replaced`);
+        throw storeUnreachableError(this.name, `${key} could not be replaced`);
       } catch (error) {
         await this.#remove(part, AbortSignal.timeout(5_000)).catch(() => undefined);
         throw error;
@@ -74,7 +83,7 @@ export class WebHdfsStore implements ObjectStore {
     });
   }
 
-  get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     return this.#told(async () => {
       const status = await this.#status(key, signal);
       if (status === undefined || status.type !== 'FILE') return undefined;
@@ -137,7 +146,7 @@ export class WebHdfsStore implements ObjectStore {
   }
 
   /** Asks the name node for a data node, and uploads to that. */
-  async #write(path: string, content: Content, signal: AbortSignal): Promise<void> {
+  async #write(path: string, content: ObjectContent, signal: AbortSignal): Promise<void> {
     const query = { op: 'CREATE', overwrite: 'true', permission: '600' };
     const where = await this.#placed(await this.#ask('PUT', path, query, signal));
     const answer = await upload(where, content, signal);
@@ -153,7 +162,11 @@ export class WebHdfsStore implements ObjectStore {
     const location = answer.headers.get('location');
     if (answer.status !== 307 || location === null) {
       await this.#good(answer);
-      throw corrupt(this.name, answer.url, 'the server named no data node: it is not WebHDFS');
+      throw storeCorruptError(
+        this.name,
+        answer.url,
+        'the server named no data node: it is not WebHDFS',
+      );
     }
     await answer.body?.cancel();
     return location;
@@ -194,7 +207,7 @@ export class WebHdfsStore implements ObjectStore {
         if (answer.status !== 403) return answer;
         const text = await answer.text();
         if (!text.includes('StandbyException')) return new Response(text, { status: 403 });
-        throw unreachable(
+        throw storeUnreachableError(
           this.name,
           `the name node ${nodes[at]} is a standby: list each with namenode=HOST:PORT`,
         );
@@ -220,10 +233,10 @@ export class WebHdfsStore implements ObjectStore {
     }
     const reason = `${status} ${said.exception} ${said.message.split('\n')[0]}`;
     if (/QuotaExceeded|OutOfSpace|could only be written to 0/.test(reason))
-      throw storeFull(this.name, reason);
+      throw storeFullError(this.name, reason);
     if (status === 401 || /AccessControl|Security|Authoriz|Authent|InvalidToken/.test(reason))
-      throw denied(this.name, reason);
-    throw unreachable(this.name, reason);
+      throw storeDeniedError(this.name, reason);
+    throw storeUnreachableError(this.name, reason);
   }
 
   /** Deletes old temporary files, once per store. */
@@ -245,7 +258,7 @@ export class WebHdfsStore implements ObjectStore {
     try {
       yield* answer.body!;
     } catch (error) {
-      throw unreachable(this.name, reasonIn(error));
+      throw storeUnreachableError(this.name, rootCauseMessage(error));
     }
   }
 
@@ -253,7 +266,9 @@ export class WebHdfsStore implements ObjectStore {
     try {
       return await work();
     } catch (error) {
-      throw error instanceof NbosError ? error : unreachable(this.name, reasonIn(error));
+      throw error instanceof NbosError
+        ? error
+        : storeUnreachableError(this.name, rootCauseMessage(error));
     }
   }
 }
@@ -264,7 +279,7 @@ export class WebHdfsStore implements ObjectStore {
  */
 async function upload(
   where: string,
-  content: Content,
+  content: ObjectContent,
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
   const request = where.startsWith('https:') ? requestHttps : requestHttp;

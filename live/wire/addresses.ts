@@ -8,17 +8,17 @@ export interface HostPort {
 }
 
 /** Puts an IPv6 address in brackets, as URLs and endpoints need. Other hosts are unchanged. */
-export function bracketed(host: string): string {
+export function bracketIpv6(host: string): string {
   return isIPv6(host) ? `[${host}]` : host;
 }
 
-export function unbracketed(host: string): string {
+export function unbracketIpv6(host: string): string {
   return host.replace(/^\[(.*)\]$/, '$1');
 }
 
 /** Formats an address as a ZeroMQ endpoint. */
 export function endpointOf({ host, port }: HostPort): string {
-  return `tcp://${bracketed(host)}:${port}`;
+  return `tcp://${bracketIpv6(host)}:${port}`;
 }
 
 /** Whether binding to `host` listens on all addresses of the machine. */

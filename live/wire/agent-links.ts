@@ -1,21 +1,21 @@
 import type { Logger } from 'pino';
 import type { KeyPair } from '../keys/keys.ts';
-import type { Gatekeeper } from '../keys/zap.ts';
-import { HOST_ANSWER_MS } from '../limits.ts';
-import type { Head } from './codec.ts';
+import type { KeyAuthorizer } from '../keys/zap-authentication.ts';
+import { HOST_ANSWER_TIMEOUT_MS } from '../limits.ts';
+import type { WireMessageHead } from './codec.ts';
+import type { InProcessTransport } from './in-process-transport.ts';
 import { type DeferredEndpoint, type LinkCounts, LinkServer } from './link-server.ts';
+import { agentMessageValidator } from './message-fields.ts';
 import type {
   AgentHello,
-  AgentNotice,
+  AgentNotification,
   AnswerTo,
-  GatewayNotice,
-  ManyNotices,
+  GatewayNotification,
+  NotificationBatch,
   RequestKind,
   RequestOf,
 } from './messages.ts';
-import type { Nearby } from './nearby.ts';
-import { type Answer, Requests } from './requests.ts';
-import { agentWords } from './vocabularies.ts';
+import { RequestTracker, type WireAnswer } from './requests.ts';
 
 /** Settings and callbacks for the gateway's connections to the hosts' agents. */
 export interface AgentLinksOptions {
@@ -23,11 +23,11 @@ export interface AgentLinksOptions {
   endpoint: string;
   deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
-  allowed: Gatekeeper;
+  allowed: KeyAuthorizer;
   log: Logger;
   /** Default timeout of a request. */
   answerMs?: number;
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   /** Returns why the agent's claimed identity is rejected, or '' to accept it. */
   refusal?: (hello: AgentHello) => string;
   /**
@@ -35,7 +35,7 @@ export interface AgentLinksOptions {
    */
   onHello(host: string, hello: AgentHello): void;
   /** Receives each one-way message (notice) that an agent sends after its hello, in order. */
-  onNotice(host: string, notice: AgentNotice, frames: readonly Buffer[]): void;
+  onNotice(host: string, notice: AgentNotification, frames: readonly Buffer[]): void;
   /**
    * Called for every message from the host, including answers, as a sign that the host is alive.
    */
@@ -47,7 +47,7 @@ export interface AgentLinksOptions {
 /** The gateway's links to all agents, by host. */
 export class AgentLinks {
   readonly #options: AgentLinksOptions;
-  readonly #requests = new Requests();
+  readonly #requests = new RequestTracker();
   /** Connection id by host. */
   readonly #connections = new Map<string, string>();
   /** Host by connection id. */
@@ -67,7 +67,7 @@ export class AgentLinks {
       allowed,
       log,
       nearby,
-      words: agentWords,
+      words: agentMessageValidator,
       deferred: this.#options.deferred,
       onHello: (connection, head) =>
         head.t === 'hello' && this.#hello(connection, head as unknown as AgentHello),
@@ -95,7 +95,7 @@ export class AgentLinks {
     return true;
   }
 
-  #message(connection: string, head: Head, frames: readonly Buffer[]): void {
+  #message(connection: string, head: WireMessageHead, frames: readonly Buffer[]): void {
     const host = this.#hosts.get(connection);
     if (host === undefined) return;
     if (head.t === 'output-mark') {
@@ -111,7 +111,7 @@ export class AgentLinks {
         // Keep going: the remaining notices may be about other kernels.
         log.error({ err: error, host, notice: notice.t }, 'a notice could not be handled');
       }
-    if (head.t === 'answer') this.#requests.settle(host, head as Answer);
+    if (head.t === 'answer') this.#requests.settle(host, head as WireAnswer);
   }
 
   #gone(connection: string): void {
@@ -147,7 +147,7 @@ export class AgentLinks {
   request<Kind extends RequestKind>(
     host: string,
     request: RequestOf<Kind>,
-    timeoutMs = this.#options.answerMs ?? HOST_ANSWER_MS,
+    timeoutMs = this.#options.answerMs ?? HOST_ANSWER_TIMEOUT_MS,
   ): Promise<AnswerTo<Kind>> {
     const asked = { ...request, takesNotices: true } as const;
     const answer = this.#requests.ask(host, asked, (head) => this.#send(host, head), timeoutMs);
@@ -157,7 +157,7 @@ export class AgentLinks {
   /**
    * Sends a one-way message to a host. If the host is not connected, drops it and returns false.
    */
-  notify(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
+  notify(host: string, notice: GatewayNotification, frames: readonly Uint8Array[] = []): boolean {
     return this.#send(host, notice, frames);
   }
 
@@ -184,7 +184,7 @@ export class AgentLinks {
     this.#server?.close();
   }
 
-  #send(host: string, head: Head, frames: readonly Uint8Array[] = []): boolean {
+  #send(host: string, head: WireMessageHead, frames: readonly Uint8Array[] = []): boolean {
     const connection = this.#connections.get(host);
     if (connection === undefined) return false;
     this.#server?.send(connection, head, frames);
@@ -196,12 +196,14 @@ export class AgentLinks {
  * Extracts an agent's one-way messages (notices) from a message, which may be a batch. Skips
  * batched items that are malformed or are not notices.
  */
-function noticesOf(head: Head): AgentNotice[] {
-  if (head.t !== 'many' && head.t !== 'answer') return [head as unknown as AgentNotice];
-  const { notices } = head as unknown as ManyNotices;
+function noticesOf(head: WireMessageHead): AgentNotification[] {
+  if (head.t !== 'many' && head.t !== 'answer') return [head as unknown as AgentNotification];
+  const { notices } = head as unknown as NotificationBatch;
   if (!Array.isArray(notices)) return [];
   return notices.filter(
     (each) =>
-      !['many', 'hello', 'answer', 'output-mark'].includes(agentWords.check(each)?.t ?? 'many'),
+      !['many', 'hello', 'answer', 'output-mark'].includes(
+        agentMessageValidator.check(each)?.t ?? 'many',
+      ),
   );
 }

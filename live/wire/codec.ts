@@ -1,9 +1,9 @@
-import { compact } from '../jupyter/compact.ts';
-import { textOf } from '../jupyter/headers.ts';
+import { compactMessage } from '../jupyter/compact.ts';
+import { decodeUtf8 } from '../jupyter/headers.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
 
 /** A message's JSON part. `t` names its kind, `rq` numbers a request and its answer. */
-export interface Head {
+export interface WireMessageHead {
   t: string;
   rq?: number;
   /**
@@ -17,7 +17,7 @@ export interface Head {
  * Required fields by message kind, each as `name:type`. The types are s(tring), n(umber),
  * b(oolean), a(rray) and o(bject).
  */
-export type Shapes = Readonly<Record<string, string>>;
+export type RequiredFieldsByKind = Readonly<Record<string, string>>;
 
 const TYPES: Readonly<Record<string, (value: unknown) => boolean>> = {
   s: (value) => typeof value === 'string',
@@ -31,10 +31,10 @@ const TYPES: Readonly<Record<string, (value: unknown) => boolean>> = {
  * Validates the JSON part of incoming messages: the message's kind must be one of those given to
  * the constructor, and its required fields must have the right types.
  */
-export class Vocabulary {
+export class MessageValidator {
   readonly #kinds = new Map<string, readonly (readonly [string, (value: unknown) => boolean])[]>();
 
-  constructor(shapes: Shapes) {
+  constructor(shapes: RequiredFieldsByKind) {
     for (const [kind, fields] of Object.entries(shapes))
       this.#kinds.set(
         kind,
@@ -49,11 +49,11 @@ export class Vocabulary {
   }
 
   /** Parses a message's first frame as JSON. Undefined unless it is a valid, accepted message. */
-  read(frame: Uint8Array | undefined): Head | undefined {
+  read(frame: Uint8Array | undefined): WireMessageHead | undefined {
     if (frame === undefined) return undefined;
     let value: unknown;
     try {
-      value = JSON.parse(textOf(frame));
+      value = JSON.parse(decodeUtf8(frame));
     } catch {
       return undefined;
     }
@@ -64,7 +64,7 @@ export class Vocabulary {
    * Returns `value` if it is a message of an accepted kind with all required fields, or else
    * undefined.
    */
-  check(value: unknown): Head | undefined {
+  check(value: unknown): WireMessageHead | undefined {
     if (typeof value !== 'object' || value === null) return undefined;
     const fields = value as Record<string, unknown>;
     const kind = fields['t'];
@@ -73,20 +73,20 @@ export class Vocabulary {
     for (const [name, holds] of shape) if (!holds(fields[name])) return undefined;
     const { rq } = fields;
     if (rq !== undefined && !(Number.isSafeInteger(rq) && (rq as number) >= 0)) return undefined;
-    return value as Head;
+    return value as WireMessageHead;
   }
 }
 
 /** Converts a Jupyter message to the binary frames that follow a link message's JSON part. */
-export function framesOf(message: JupyterMessage): readonly Uint8Array[] {
+export function jupyterMessageToFrames(message: JupyterMessage): readonly Uint8Array[] {
   const { header, parent, metadata, content, buffers } = message;
   return [header, parent, metadata, content, ...buffers];
 }
 
 /** Rebuilds a Jupyter message from its binary frames. Undefined if frames are missing. */
-export function jupyterOf(frames: readonly Uint8Array[]): JupyterMessage | undefined {
+export function framesToJupyterMessage(frames: readonly Uint8Array[]): JupyterMessage | undefined {
   const [header, parent, metadata, content] = frames;
   if (header === undefined || parent === undefined) return undefined;
   if (metadata === undefined || content === undefined) return undefined;
-  return compact({ header, parent, metadata, content, buffers: frames.slice(4) });
+  return compactMessage({ header, parent, metadata, content, buffers: frames.slice(4) });
 }

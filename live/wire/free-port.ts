@@ -11,7 +11,7 @@ const COUNT = 10_000;
 const MAX_TRIES = 100;
 
 /** Finds a loopback TCP port that is free right now. Rejects `port-taken` if there is none. */
-export async function freePort(): Promise<number> {
+export async function findFreePort(): Promise<number> {
   for (let tried = 0; tried < MAX_TRIES; tried++) {
     const port = FIRST + randomInt(COUNT);
     if (await isFree(port)) return port;

@@ -15,7 +15,7 @@ export interface GpuMemoryUse {
 }
 
 /** A process on a GPU that belongs to no kernel, such as a program that was started over ssh. */
-export interface Outsider {
+export interface ForeignGpuProcess {
   readonly pid: number;
   /** the program, without its directory and arguments */
   readonly name: string;
@@ -38,13 +38,13 @@ export type ParkingStatus =
  * The value of `whyNoRoom` while the trial of the libcuda.so.1 stand-in is pending: the host has
  * just started, or its GPUs have had no room for the trial.
  */
-export const STAND_IN_AWAITED = 'its trial has not ended yet';
+export const CUDA_SHIM_PENDING_TEXT = 'its trial has not ended yet';
 
 /** What a heartbeat says about the memory of a host's real GPUs. */
 export interface GpuReport {
   readonly gpus: readonly GpuMemoryUse[];
   /** the largest outside programs of each GPU; absent before 0.7.0 */
-  readonly outsiders?: readonly (readonly Outsider[])[];
+  readonly outsiders?: readonly (readonly ForeignGpuProcess[])[];
   /** the driver does not answer, and `gpus` is its last reading */
   readonly isStale: boolean;
   /** the smallest CUDA context that the host has measured */
@@ -66,7 +66,7 @@ export function gbText(mb: number, mbPerGb = 1024): string {
  * The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver, which share no code. A match
  * only explains an error, and counts towards a turn or a larger GPU if the cell is repeated.
  */
-export const OUT_OF_MEMORY =
+export const OUT_OF_MEMORY_PATTERN =
   /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
 
 /** Errors that more GPU memory would not prevent. An out-of-memory error is judged by the host. */
@@ -78,7 +78,7 @@ const TENSOR_MISTAKE =
 const NAMES_MEMORY = /memory|alloc|\bOOM\b|\bV?RAM\b|KV cache|cublas|cudnn|nccl/i;
 
 /** Whether a full GPU can have caused this error, as when a library checks the free memory. */
-export function mayBeForMemory(name: string, text: string): boolean {
+export function mayBeOutOfMemoryError(name: string, text: string): boolean {
   if (NOT_FOR_MEMORY.test(name)) return false;
   const isMistake = /^(Runtime|Value)Error$/.test(name) && TENSOR_MISTAKE.test(text);
   return !isMistake || NAMES_MEMORY.test(text);

@@ -1,17 +1,17 @@
-import { type HostKeys, SHARED_KEYS } from '../keys/host-keys.ts';
-import type { Gatekeeper } from '../keys/zap.ts';
+import { type HostKeys, SHARED_KEY_PAIR_NAME } from '../keys/host-keys.ts';
+import type { KeyAuthorizer } from '../keys/zap-authentication.ts';
 import type { HostAddress } from './messages.ts';
 
 /**
  * The peers that a host accepts: those in its key file, and those that the gateway announces. The
  * gateway is authenticated by its key, so nobody else can announce hosts.
  */
-export class KnownHosts implements Gatekeeper {
+export class AcceptedPeers implements KeyAuthorizer {
   readonly #names = new Map<string, string>();
   readonly #first: Record<string, string>;
 
   constructor({ hosts, host, pair }: HostKeys) {
-    const own = host === '' ? { [SHARED_KEYS]: pair.publicKey } : {};
+    const own = host === '' ? { [SHARED_KEY_PAIR_NAME]: pair.publicKey } : {};
     this.#first = { ...hosts, ...own };
     this.learn([]);
   }
@@ -19,7 +19,7 @@ export class KnownHosts implements Gatekeeper {
   /** Replaces the announced hosts, and removes the revoked keys. */
   learn(hosts: readonly HostAddress[], revoked: readonly string[] = []): void {
     this.#names.clear();
-    const shared = this.#first[SHARED_KEYS];
+    const shared = this.#first[SHARED_KEY_PAIR_NAME];
     // Skip the key that several hosts share, because it cannot identify a host. Each host that uses
     // it states its own name.
     for (const { host, key } of hosts) if (key !== shared) this.#names.set(key, host);

@@ -11,7 +11,7 @@ export type LeadershipRequest =
    */
   | { t: 'claim-term'; term: number }
   /** Stores a copy of the gateway's state. Answered once this or a newer version is on disk. */
-  | ({ t: 'keep-state' } & KeptState)
+  | ({ t: 'keep-state' } & SealedGatewayState)
   /** Fetches the host's copy of the gateway's state, if it has one. */
   | { t: 'kept-state' };
 
@@ -23,13 +23,13 @@ export interface StateVersion {
 }
 
 /** Gateway state that hosts keep in case the gateway's machine is lost. Hosts cannot decrypt it. */
-export interface KeptState extends StateVersion {
+export interface SealedGatewayState extends StateVersion {
   /** The gateway's state, encrypted and encoded in base64. */
   sealed: string;
 }
 
 /** A host's vote on a gateway's request to be its only leader for a time. */
-export interface FollowAnswer {
+export interface LeaderVoteAnswer {
   /** False if the host has promised to follow another gateway. */
   follows: boolean;
   /** Version of the backup copy of the gateway's state that this host keeps. */
@@ -39,9 +39,9 @@ export interface FollowAnswer {
 }
 
 /** HTTP response header by which a standby gateway says that it has not handled the request. */
-export const STANDBY = 'nbos-standby';
+export const STANDBY_HEADER = 'nbos-standby';
 
-export const NO_STATE: StateVersion = { term: 0, change: 0 };
+export const NO_STATE_VERSION: StateVersion = { term: 0, change: 0 };
 
 export function isNewer(one: StateVersion, other: StateVersion): boolean {
   return one.term === other.term ? one.change > other.change : one.term > other.term;

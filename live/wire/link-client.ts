@@ -2,18 +2,18 @@ import type { Logger } from 'pino';
 import { Dealer } from 'zeromq';
 import type { KeyPair } from '../keys/keys.ts';
 import { needsIpv6 } from './addresses.ts';
-import type { Head, Vocabulary } from './codec.ts';
-import { iterationBegins } from './loop-iterations.ts';
-import type { Nearby, NearLine } from './nearby.ts';
-import { Outbox } from './outbox.ts';
 import {
-  Arriving,
+  CHUNKING_ANNOUNCEMENT,
+  ChunkAssembler,
   type Frames,
-  inPieces,
-  isLarge,
   MAX_MESSAGE_BYTES,
-  TAKES_PIECES,
-} from './pieces.ts';
+  needsChunking,
+  splitMessage,
+} from './chunking.ts';
+import type { MessageValidator, WireMessageHead } from './codec.ts';
+import type { InProcessChannel, InProcessTransport } from './in-process-transport.ts';
+import { startIterationTimer } from './loop-iterations.ts';
+import { Outbox } from './outbox.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
 /** Settings and callbacks for an encrypted connection to the gateway or to another agent. */
@@ -22,17 +22,17 @@ export interface LinkClientOptions {
   /** the server's CURVE public key, in ZeroMQ's Z85 text encoding */
   serverKey: string;
   keys: KeyPair;
-  words: Vocabulary;
+  words: MessageValidator;
   log: Logger;
   /** Servers in this process, which are reached without a socket. */
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   /** First message of each connection. */
   hello(): object;
   /** Called once the link is connected and `hello` has been sent. */
   onUp(): void;
   /** The connection has ended, and messages in flight may be lost. The client reconnects. */
   onDown(): void;
-  onMessage(head: Head, frames: Buffer[]): void;
+  onMessage(head: WireMessageHead, frames: Buffer[]): void;
   /** A piece of a large message has arrived, which shows that the server is alive. */
   onPiece?(): void;
   /** The server has refused the link. The client keeps retrying. */
@@ -60,10 +60,10 @@ export class LinkClient {
   readonly #options: LinkClientOptions;
   #endpoint: string;
   #socket: Dealer | undefined;
-  #line: NearLine | undefined;
+  #line: InProcessChannel | undefined;
   #outbox: Outbox | undefined;
   #takesPieces = false;
-  #arriving: Arriving | undefined;
+  #arriving: ChunkAssembler | undefined;
   #up = false;
   /** Whether the endpoint's name had only IPv6 addresses at the last lookup. */
   #isNameIpv6 = false;
@@ -89,7 +89,7 @@ export class LinkClient {
 
   #send(message: Frames): void {
     const way = this.#line ?? this.#outbox;
-    for (const each of this.#takesPieces ? inPieces(message) : [message]) way?.send(each);
+    for (const each of this.#takesPieces ? splitMessage(message) : [message]) way?.send(each);
   }
 
   /** Closes the connection and connects to `endpoint`, expecting the same server key. */
@@ -130,8 +130,8 @@ export class LinkClient {
     socket.events.on('handshake', () => {
       if (!current() || this.#up) return;
       const hello = this.#hello();
-      this.#send([TAKES_PIECES]);
-      if (isLarge(hello)) this.#retry = setTimeout(() => this.#greet(), OLDER_SERVER_MS);
+      this.#send([CHUNKING_ANNOUNCEMENT]);
+      if (needsChunking(hello)) this.#retry = setTimeout(() => this.#greet(), OLDER_SERVER_MS);
       else this.#greet(hello);
     });
     socket.events.on('disconnect', () => {
@@ -165,7 +165,7 @@ export class LinkClient {
   /** Connects in-process, or schedules a retry if refused. False if the server is elsewhere. */
   #connectNearby(): boolean {
     const { nearby, serverKey, keys } = this.#options;
-    let line: NearLine | 'refused' | undefined;
+    let line: InProcessChannel | 'refused' | undefined;
     const current = (): boolean => line !== undefined && this.#line === line;
     line = nearby?.connect(serverKey, keys.publicKey, {
       take: (frames) => {
@@ -223,7 +223,7 @@ export class LinkClient {
   }
 
   #take(frames: Buffer[]): void {
-    iterationBegins();
+    startIterationTimer();
     const head = this.#options.words.read(frames[0]);
     if (head?.t === 'takes-pieces') {
       this.#takesPieces = true;
@@ -249,8 +249,8 @@ export class LinkClient {
     }
   }
 
-  #takePiece(head: Head, piece: Buffer | undefined): void {
-    if (head.t === 'pieces') this.#arriving = Arriving.announced(head);
+  #takePiece(head: WireMessageHead, piece: Buffer | undefined): void {
+    if (head.t === 'pieces') this.#arriving = ChunkAssembler.announced(head);
     this.#options.onPiece?.();
     const whole = this.#arriving?.add(piece);
     if (whole === undefined) return;

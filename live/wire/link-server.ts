@@ -1,16 +1,29 @@
 import type { Logger } from 'pino';
 import { Router } from 'zeromq';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { Periodic } from '../async/periodic.ts';
+import { PeriodicTimer } from '../async/periodic.ts';
 import type { KeyPair } from '../keys/keys.ts';
-import { type Domain, type Gatekeeper, guard } from '../keys/zap.ts';
+import {
+  type KeyAuthorizer,
+  registerZapDomain,
+  type ZapDomain,
+} from '../keys/zap-authentication.ts';
 import { needsIpv6 } from './addresses.ts';
-import type { Head, Vocabulary } from './codec.ts';
-import { iterationBegins } from './loop-iterations.ts';
+import {
+  CHUNKING_ANNOUNCEMENT,
+  ChunkAssembler,
+  MAX_MESSAGE_BYTES,
+  splitMessage,
+} from './chunking.ts';
+import type { MessageValidator, WireMessageHead } from './codec.ts';
+import type {
+  InProcessChannel,
+  InProcessReceiver,
+  InProcessTransport,
+} from './in-process-transport.ts';
+import { startIterationTimer } from './loop-iterations.ts';
 import { WIRE_FORMAT } from './messages.ts';
-import type { Nearby, NearEnd, NearLine } from './nearby.ts';
 import { Outbox } from './outbox.ts';
-import { Arriving, inPieces, MAX_MESSAGE_BYTES, TAKES_PIECES } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
 /** A further endpoint of a server, which stays closed until `isDue` first returns true. */
@@ -26,18 +39,18 @@ export interface LinkServerOptions {
   deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
   /** Decides which keys may connect; see AllowList. */
-  allowed: Gatekeeper;
+  allowed: KeyAuthorizer;
   /** Accepted message kinds. Other messages are dropped and counted. */
-  words: Vocabulary;
+  words: MessageValidator;
   log: Logger;
   /** Registry through which clients in this process find this server. */
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   /**
    * Receives a connection's first message, after the format version has been checked. Return false
    * to refuse the link. A client that reconnects gets a new `connection` id.
    */
-  onHello(connection: string, hello: Head): boolean;
-  onMessage(connection: string, head: Head, frames: Buffer[]): void;
+  onHello(connection: string, hello: WireMessageHead): boolean;
+  onMessage(connection: string, head: WireMessageHead, frames: Buffer[]): void;
   /** A piece of a large message has arrived, which shows that the client is alive. */
   onPiece?(connection: string): void;
   /** Called when a connection has ended. On a socket, this is noticed only when a send fails. */
@@ -67,16 +80,16 @@ const ABANDONED_MS = 60_000;
 export class LinkServer {
   /** The endpoint that was bound at the start, with its actual port. */
   readonly endpoint: string;
-  readonly #deferredPoll: Periodic | undefined;
+  readonly #deferredPoll: PeriodicTimer | undefined;
   readonly #socket: Router;
   readonly #options: LinkServerOptions;
-  readonly #domain: Domain;
+  readonly #domain: ZapDomain;
   readonly #outbox: Outbox;
   readonly #greeted = new Set<string>();
   readonly #takePieces = new Set<string>();
-  readonly #arriving = new Map<string, Arriving>();
+  readonly #arriving = new Map<string, ChunkAssembler>();
   /** Connections from clients in this same process, which bypass the socket, by connection id. */
-  readonly #near = new Map<string, NearLine>();
+  readonly #near = new Map<string, InProcessChannel>();
   readonly #unlist: () => void;
   #refusedNear = 0;
   #refusedHellos = 0;
@@ -84,7 +97,7 @@ export class LinkServer {
   #closed = false;
   #hasDeferredFailed = false;
 
-  private constructor(options: LinkServerOptions, socket: Router, domain: Domain) {
+  private constructor(options: LinkServerOptions, socket: Router, domain: ZapDomain) {
     this.#options = options;
     this.#socket = socket;
     this.#domain = domain;
@@ -94,7 +107,7 @@ export class LinkServer {
     const { nearby, keys, deferred } = options;
     this.endpoint = socket.lastEndpoint ?? options.endpoint;
     this.#deferredPoll =
-      deferred && new Periodic(DEFERRED_POLL_MS, () => this.#bindIfDue(deferred));
+      deferred && new PeriodicTimer(DEFERRED_POLL_MS, () => this.#bindIfDue(deferred));
     if (deferred) this.#bindIfDue(deferred);
     this.#unlist =
       nearby?.add(keys.publicKey, {
@@ -107,7 +120,7 @@ export class LinkServer {
   static async listen(options: LinkServerOptions): Promise<LinkServer> {
     const ipv6 =
       (await needsIpv6(options.endpoint)) || (await needsIpv6(options.deferred?.endpoint ?? ''));
-    const domain = await guard(options.allowed, options.log);
+    const domain = await registerZapDomain(options.allowed, options.log);
     const socket = new Router({
       ipv6,
       linger: 0,
@@ -176,7 +189,7 @@ export class LinkServer {
     const message = [JSON.stringify(head), ...frames];
     if (line !== undefined) line.send(message);
     else
-      for (const each of this.#takePieces.has(connection) ? inPieces(message) : [message])
+      for (const each of this.#takePieces.has(connection) ? splitMessage(message) : [message])
         this.#outbox.send([Buffer.from(connection, 'latin1'), ...each]);
   }
 
@@ -213,7 +226,7 @@ export class LinkServer {
     return name;
   }
 
-  #accept(connection: string, line: NearLine): NearEnd {
+  #accept(connection: string, line: InProcessChannel): InProcessReceiver {
     this.#near.set(connection, line);
     return {
       take: (frames) => {
@@ -227,7 +240,7 @@ export class LinkServer {
 
   #take(connection: string, frames: readonly Buffer[]): void {
     if (this.#closed) return;
-    iterationBegins();
+    startIterationTimer();
     const head = this.#options.words.read(frames[0]);
     if (head === undefined) {
       this.#dropped++;
@@ -249,15 +262,15 @@ export class LinkServer {
 
   #agreeOnPieces(connection: string): void {
     this.#takePieces.add(connection);
-    this.#outbox.send([Buffer.from(connection, 'latin1'), TAKES_PIECES]);
+    this.#outbox.send([Buffer.from(connection, 'latin1'), CHUNKING_ANNOUNCEMENT]);
   }
 
-  #takePiece(connection: string, head: Head, piece: Buffer | undefined): void {
+  #takePiece(connection: string, head: WireMessageHead, piece: Buffer | undefined): void {
     if (head.t === 'pieces') {
       for (const [other, { heardAt }] of this.#arriving)
         if (other === connection || performance.now() - heardAt > ABANDONED_MS)
           this.#arriving.delete(other);
-      const arriving = Arriving.announced(head);
+      const arriving = ChunkAssembler.announced(head);
       if (arriving === undefined) this.#dropped++;
       else this.#arriving.set(connection, arriving);
     }
@@ -268,7 +281,7 @@ export class LinkServer {
     this.#take(connection, whole);
   }
 
-  #greet(connection: string, hello: Head & { v: number }): void {
+  #greet(connection: string, hello: WireMessageHead & { v: number }): void {
     if (hello.v > WIRE_FORMAT || hello.v < 1) {
       const message = `wire format ${hello.v} is not supported; the newest is ${WIRE_FORMAT}`;
       this.#options.log.warn({ v: hello.v }, message);
@@ -288,6 +301,6 @@ export class LinkServer {
   }
 }
 
-function isHello(head: Head): head is Head & { v: number } {
+function isHello(head: WireMessageHead): head is WireMessageHead & { v: number } {
   return head.t === 'hello' || head.t === 'peer-hello';
 }

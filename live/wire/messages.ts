@@ -1,18 +1,24 @@
-import type { Message } from '../../core/raft/index.ts';
+import type { RaftMessage } from '../../core/raft/index.ts';
 import type { MemoryClaim } from '../../core/state/gpu.ts';
-import type { GpuWork, KeptGpus } from '../../core/state/kept.ts';
-import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
+import type { GpuHandoverWork, IdleGpuState } from '../../core/state/idle-gpu-state.ts';
+import type { GrantRequest, HostEnvironment, KernelGrant } from '../grants/grant.ts';
 import type { HostSetup } from '../grants/host-setup.ts';
-import type { Delta, KernelMeta, LogEntry, Unit, Unreplicated } from '../log/entries.ts';
-import type { Condition } from '../log/history-format.ts';
-import type { PinFields } from '../log/pins.ts';
+import type {
+  Delta,
+  KernelMeta,
+  LogEntry,
+  StateUnit,
+  UnreplicatedVariable,
+} from '../log/entries.ts';
+import type { StateMetadata } from '../log/history-format.ts';
+import type { PinFields } from '../log/process-pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
+import type { BetweenCellGpuReason } from './between-cell-gpu.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
-import type { PortAnswer, PortStep } from './forward.ts';
 import type { GpuReport } from './gpu-memory.ts';
-import type { GpuWish } from './gpu-return.ts';
-import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
-import type { ProcessFacts } from './process-facts.ts';
+import type { LeadershipRequest, LeaderVoteAnswer, SealedGatewayState } from './leadership.ts';
+import type { PortForwardAnswer, PortForwardOperation } from './port-forward.ts';
+import type { HelperProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
 import type { UserLimits, UserLoad } from './user-load.ts';
 
@@ -86,7 +92,7 @@ export type GatewayRequest =
       hosts: readonly string[];
     } & ForkSource)
   /** Gives a replica another notebook's variables, for the `%restore` in the cell that it runs next. */
-  | { t: 'lend-variables'; kernel: string; member: number; cell: number; state: LentState }
+  | { t: 'lend-variables'; kernel: string; member: number; cell: number; state: BorrowedVariables }
   /**
    * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
    * the whole kernel has ended, not just this replica. The only log of a kernel that goes on
@@ -117,7 +123,7 @@ export type GatewayRequest =
    * Restores a kernel from the object store after its Raft logs are gone, as a Raft group of one
    * member. Answered once the member exists; `replica-ready` or `replica-failed` follows.
    */
-  | ({ t: 'restore-replica'; pooled: string } & Beginning)
+  | ({ t: 'restore-replica'; pooled: string } & LogRestoreParameters)
   /** Looks a kernel up in the store. */
   | { t: 'stored-kernel'; kernel: string }
   /** Asks whether the host's workspace contains `mark`, a test file of `nbos doctor`. */
@@ -148,7 +154,7 @@ export type GatewayRequest =
   /** Resends the kernel's outputs from number `from` on, and then an open `input()` prompt. */
   | { t: 'resend-outputs'; kernel: string; from: number }
   /** One operation on a connection that is forwarded to a kernel's port. */
-  | { t: 'forward-port'; kernel: string; request: PortStep }
+  | { t: 'forward-port'; kernel: string; request: PortForwardOperation }
   | { t: 'report' }
   /** Asks for the names of the host's prewarmed processes that are not assigned to a kernel. */
   | { t: 'list-pooled' }
@@ -156,8 +162,8 @@ export type GatewayRequest =
 
 /** The answer to each request that has one. Other requests only succeed or fail. */
 interface Answers {
-  follow: FollowAnswer;
-  'kept-state': KeptState | undefined;
+  follow: LeaderVoteAnswer;
+  'kept-state': SealedGatewayState | undefined;
   /** undefined from agents of version 0.1 */
   'save-replica': SaveAnswer | undefined;
   /** undefined from agents of version 0.2 */
@@ -169,13 +175,13 @@ interface Answers {
   'restore-replica': RestoreAnswer;
   /** undefined if the store lacks the kernel */
   'stored-kernel': StoredKernel | undefined;
-  'see-workspace': WorkspaceSight;
+  'see-workspace': WorkspaceProbeAnswer;
   'describe-setup': HostSetup;
   'read-log': LogLines;
   'suspend-cell': SuspendAnswer;
   'resume-cell': ResumeAnswer;
   'vacate-gpu': boolean;
-  'forward-port': PortAnswer;
+  'forward-port': PortForwardAnswer;
   report: readonly KernelReport[];
   'list-pooled': readonly string[];
 }
@@ -192,15 +198,15 @@ export interface ForkedState extends Pick<ForkAnswer, 'when' | 'lastCell' | 'not
   delta: Delta;
   count: number;
   /** What the state lacks, and why. Agents up to 0.8.0 omit it. */
-  condition?: Condition;
+  condition?: StateMetadata;
   /** The execution count of the cell that the original is running. */
   runningCell?: number | undefined;
 }
 
 /** Another notebook's variables. Their blobs are on the hosts of the kernel that borrows them. */
-export interface LentState extends Pick<ForkedState, 'when' | 'runningCell'> {
-  units: readonly Unit[];
-  condition: Condition;
+export interface BorrowedVariables extends Pick<ForkedState, 'when' | 'runningCell'> {
+  units: readonly StateUnit[];
+  condition: StateMetadata;
 }
 
 /**
@@ -220,11 +226,11 @@ export interface ResumeAnswer {
   isResumed: boolean;
   /** Neighbours keep the memory that the cell needs on its shared GPU, so it stays suspended. */
   lacksRoom?: true;
-  cards?: GpuWork | undefined;
+  cards?: GpuHandoverWork | undefined;
 }
 
 /** Parameters for recreating a kernel's log from the store. */
-export interface Beginning {
+export interface LogRestoreParameters {
   meta: KernelMeta;
   member: number;
   /** Highest index that the kernel's lost Raft log is known to have reached. */
@@ -242,7 +248,7 @@ export interface Beginning {
 }
 
 /** Where the state of a restored kernel came from. */
-export interface Begun {
+export interface RestoreOrigin {
   /**
    * Index in the kernel's previous Raft log at which the restored state was saved, or -1 if the
    * kernel starts with empty state.
@@ -254,7 +260,7 @@ export interface Begun {
   isFallback?: true;
 }
 
-export interface RestoreAnswer extends Begun {
+export interface RestoreAnswer extends RestoreOrigin {
   report: KernelReport;
 }
 
@@ -287,13 +293,13 @@ export type StoredKernel = Pick<
   };
 
 /** Names of the marker files that test whether hosts share a workspace. Others are refused. */
-export const WORKSPACE_MARK = /^\.nbos-doctor-[0-9a-f]{12}$/;
+export const WORKSPACE_MARKER_PATTERN = /^\.nbos-doctor-[0-9a-f]{12}$/;
 
 /**
  * Whether a host sees the test file that `nbos doctor` created in the workspace. `unknown`: the
  * host has no workspace directory.
  */
-export interface WorkspaceSight {
+export interface WorkspaceProbeAnswer {
   sees: 'yes' | 'no' | 'unknown';
 }
 
@@ -312,7 +318,7 @@ export type AgentFault =
 export type HostOptions = Readonly<Record<string, number>>;
 
 /** A one-way message from the gateway to a host's agent. */
-export type GatewayNotice =
+export type GatewayNotification =
   /**
    * Lists all hosts and the `revoked` public keys. Sent first when an agent connects, and again on
    * every change. `grants` means that the agent can ask this gateway for a kernel process's rights
@@ -329,7 +335,7 @@ export type GatewayNotice =
    * The answer to `want-grant`: either the rights and secrets for a new kernel process (`grant`),
    * or the reason why the process may not start (`refusal`).
    */
-  | { t: 'grant'; id: number; grant?: Grant; refusal?: string }
+  | { t: 'grant'; id: number; grant?: KernelGrant; refusal?: string }
   /**
    * Lists the kernel environments for which the host should pull images and start processes in
    * advance. Sent when the agent connects, and on every change.
@@ -367,19 +373,19 @@ export interface HostAddress {
 /**
  * A batch of an agent's notices from one event loop iteration, in order. None has binary frames.
  */
-export interface ManyNotices {
+export interface NotificationBatch {
   t: 'many';
-  notices: readonly AgentNotice[];
+  notices: readonly AgentNotification[];
 }
 
 /**
  * Flow control for cell output: the agent sends the number of output bytes that it has sent so far,
  * and the gateway acknowledges them by echoing this message.
  */
-export type OutputMark = { t: 'output-mark'; bytes: number };
+export type OutputFlowMark = { t: 'output-mark'; bytes: number };
 
 /** The memory that a host's kernels draw on: the machine's, or a cgroup's if that has less left. */
-export interface HostMemory {
+export interface HostMemoryReport {
   /** The users who have processes. Absent unless the host gives each user a cgroup. */
   users?: readonly UserLoad[];
   /** Identifies the machine or cgroup. Hosts that share its memory report the same value. */
@@ -426,15 +432,15 @@ export interface HostVitals {
 }
 
 /** A one-way message from a host's agent to the gateway. */
-export type AgentNotice =
+export type AgentNotification =
   | AgentHello
   | {
       t: 'agent-beat';
       at: number;
-      positions: readonly KernelPosition[];
+      positions: readonly ReplicaHeartbeat[];
       vitals?: HostVitals;
       /** Sent about once a second, on Linux, from version 0.5.0 on. */
-      memory?: HostMemory;
+      memory?: HostMemoryReport;
       /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
       /** Sent by hosts with real GPUs, from version 0.5.0 on. */
@@ -507,19 +513,19 @@ export type AgentNotice =
  * The result of comparing a kernel's variables with a copy loaded in another process. `skipped`: no
  * comparison failed, but some values could not be compared.
  */
-export type Verification = 'pending' | 'passed' | 'skipped' | 'failed';
+export type VerificationStatus = 'pending' | 'passed' | 'skipped' | 'failed';
 
 /**
  * How much of a kernel's state is saved. Only the replica that runs the cells knows `unloaded`,
  * `verification` and the facts about its process.
  */
-export interface StateReport extends PinFields, HistoryReport, ProcessFacts {
-  unreplicated: readonly Unreplicated[];
+export interface StateReport extends PinFields, HistoryReport, HelperProcessFacts {
+  unreplicated: readonly UnreplicatedVariable[];
   stateBytes: number;
   /** a saved variable that the process could not load, with the error */
   unloaded?: string | undefined;
   /** Result of checking the saved variables. Absent if checks are off, and in version 0.2. */
-  verification?: Verification | undefined;
+  verification?: VerificationStatus | undefined;
   /** A verification is due, and waits until a second process fits into memory. */
   verificationLacksMemory?: true | undefined;
 }
@@ -580,10 +586,10 @@ export interface AgentHello {
   pooled: readonly string[];
 }
 
-export type ProcessState = 'starting' | 'ready' | 'behind' | 'dead' | 'resting';
+export type ReplicaProcessState = 'starting' | 'ready' | 'behind' | 'dead' | 'resting';
 
 /** A replica's status, as sent in heartbeats. */
-export interface KernelPosition {
+export interface ReplicaHeartbeat {
   kernel: string;
   member: number;
   role: 'leader' | 'follower' | 'learner' | 'candidate';
@@ -592,7 +598,7 @@ export interface KernelPosition {
    * State of the replica's kernel process. `ready`: usable and up to date. `behind`: loading newer
    * variables. `resting`: no process runs until the gateway asks for one.
    */
-  process: ProcessState;
+  process: ReplicaProcessState;
   pid: number;
   /** The memory that ending the process would free. Absent if the agent cannot measure it. */
   memoryMb?: number;
@@ -622,7 +628,7 @@ export interface KernelPosition {
    */
   gpuMemory?: { usedMb: number; totalMb: number };
   /** The GPUs on which the process keeps state. Absent until CUDA has started in it. */
-  kept?: KeptGpus;
+  kept?: IdleGpuState;
   /** The running cell was started with a claim on a shared GPU. */
   hasClaim?: boolean;
   /** The number of the running cell, if it has run out of memory beside other kernels. */
@@ -634,7 +640,7 @@ export interface KernelPosition {
   awaitedMb?: number;
   /** An allocation of the running cell waits while other processes give way. */
   awaitsRoom?: boolean;
-  wantsGpu?: GpuWish;
+  wantsGpu?: BetweenCellGpuReason;
   /** A widget's message has arrived since the last cell, so an interrupt may have work to stop. */
   mayRunCallback?: boolean;
   /** The running cell is suspended and holds no GPUs. */
@@ -656,7 +662,7 @@ export interface SaveAnswer {
 }
 
 /** All that an agent knows of a kernel. A restarted gateway rebuilds its state from these. */
-export interface KernelReport extends KernelPosition, StateReport {
+export interface KernelReport extends ReplicaHeartbeat, StateReport {
   meta: KernelMeta;
   members: readonly MemberAddress[];
   leader: number;
@@ -684,7 +690,7 @@ export interface KernelReport extends KernelPosition, StateReport {
  * Asks a standby replica for fingerprints of the units (groups of saved values) in `ids`, as of log
  * index `index` or later, so that the saved copies can be verified.
  */
-export interface DescribeRequest {
+export interface FingerprintRequest {
   kernel: string;
   index: number;
   ids: readonly string[];
@@ -710,7 +716,7 @@ export type PeerMessage =
       describes?: boolean;
     }
   /** A batch of messages for several Raft groups. Payloads follow as frames. */
-  | { t: 'raft'; groups: readonly { kernel: string; messages: readonly Message[] }[] }
+  | { t: 'raft'; groups: readonly { kernel: string; messages: readonly RaftMessage[] }[] }
   | { t: 'forward'; id: number; kernel: string; entries: readonly LogEntry[] }
   /**
    * Forwards log entries to the Raft leader, one per frame, so that it can parse them one by one.
@@ -729,7 +735,7 @@ export type PeerMessage =
    * Requests fingerprints of a kernel's saved values, to verify them against the originals. Sent
    * only to agents that announce support with `describes` in their heartbeats.
    */
-  | ({ t: 'describe'; id: number } & DescribeRequest)
+  | ({ t: 'describe'; id: number } & FingerprintRequest)
   /**
    * The answer to `describe`: one frame with the fingerprints, or no frame if no process on the
    * answering host can load the saved values.

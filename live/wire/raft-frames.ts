@@ -1,4 +1,9 @@
-import { type Entry, isMessage, type Message, type Snapshot } from '../../core/raft/index.ts';
+import {
+  isMessage,
+  type RaftEntry,
+  type RaftMessage,
+  type RaftSnapshot,
+} from '../../core/raft/index.ts';
 
 /** Encoded Raft messages of several groups: a JSON part, and the payloads as frames. */
 export interface RaftFrames {
@@ -20,8 +25,8 @@ export function encodedPayload(data: string | Uint8Array): Uint8Array {
 }
 
 /** Encodes several kernels' Raft messages for sending, moving payloads into binary frames. */
-export function packGroups(
-  groups: readonly { kernel: string; messages: readonly Message[] }[],
+export function encodeRaftGroups(
+  groups: readonly { kernel: string; messages: readonly RaftMessage[] }[],
 ): RaftFrames {
   const frames: Uint8Array[] = [];
   const packed = groups.map(({ kernel, messages }) => ({
@@ -31,12 +36,12 @@ export function packGroups(
   return { groups: packed, frames };
 }
 
-/** Decodes the Raft messages that `packGroups` encoded, by kernel. Drops invalid messages. */
-export function unpackGroups(
+/** Decodes the Raft messages that `encodeRaftGroups` encoded, by kernel. Drops invalid messages. */
+export function decodeRaftGroups(
   groups: readonly unknown[],
   frames: readonly Uint8Array[],
-): { kernel: string; messages: Message[] }[] {
-  const found: { kernel: string; messages: Message[] }[] = [];
+): { kernel: string; messages: RaftMessage[] }[] {
+  const found: { kernel: string; messages: RaftMessage[] }[] = [];
   for (const group of groups) {
     if (typeof group !== 'object' || group === null) continue;
     const { kernel, messages } = group as Record<string, unknown>;
@@ -49,7 +54,7 @@ export function unpackGroups(
   return found;
 }
 
-function packMessage(message: Message, frames: Uint8Array[]): unknown {
+function packMessage(message: RaftMessage, frames: Uint8Array[]): unknown {
   if (message.type === 'append' && message.entries.length > 0)
     return { ...message, entries: message.entries.map((entry) => packData(entry, frames)) };
   if (message.type === 'snapshot')
@@ -57,7 +62,7 @@ function packMessage(message: Message, frames: Uint8Array[]): unknown {
   return message;
 }
 
-function packData(carrier: Entry | Snapshot, frames: Uint8Array[]): object {
+function packData(carrier: RaftEntry | RaftSnapshot, frames: Uint8Array[]): object {
   const { data } = carrier;
   if (data.length === 0 && typeof data === 'string') return carrier;
   const at = frames.push(encodedPayload(data)) - 1;

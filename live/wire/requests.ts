@@ -1,9 +1,9 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
-import { OpenQuestions } from '../async/open-questions.ts';
-import type { Head } from './codec.ts';
+import { PendingRequests } from '../async/pending-requests.ts';
+import type { WireMessageHead } from './codec.ts';
 
 /** The answer to request `rq`. The type of `value` depends on the kind of request. */
-export interface Answer extends Head {
+export interface WireAnswer extends WireMessageHead {
   t: 'answer';
   rq: number;
   ok: boolean;
@@ -14,8 +14,8 @@ export interface Answer extends Head {
 }
 
 /** Tracks pending requests on any number of links. Each fails on timeout or with its link. */
-export class Requests {
-  readonly #waiting = new OpenQuestions<string, unknown>();
+export class RequestTracker {
+  readonly #waiting = new PendingRequests<string, unknown>();
   #next = 0;
 
   /**
@@ -24,8 +24,8 @@ export class Requests {
    */
   ask(
     link: string,
-    head: Head,
-    send: (head: Head) => boolean,
+    head: WireMessageHead,
+    send: (head: WireMessageHead) => boolean,
     timeoutMs: number,
   ): Promise<unknown> {
     const rq = ++this.#next;
@@ -41,7 +41,7 @@ export class Requests {
   }
 
   /** Settles a request. Ignores answers that are late, duplicated or from the wrong link. */
-  settle(link: string, answer: Answer): void {
+  settle(link: string, answer: WireAnswer): void {
     const waiting = this.#waiting.take(link, answer.rq);
     if (answer.ok) waiting?.resolve(answer.value);
     else waiting?.reject(errorIn(answer));
@@ -53,11 +53,11 @@ export class Requests {
   }
 }
 
-export function answerOk(rq: number, value?: unknown): Answer {
+export function answerOk(rq: number, value?: unknown): WireAnswer {
   return value === undefined ? { t: 'answer', rq, ok: true } : { t: 'answer', rq, ok: true, value };
 }
 
-export function answerError(rq: number, error: unknown): Answer {
+export function answerError(rq: number, error: unknown): WireAnswer {
   if (error instanceof NbosError) {
     const { code, message, hint } = error;
     return { t: 'answer', rq, ok: false, code, message, hint };
@@ -66,7 +66,7 @@ export function answerError(rq: number, error: unknown): Answer {
   return { t: 'answer', rq, ok: false, code: 'agent-failed', message };
 }
 
-function errorIn({ code, message, hint }: Answer): NbosError {
+function errorIn({ code, message, hint }: WireAnswer): NbosError {
   const known = code !== undefined && Object.hasOwn(ERROR_CODES, code);
   return new NbosError(known ? (code as ErrorCode) : 'agent-failed', message ?? '', hint ?? '');
 }

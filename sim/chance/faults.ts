@@ -1,6 +1,12 @@
 import type { Config, ScheduledFault } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { exponential, pick, STREAMS, type Stream, uniform } from './draws.ts';
+import {
+  exponential,
+  pickIndex,
+  RANDOM_STREAMS,
+  type RandomStream,
+  uniform,
+} from './random-draws.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -61,7 +67,7 @@ export class FaultPlan {
 
   /** Moment at which a host that came up at `upMs` is lost; Infinity when it never is. */
   nextHostLossMs(host: number, upMs: number, perDay = this.#rates.hostLossPerDay): number {
-    return this.#next(STREAMS.hostLoss, perDay, host, 0, upMs);
+    return this.#next(RANDOM_STREAMS.hostLoss, perDay, host, 0, upMs);
   }
 
   /**
@@ -69,12 +75,18 @@ export class FaultPlan {
    * @param afterMs time of the previous such fault, or at which the host came up
    */
   nextDeviceExclusionMs(host: number, k: number, afterMs: number): number {
-    return this.#next(STREAMS.deviceExclusion, this.#rates.deviceExcludedPerDay, host, k, afterMs);
+    return this.#next(
+      RANDOM_STREAMS.deviceExclusion,
+      this.#rates.deviceExcludedPerDay,
+      host,
+      k,
+      afterMs,
+    );
   }
 
   /** Picks the GPU that the host's k-th random GPU fault hits, as an id below `devices`. */
   excludedDevice(host: number, k: number, devices: number): number {
-    return pick(uniform(this.#seed, STREAMS.excludedDevice, host, k, 0), devices);
+    return pickIndex(uniform(this.#seed, RANDOM_STREAMS.excludedDevice, host, k, 0), devices);
   }
 
   /**
@@ -83,16 +95,16 @@ export class FaultPlan {
    */
   nextContainerCrashMs(session: number, k: number, afterMs: number): number {
     const perDay = this.#rates.containerCrashPerDay;
-    return this.#next(STREAMS.containerCrash, perDay, session, k, afterMs);
+    return this.#next(RANDOM_STREAMS.containerCrash, perDay, session, k, afterMs);
   }
 
   /** Which of a session's replicas its k-th crash hits. */
   crashedReplica(session: number, k: number, replicas: number): number {
-    return pick(uniform(this.#seed, STREAMS.crashedReplica, session, k, 0), replicas);
+    return pickIndex(uniform(this.#seed, RANDOM_STREAMS.crashedReplica, session, k, 0), replicas);
   }
 
   /** Time of the next fault: at least 1 ms after `afterMs`, so that time always advances. */
-  #next(stream: Stream, perDay: number, ordinal: number, k: number, afterMs: number): number {
+  #next(stream: RandomStream, perDay: number, ordinal: number, k: number, afterMs: number): number {
     if (perDay === 0) return Infinity;
     const gapMs = exponential(uniform(this.#seed, stream, ordinal, k, 0), DAY_MS / perDay);
     return afterMs + Math.max(1, Math.round(gapMs));
@@ -101,7 +113,13 @@ export class FaultPlan {
   /** Whether a host asked for at `atMs` never comes up. */
   scaleOutFails(host: number, atMs: number): boolean {
     if (this.#scaleOutFailures.levelAt(atMs, 0) > 0) return true;
-    return this.#strikes(STREAMS.scaleOutFailure, this.#rates.scaleOutFailureShare, host, 0, 0);
+    return this.#strikes(
+      RANDOM_STREAMS.scaleOutFailure,
+      this.#rates.scaleOutFailureShare,
+      host,
+      0,
+      0,
+    );
   }
 
   /**
@@ -109,15 +127,15 @@ export class FaultPlan {
    */
   containerStartFails(session: number, item: number, attempt: number): boolean {
     const share = this.#rates.containerFailureShare;
-    return this.#strikes(STREAMS.containerFailure, share, session, item, attempt);
+    return this.#strikes(RANDOM_STREAMS.containerFailure, share, session, item, attempt);
   }
 
   /** Whether an injected fault makes the chosen replica decline to run this cell. */
   yields(session: number, cell: number, attempt: number): boolean {
-    return this.#strikes(STREAMS.yield, this.#rates.yieldShare, session, cell, attempt);
+    return this.#strikes(RANDOM_STREAMS.yield, this.#rates.yieldShare, session, cell, attempt);
   }
 
-  #strikes(stream: Stream, share: number, a: number, b: number, c: number): boolean {
+  #strikes(stream: RandomStream, share: number, a: number, b: number, c: number): boolean {
     return share > 0 && uniform(this.#seed, stream, a, b, c) < share;
   }
 

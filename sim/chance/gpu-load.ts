@@ -1,4 +1,4 @@
-import { QuantileTable } from './draws.ts';
+import { QuantileTable } from './random-draws.ts';
 
 /** How busy a cell keeps its GPU, and how much cells on one GPU slow each other. */
 
@@ -14,11 +14,11 @@ const LOADS = new QuantileTable(
 );
 
 /** Converts a uniform random number to the share of a GPU's time that a training uses. */
-export function drawLoad(uniform: number): number {
+export function drawGpuLoad(uniform: number): number {
   return LOADS.at(uniform);
 }
 
 /** The speed of each of several cells on one GPU, relative to its speed alone. */
-export function sharedSpeed(totalLoad: number, switchingShare: number): number {
+export function sharedGpuSpeed(totalLoad: number, switchingShare: number): number {
   return Math.min(1, (1 - switchingShare) / totalLoad);
 }

@@ -1,7 +1,14 @@
-import type { Config, Quantiles, Sizes } from '../../core/config/options.ts';
+import type { Config, LatencyQuantiles, SizesMbByName } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { logNormal, pick, QuantileTable, STREAMS, uniform, uniformBetween } from './draws.ts';
 import { normal } from './normal.ts';
+import {
+  logNormal,
+  pickIndex,
+  QuantileTable,
+  RANDOM_STREAMS,
+  uniform,
+  uniformBetween,
+} from './random-draws.ts';
 
 const BYTES_PER_MB = 1e6;
 const MS_PER_S = 1000;
@@ -35,7 +42,7 @@ const CATEGORIES: readonly Category[] = [
  * numbers that distinguish the start within its session, and for a pool container it is (POOL,
  * ordinal, 0). For a host or session it is the ordinal.
  */
-export class Latencies {
+export class LatencyModel {
   /** Model names. `modelOf` returns an index into this list, and `modelMb` takes one. */
   readonly models: readonly string[];
   /** Data set names. `datasetOf` returns an index into this list. */
@@ -57,7 +64,7 @@ export class Latencies {
   constructor(config: Config) {
     checkRange(config.gatewayMinMs, config.gatewayMaxMs, 'gatewayMinMs', 'gatewayMaxMs');
     checkRange(config.prewarmedMinMs, config.prewarmedMaxMs, 'prewarmedMinMs', 'prewarmedMaxMs');
-    const quantiles: Quantiles = config.raftCommitMs;
+    const quantiles: LatencyQuantiles = config.raftCommitMs;
     this.#options = numbersOf(config);
     this.#seed = config.latencySeed === -1 ? config.seed : config.latencySeed;
     this.#commit = new QuantileTable(quantiles, 'raftCommitMs');
@@ -75,7 +82,7 @@ export class Latencies {
   /** Time for a cell's request to travel from the client to the scheduler. */
   gatewayHopMs(session: number, cell: number, attempt: number): number {
     return this.#hopMs(
-      uniform(this.#seed, STREAMS.gatewayHop, session, cell, attempt),
+      uniform(this.#seed, RANDOM_STREAMS.gatewayHop, session, cell, attempt),
       this.#measured.requestHopMs,
     );
   }
@@ -84,7 +91,7 @@ export class Latencies {
   replyHopMs(session: number, cell: number, attempt: number): number {
     const { replyHopMs, requestHopMs } = this.#measured;
     return this.#hopMs(
-      uniform(this.#seed, STREAMS.replyHop, session, cell, attempt),
+      uniform(this.#seed, RANDOM_STREAMS.replyHop, session, cell, attempt),
       replyHopMs ?? requestHopMs,
     );
   }
@@ -101,7 +108,9 @@ export class Latencies {
   raftCommitMs(replicas: number, session: number, cell: number, attempt: number): number {
     const table = replicas > 1 ? this.#stateCommit : this.#measured.soloCommitMs;
     if (table === undefined) return 0;
-    return Math.round(table.at(uniform(this.#seed, STREAMS.stateCommit, session, cell, attempt)));
+    return Math.round(
+      table.at(uniform(this.#seed, RANDOM_STREAMS.stateCommit, session, cell, attempt)),
+    );
   }
 
   /**
@@ -121,7 +130,9 @@ export class Latencies {
     let table = changes ? (executorChangeMs ?? soloStartMs) : soloStartMs;
     if (replicas > 1) table = changes ? (executorChangeMs ?? this.#commit) : this.#commit;
     if (table === undefined) return 0;
-    return Math.round(table.at(uniform(this.#seed, STREAMS.election, session, cell, attempt)));
+    return Math.round(
+      table.at(uniform(this.#seed, RANDOM_STREAMS.election, session, cell, attempt)),
+    );
   }
 
   /**
@@ -133,13 +144,21 @@ export class Latencies {
   migrationCommitsMs(replicas: number, session: number, cell: number, attempt: number): number {
     if (replicas <= 1) return 0;
     const measuredMs = this.#measured.migrationMs?.at(
-      uniform(this.#seed, STREAMS.migrationCommit, session, cell, attempt * COMMITS_PER_ATTEMPT),
+      uniform(
+        this.#seed,
+        RANDOM_STREAMS.migrationCommit,
+        session,
+        cell,
+        attempt * COMMITS_PER_ATTEMPT,
+      ),
     );
     if (measuredMs !== undefined) return Math.round(measuredMs);
     let sumMs = 0;
     for (let i = 0; i < this.#options.migrationCommits; i++) {
       const key = attempt * COMMITS_PER_ATTEMPT + i;
-      sumMs += this.#commit.at(uniform(this.#seed, STREAMS.migrationCommit, session, cell, key));
+      sumMs += this.#commit.at(
+        uniform(this.#seed, RANDOM_STREAMS.migrationCommit, session, cell, key),
+      );
     }
     return Math.round(sumMs);
   }
@@ -147,9 +166,11 @@ export class Latencies {
   /** Time to start a new container, including any random slow-start fault. */
   coldStartMs(session: number, item: number, attempt: number): number {
     const { coldStartMedianMs, coldStartSigma } = this.#options;
-    const u = uniform(this.#seed, STREAMS.coldStart, session, item, attempt);
+    const u = uniform(this.#seed, RANDOM_STREAMS.coldStart, session, item, attempt);
     const { coldStartMs, poolStartMs } = this.#measured;
-    const measuredMs = ((session === POOL ? poolStartMs : undefined) ?? coldStartMs)?.at(u);
+    const measuredMs = (
+      (session === POOL_SESSION_NUMBER ? poolStartMs : undefined) ?? coldStartMs
+    )?.at(u);
     const ms = measuredMs ?? logNormal(u, coldStartMedianMs, coldStartSigma);
     return Math.round(ms * this.#startFactor(session, item, attempt));
   }
@@ -157,7 +178,7 @@ export class Latencies {
   /** Time to hand a prewarmed container to a kernel, including any random slow-start fault. */
   prewarmedStartMs(session: number, item: number, attempt: number): number {
     const { prewarmedMinMs, prewarmedMaxMs } = this.#options;
-    const u = uniform(this.#seed, STREAMS.prewarmedStart, session, item, attempt);
+    const u = uniform(this.#seed, RANDOM_STREAMS.prewarmedStart, session, item, attempt);
     const measuredMs = this.#measured.prewarmedStartMs?.at(u);
     const ms = measuredMs ?? uniformBetween(u, prewarmedMinMs, prewarmedMaxMs);
     return Math.round(ms * this.#startFactor(session, item, attempt));
@@ -169,7 +190,9 @@ export class Latencies {
   renewalMs(session: number, item: number, attempt: number): number {
     const table = this.#measured.renewalMs;
     if (table === undefined) return 0;
-    return Math.round(table.at(uniform(this.#seed, STREAMS.renewal, session, item, attempt)));
+    return Math.round(
+      table.at(uniform(this.#seed, RANDOM_STREAMS.renewal, session, item, attempt)),
+    );
   }
 
   /**
@@ -182,57 +205,57 @@ export class Latencies {
       return start === 'cold'
         ? this.coldStartMs(session, item, attempt)
         : this.prewarmedStartMs(session, item, attempt);
-    const ms = table.at(uniform(this.#seed, STREAMS.coldStart, session, item, attempt));
+    const ms = table.at(uniform(this.#seed, RANDOM_STREAMS.coldStart, session, item, attempt));
     return Math.round(ms * this.#startFactor(session, item, attempt));
   }
 
   #startFactor(session: number, item: number, attempt: number): number {
     const { slowStartShare, slowStartFactor } = this.#options;
     if (slowStartShare === 0) return 1;
-    const u = uniform(this.#seed, STREAMS.slowStart, session, item, attempt);
+    const u = uniform(this.#seed, RANDOM_STREAMS.slowStart, session, item, attempt);
     return u < slowStartShare ? slowStartFactor : 1;
   }
 
   /** Time to provision a host: normally distributed, but never below 0. */
   hostStartMs(host: number): number {
-    const z = normal(uniform(this.#seed, STREAMS.hostStart, host, 0, 0));
+    const z = normal(uniform(this.#seed, RANDOM_STREAMS.hostStart, host, 0, 0));
     return Math.max(0, Math.round(this.#options.hostStartMeanMs + z * this.#options.hostStartSdMs));
   }
 
   /** Time to release a host: normally distributed, but never below 0. */
   hostStopMs(host: number): number {
-    const z = normal(uniform(this.#seed, STREAMS.hostStop, host, 0, 0));
+    const z = normal(uniform(this.#seed, RANDOM_STREAMS.hostStop, host, 0, 0));
     return Math.max(0, Math.round(this.#options.hostStopMeanMs + z * this.#options.hostStopSdMs));
   }
 
   /** A random size for a session's large variables, used if the trace gives no size. */
   stateBytes(session: number): number {
     const { stateMedianMb, stateSigma } = this.#options;
-    const u = uniform(this.#seed, STREAMS.stateBytes, session, 0, 0);
+    const u = uniform(this.#seed, RANDOM_STREAMS.stateBytes, session, 0, 0);
     return Math.round(logNormal(u, stateMedianMb * BYTES_PER_MB, stateSigma));
   }
 
   /** Time to read `bytes` from the store; doubled if a random fault fails the first try. */
   stateReadMs(bytes: number, session: number, cell: number, attempt: number): number {
-    const u = uniform(this.#seed, STREAMS.stateRead, session, cell, attempt);
+    const u = uniform(this.#seed, RANDOM_STREAMS.stateRead, session, cell, attempt);
     const ms =
       this.#measured.stateReadMs?.at(u) ??
       this.#transferMs(bytes / BYTES_PER_MB, this.#options.storeReadMbPerS, u);
     const share = this.#options.storeFailureShare;
     if (share === 0) return Math.round(ms);
-    const failure = uniform(this.#seed, STREAMS.stateReadFailure, session, cell, attempt);
+    const failure = uniform(this.#seed, RANDOM_STREAMS.stateReadFailure, session, cell, attempt);
     return Math.round(failure < share ? 2 * ms : ms);
   }
 
   /** Time to write `bytes` to the store; doubled if a random fault fails the first try. */
   stateWriteMs(bytes: number, session: number, cell: number, attempt: number): number {
-    const u = uniform(this.#seed, STREAMS.stateWrite, session, cell, attempt);
+    const u = uniform(this.#seed, RANDOM_STREAMS.stateWrite, session, cell, attempt);
     const ms =
       this.#measured.stateWriteMs?.at(u) ??
       this.#transferMs(bytes / BYTES_PER_MB, this.#options.storeWriteMbPerS, u);
     const share = this.#options.storeFailureShare;
     if (share === 0) return Math.round(ms);
-    const failure = uniform(this.#seed, STREAMS.stateWriteFailure, session, cell, attempt);
+    const failure = uniform(this.#seed, RANDOM_STREAMS.stateWriteFailure, session, cell, attempt);
     return Math.round(failure < share ? 2 * ms : ms);
   }
 
@@ -248,7 +271,7 @@ export class Latencies {
   /** Time to download a session's data set to a host; 0 if `dataset` is -1, meaning none. */
   datasetDownloadMs(dataset: number, session: number, host: number): number {
     if (dataset < 0) return 0;
-    const u = uniform(this.#seed, STREAMS.datasetDownload, session, host, 0);
+    const u = uniform(this.#seed, RANDOM_STREAMS.datasetDownload, session, host, 0);
     return Math.round(
       this.#transferMs(this.#datasetMb[dataset]!, this.#options.storeReadMbPerS, u),
     );
@@ -260,8 +283,8 @@ export class Latencies {
   modelOf(session: number): number {
     const category = this.#categoryOf(session);
     if (category === undefined) return -1;
-    const u = uniform(this.#seed, STREAMS.model, session, 0, 0);
-    return category.models[pick(u, category.models.length)]!;
+    const u = uniform(this.#seed, RANDOM_STREAMS.model, session, 0, 0);
+    return category.models[pickIndex(u, category.models.length)]!;
   }
 
   /**
@@ -271,15 +294,15 @@ export class Latencies {
   datasetOf(session: number): number {
     const category = this.#categoryOf(session);
     if (category === undefined || category.datasets.length === 0) return -1;
-    const u = uniform(this.#seed, STREAMS.dataset, session, 0, 0);
-    return category.datasets[pick(u, category.datasets.length)]!;
+    const u = uniform(this.#seed, RANDOM_STREAMS.dataset, session, 0, 0);
+    return category.datasets[pickIndex(u, category.datasets.length)]!;
   }
 
   #categoryOf(session: number): CompiledCategory | undefined {
     const categories = this.#categories;
     if (categories.length === 0) return undefined;
-    const u = uniform(this.#seed, STREAMS.category, session, 0, 0);
-    return categories[pick(u, categories.length)]!;
+    const u = uniform(this.#seed, RANDOM_STREAMS.category, session, 0, 0);
+    return categories[pickIndex(u, categories.length)]!;
   }
 
   /** Index of the named model in `models`; -1 if the option `modelSizesMb` does not list it. */
@@ -300,7 +323,7 @@ export class Latencies {
    */
   isPinned(session: number): boolean {
     const share = this.#options.pinnedShare;
-    return share > 0 && uniform(this.#seed, STREAMS.pinned, session, 0, 0) < share;
+    return share > 0 && uniform(this.#seed, RANDOM_STREAMS.pinned, session, 0, 0) < share;
   }
 
   /**
@@ -309,7 +332,7 @@ export class Latencies {
    */
   canPark(session: number): boolean {
     const share = this.#options.unparkableShare;
-    return share === 0 || uniform(this.#seed, STREAMS.unparkable, session, 0, 0) >= share;
+    return share === 0 || uniform(this.#seed, RANDOM_STREAMS.unparkable, session, 0, 0) >= share;
   }
 
   /** Size of the model's parameters; 0 if `model` is -1, meaning none. */
@@ -329,9 +352,9 @@ export class Latencies {
 }
 
 /** Session number that seeds the random latencies of a pool container, which has no session. */
-export const POOL = -1;
+export const POOL_SESSION_NUMBER = -1;
 
-/** A workload category, as indexes into `Latencies.models` and `Latencies.datasets`. */
+/** A workload category, as indexes into `LatencyModel.models` and `LatencyModel.datasets`. */
 interface CompiledCategory {
   readonly models: readonly number[];
   readonly datasets: readonly number[];
@@ -373,7 +396,7 @@ function checkRange(min: number, max: number, minName: string, maxName: string):
   );
 }
 
-function sizesOf(sizes: Sizes, option: string): Float64Array {
+function sizesOf(sizes: SizesMbByName, option: string): Float64Array {
   for (const [name, mb] of Object.entries(sizes)) {
     if (mb >= 0 && mb < Infinity) continue;
     throw new NbosError(
@@ -386,7 +409,7 @@ function sizesOf(sizes: Sizes, option: string): Float64Array {
 }
 
 type NameOfQuantiles = {
-  [Name in keyof Config]: Config[Name] extends Quantiles ? Name : never;
+  [Name in keyof Config]: Config[Name] extends LatencyQuantiles ? Name : never;
 }[keyof Config];
 
 /**
@@ -413,7 +436,7 @@ function measuredOf(config: Config) {
 }
 
 /**
- * Copies the numeric options that `Latencies` needs into a small object that is fast to read,
+ * Copies the numeric options that `LatencyModel` needs into a small object that is fast to read,
  * because they are read several times for each cell.
  */
 function numbersOf(config: Config) {

@@ -1,6 +1,6 @@
 import type { Config } from '../../core/config/options.ts';
 import { type Trace, UNKNOWN_MB } from '../../traces/native/trace.ts';
-import type { Latencies } from './latency.ts';
+import type { LatencyModel } from './latency.ts';
 
 const BYTES_PER_MB = 1e6;
 
@@ -9,16 +9,16 @@ const BYTES_PER_MB = 1e6;
  */
 export class SessionTraits {
   private readonly trace: Trace;
-  private readonly latencies: Latencies;
+  private readonly latencies: LatencyModel;
   /** each session's GPU memory; undefined if the trace has none, or the options override it */
   private readonly tracedMb: readonly number[] | undefined;
   /**
-   * maps a model's index in the trace to its index in `Latencies.models`; -1 if it is not listed
+   * maps a model's index in the trace to its index in `LatencyModel.models`; -1 if it is not listed
    * there
    */
   private readonly modelOfName: Int32Array;
   /**
-   * maps a data set's index in the trace to its index in `Latencies.datasets`; -1 if not listed
+   * maps a data set's index in the trace to its index in `LatencyModel.datasets`; -1 if not listed
    * there
    */
   private readonly datasetOfName: Int32Array;
@@ -27,7 +27,7 @@ export class SessionTraits {
   /** for each session: the size of its large variables after a cell without `stateBytes` */
   private readonly usualBytes: Float64Array;
 
-  constructor(trace: Trace, latencies: Latencies, { modelSizesFrom }: Config) {
+  constructor(trace: Trace, latencies: LatencyModel, { modelSizesFrom }: Config) {
     this.trace = trace;
     this.latencies = latencies;
     this.tracedMb = modelSizesFrom === 'trace' ? trace.sessions.gpuMemoryMb : undefined;
@@ -58,7 +58,7 @@ export class SessionTraits {
     return this.latencies.modelMb(named === -1 ? this.drawnModel[session]! : named);
   }
 
-  /** Index in `Latencies.datasets` of the data set that a cell reads; -1 for none. */
+  /** Index in `LatencyModel.datasets` of the data set that a cell reads; -1 for none. */
   dataset(session: number, cell: number): number {
     const named = this.datasetOfName[this.trace.cells.dataset[this.at(session, cell)]!]!;
     return named === -1 ? this.drawnDataset[session]! : named;

@@ -1,6 +1,6 @@
-import { type FinishedExecution, tctOf } from '../../core/record/cell-row.ts';
-import { delayOf, STEPS } from '../../core/state/execution.ts';
-import { floats } from '../../traces/files/growable.ts';
+import { type FinishedExecution, taskCompletionMs } from '../../core/record/cell-row.ts';
+import { CELL_STEPS, startDelayMs } from '../../core/state/execution.ts';
+import { growableFloat64 } from '../../traces/files/growable-array.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 
 /** Upper bounds, in GPU-millis, of the size classes by which delays are reported. */
@@ -15,11 +15,11 @@ export class CellStatistics {
   repeated = 0;
   /** number of completed cells that ran in the same container as their session's previous cell */
   reused = 0;
-  readonly stepSums = new Float64Array(STEPS.length);
-  private readonly delay = floats();
-  private readonly tct = floats();
-  private readonly slowdown = floats();
-  private readonly bySize = [floats(), floats(), floats()];
+  readonly stepSums = new Float64Array(CELL_STEPS.length);
+  private readonly delay = growableFloat64();
+  private readonly tct = growableFloat64();
+  private readonly slowdown = growableFloat64();
+  private readonly bySize = [growableFloat64(), growableFloat64(), growableFloat64()];
 
   /** `cells` is the most that will be added. Room that is never written costs no memory. */
   constructor(cells: number) {
@@ -33,15 +33,15 @@ export class CellStatistics {
     durationMs: number,
     first: boolean,
   ): void {
-    const delay = delayOf(execution);
-    const tct = tctOf(execution);
+    const delay = startDelayMs(execution);
+    const tct = taskCompletionMs(execution);
     this.completed++;
     if (execution.immediate) this.immediate++;
     if (!first) {
       this.repeated++;
       if (execution.reused) this.reused++;
     }
-    for (let step = 0; step < STEPS.length; step++) {
+    for (let step = 0; step < CELL_STEPS.length; step++) {
       this.stepSums[step]! += execution.steps[step]!;
     }
     this.delay.push(delay);
@@ -74,7 +74,7 @@ export class CellStatistics {
     measures['tct_mean_ms'] = meanOf(tct);
     measures['slowdown_p50'] = quantile(slowdown, 50);
     measures['slowdown_p99'] = quantile(slowdown, 99);
-    for (const [step, name] of STEPS.entries()) {
+    for (const [step, name] of CELL_STEPS.entries()) {
       measures[`${name}_mean_ms`] = share(this.stepSums[step]!, this.completed);
     }
     for (const [index, gpus] of [1, 4, 8].entries()) {

@@ -2,7 +2,7 @@
  * Counts how often users return to a kernel that was stopped without saving its variables, and the
  * cost of recomputing them. The recomputation is not simulated.
  */
-export class LostState {
+export class LostStateCounter {
   losses = 0;
   /** GPU time needed to recompute the lost variables, in thousandths of a GPU times ms */
   rerunGpuMs = 0;

@@ -1,9 +1,9 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { type Unit, unitOf } from '../../core/record/columns.ts';
-import { percent } from '../../core/text.ts';
-import { shortNumber } from '../../traces/files/text-table.ts';
-import type { Summary } from './summary.ts';
+import { type ColumnUnit, unitOf } from '../../core/record/columns.ts';
+import { formatPercent } from '../../core/text.ts';
+import { formatShortNumber } from '../../traces/files/text-table.ts';
+import type { RunSummary } from './summary.ts';
 
 /**
  * A metric of a run, either on its own or relative to a baseline run with the same trace and seed.
@@ -15,7 +15,7 @@ export interface Measure {
   readonly name: string;
   readonly label: string;
   /** computes the metric from a run's summary; NaN if the required values are missing */
-  readonly of: (run: Summary, baseline?: Summary) => number;
+  readonly of: (run: RunSummary, baseline?: RunSummary) => number;
   /**
    * set if the metric compares a run with the baseline run, and is valid only if both did the same
    * work
@@ -27,7 +27,7 @@ export interface Measure {
   readonly isRare?: true;
 }
 
-export function summaryValue(summary: Summary | undefined, column: string): number {
+export function summaryValue(summary: RunSummary | undefined, column: string): number {
   const value = summary?.[column];
   return typeof value === 'number' ? value : Number.NaN;
 }
@@ -39,7 +39,7 @@ function column(name: string, label: string): Measure {
 /**
  * GPU-hours paid. Falls back to provisioned hours for older runs, which did not count boot time.
  */
-export function paidGpuHours(summary: Summary | undefined): number {
+export function paidGpuHours(summary: RunSummary | undefined): number {
   const paid = summaryValue(summary, 'paid_gpu_hours');
   return Number.isNaN(paid) ? summaryValue(summary, 'provisioned_gpu_hours') : paid;
 }
@@ -48,7 +48,10 @@ export function paidGpuHours(summary: Summary | undefined): number {
  * The work that a run completed, in GPU-hours on hosts of speed 1. Falls back to `busy_gpu_hours`
  * for older runs, which lack that column.
  */
-export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_end_' = ''): number {
+export function workGpuHours(
+  summary: RunSummary | undefined,
+  prefix: '' | 'trace_end_' = '',
+): number {
   const work = summaryValue(summary, `${prefix}work_gpu_hours`);
   return Number.isNaN(work) ? summaryValue(summary, `${prefix}busy_gpu_hours`) : work;
 }
@@ -57,7 +60,7 @@ export function workGpuHours(summary: Summary | undefined, prefix: '' | 'trace_e
  * The daily minutes by which plans judge a run. Cells on shared GPUs start at once however crowded
  * the GPUs are, so where cells slowed each other, this is all lost time instead of waiting alone.
  */
-export function delayMinutes(summary: Summary, of: '' | 'worst_user_' = ''): number {
+export function delayMinutes(summary: RunSummary, of: '' | 'worst_user_' = ''): number {
   const measure = Number(summary['slowed_hours']) > 0 ? 'lost' : 'wait';
   return Number(summary[`${of}daily_${measure}_minutes`]);
 }
@@ -65,7 +68,7 @@ export function delayMinutes(summary: Summary, of: '' | 'worst_user_' = ''): num
 /**
  * Defines a metric for the fraction saved against the baseline run: (baseline - run) / baseline.
  */
-function savedShare(of: (run?: Summary) => number, name: string, label: string): Measure {
+function savedShare(of: (run?: RunSummary) => number, name: string, label: string): Measure {
   return {
     name,
     label,
@@ -82,7 +85,7 @@ const IDLE_HOURS: readonly Measure[] = [
   {
     name: 'held_idle_gpu_hours',
     label: 'GPU-hours held by idle kernels',
-    of: (run: Summary) =>
+    of: (run: RunSummary) =>
       summaryValue(run, 'allocated_gpu_hours') - summaryValue(run, 'bound_gpu_hours'),
   },
   column('fragment_gpu_hours', 'GPU-hours idle on busy hosts'),
@@ -164,12 +167,12 @@ export const MEASURES: readonly Measure[] = [
 ];
 
 /** Whether the measure is revenue or margin, which mean nothing to a site that owns its servers. */
-export function isAboutSales(name: unknown): boolean {
+export function isRevenueMeasure(name: unknown): boolean {
   return name === 'revenue' || name === 'margin';
 }
 
 /** Whether the measure is the lower bound of GPU-hours, or derived from it. */
-export function isAboutBound(name: unknown): boolean {
+export function isLowerBoundMeasure(name: unknown): boolean {
   return name === 'oracle_host_gpu_hours' || name === 'lower_bound_multiple';
 }
 
@@ -177,7 +180,7 @@ export function isAboutBound(name: unknown): boolean {
  * Whether the lower bound holds for a run, so that it may be shown. It gives every cell whole GPUs
  * at once, so a run can need less if it shares GPUs or delays cells.
  */
-export function hasLowerBound(run: Summary, { gpuSharing = 'none' }: PartialConfig): boolean {
+export function hasLowerBound(run: RunSummary, { gpuSharing = 'none' }: PartialConfig): boolean {
   const bound = summaryValue(run, 'oracle_host_gpu_hours');
   return gpuSharing === 'none' && paidGpuHours(run) >= bound * (1 - 1e-9);
 }
@@ -193,22 +196,22 @@ export function measureNamed(name: string): Measure {
 }
 
 /** Formats a value in the unit that the column `name` implies. A missing value becomes a dash. */
-export function shownValue(value: string | number | undefined, name: string): string {
-  return shownInUnit(value, unitOf(name));
+export function formatMeasure(value: string | number | undefined, name: string): string {
+  return formatInUnit(value, unitOf(name));
 }
 
-export function shownInUnit(value: string | number | undefined, unit: Unit): string {
+export function formatInUnit(value: string | number | undefined, unit: ColumnUnit): string {
   if (value === undefined || value === '') return '-';
   if (typeof value === 'string') return value;
   if (!Number.isFinite(value)) return '-';
   if (value < 0) {
-    const size = shownInUnit(-value, unit);
+    const size = formatInUnit(-value, unit);
     // A value that rounds to zero has no sign.
     return /[1-9]/.test(size) ? `-${size}` : size;
   }
-  if (unit === 'share') return percent(Math.abs(value));
+  if (unit === 'share') return formatPercent(Math.abs(value));
   if (unit === 'ms') return formatDuration(Math.abs(value));
   if (unit === 'minutes') return minutesText(value);
-  if (unit === '$') return `$${shortNumber(Math.round(Math.abs(value)))}`;
-  return shortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
+  if (unit === '$') return `$${formatShortNumber(Math.round(Math.abs(value)))}`;
+  return formatShortNumber(unit === 'GPU-hours' && Math.abs(value) < 0.0005 ? 0 : value);
 }

@@ -3,13 +3,13 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { GpuSamples } from '../../core/record/gpu-rows.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
-import type { Oracle } from '../../traces/inspect/oracle.ts';
+import type { IdealGpuUsage } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
 import type { RecorderTargets } from './recorder.ts';
 import { type EndedRun, writeHosts, writeSessions, writeSummary } from './reports.ts';
-import type { Summary } from './summary.ts';
-import { Timeline } from './timeline.ts';
+import type { RunSummary } from './summary.ts';
+import { TimelineWriter } from './timeline.ts';
 
 /** The inputs of a simulation run, and where its reports are written. */
 export interface OutputOptions {
@@ -27,7 +27,7 @@ export interface OutputOptions {
 }
 
 /** Writes one run's reports to its output folder. Does nothing if the option `out` is not set. */
-export class Output {
+export class SimulationReportWriter {
   private readonly options: OutputOptions;
   /** the configuration that is simulated, whose hosts may be larger than those of `options` */
   private config: Config;
@@ -49,7 +49,7 @@ export class Output {
   }
 
   /** Opens the reports that are written while the run goes on. */
-  open(config: Config, oracle: Oracle, traceEndMs: number): RecorderTargets {
+  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderTargets {
     this.config = config;
     const cells = this.csv('cells.csv');
     const events = this.csv('events.csv');
@@ -59,12 +59,12 @@ export class Output {
       gpuRows && new GpuSamples((row) => gpuRows.row(row), config.timelineMs, traceEndMs);
     this.streams = [cells, events, rows, gpuRows].filter((writer) => writer !== undefined);
     const timeline =
-      rows && new Timeline(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
+      rows && new TimelineWriter(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
     return { cells, events, timeline, gpus };
   }
 
   /** Closes the streamed reports and writes the remaining ones. */
-  close(run: EndedRun, summary: Summary): void {
+  close(run: EndedRun, summary: RunSummary): void {
     for (const writer of this.streams) writer.close();
     writeSessions(this.csv('sessions.csv'), run);
     writeHosts(this.csv('hosts.csv'), run);

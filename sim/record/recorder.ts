@@ -1,36 +1,41 @@
 import type { Config } from '../../core/config/options.ts';
-import type { Effect, Fact } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
-import { type CellFacts, cellRow, type Field, tctOf } from '../../core/record/cell-row.ts';
-import { CellGpus, type GpuSamples } from '../../core/record/gpu-rows.ts';
+import type { ReportFact, SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import {
-  delayOf,
+  type CellFacts,
+  type CsvField,
+  cellRow,
+  taskCompletionMs,
+} from '../../core/record/cell-row.ts';
+import { CellGpuTracker, type GpuSamples } from '../../core/record/gpu-rows.ts';
+import {
+  CELL_STEP_INDEX,
   type Execution,
   isUnderWay,
-  STEP,
-  stoodStillMs,
+  startDelayMs,
+  totalSuspendedMs,
 } from '../../core/state/execution.ts';
-import type { State } from '../../core/state/state.ts';
-import { advanceTotals, type Totals } from '../../core/state/totals.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
+import { advanceTotals, type ClusterTotals } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
-import type { Observer } from '../engine.ts';
+import type { SimulationObserver } from '../engine.ts';
 import { CellStatistics } from './cell-statistics.ts';
-import { LostState } from './lost-state.ts';
-import type { Timeline } from './timeline.ts';
+import { LostStateCounter } from './lost-state.ts';
+import type { TimelineWriter } from './timeline.ts';
 
 /** The report writers to which a `Recorder` streams rows. A report without a writer is skipped. */
 export interface RecorderTargets {
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
-  readonly timeline?: Pick<Timeline, 'before' | 'finish' | 'warnings'> | undefined;
+  readonly timeline?: Pick<TimelineWriter, 'before' | 'finish' | 'warnings'> | undefined;
   readonly gpus?: GpuSamples | undefined;
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
 }
 
 /** A timestamped scheduler decision about the cell that the option `explain` names. */
-export interface Explained extends Fact {
+export interface ExplainedDecision extends ReportFact {
   readonly at: number;
 }
 
@@ -38,9 +43,9 @@ export interface Explained extends Fact {
  * Observes a run and collects the data for its reports. Rows for cells and events are streamed out;
  * only per-session sums and one array for each measure stay in memory.
  */
-export class Recorder implements Observer {
+export class Recorder implements SimulationObserver {
   readonly statistics: CellStatistics;
-  readonly explained: Explained[] = [];
+  readonly explained: ExplainedDecision[] = [];
   aborted = 0;
   rejected = 0;
   unfinished = 0;
@@ -58,11 +63,11 @@ export class Recorder implements Observer {
   /** the part of `workGpuMs` that was done before the trace ended */
   workGpuMsAtTraceEnd = 0;
   /** the cluster's totals at the time when the trace ends; undefined until then */
-  atTraceEnd: Totals | undefined;
+  atTraceEnd: ClusterTotals | undefined;
   /** by execution id, how long each unfinished cell had been suspended when the trace ended */
   private readonly suspendedAtTraceEnd = new Map<number, number>();
   /** the cluster's totals at the time when the last session closed; undefined until then */
-  atDone: Totals | undefined;
+  atDone: ClusterTotals | undefined;
   /** earliest submission time among the answered cells; Infinity until a cell is answered */
   firstSubmittedAt = Number.POSITIVE_INFINITY;
   lastRepliedAt = 0;
@@ -79,7 +84,7 @@ export class Recorder implements Observer {
   /** by session: total time from the end of its cells' code to their replies */
   readonly replyWaitSum: Float64Array;
   /** counts variables lost to idle timeouts; undefined if stopped kernels keep their variables */
-  readonly lostState: LostState | undefined;
+  readonly lostState: LostStateCounter | undefined;
   readonly delayMax: Float64Array;
   readonly tctSum: Float64Array;
   readonly lostSum: Float64Array;
@@ -91,12 +96,12 @@ export class Recorder implements Observer {
   private readonly config: Config;
   private readonly traceEndMs: number;
   private readonly targets: RecorderTargets;
-  private readonly cellGpus = new CellGpus();
-  private readonly row: Field[] = [];
+  private readonly cellGpus = new CellGpuTracker();
+  private readonly row: CsvField[] = [];
   /** the trace's job name for each cell */
   private readonly jobs: readonly string[] | undefined;
   private readonly facts: { -readonly [K in keyof CellFacts]: CellFacts[K] };
-  private state: State | undefined;
+  private state: SchedulerState | undefined;
   private closed = 0;
 
   constructor(trace: Trace, config: Config, traceEndMs: number, targets: RecorderTargets) {
@@ -114,7 +119,9 @@ export class Recorder implements Observer {
     this.suspendedSum = new Float64Array(count);
     this.slowedSum = new Float64Array(count);
     this.replyWaitSum = new Float64Array(count);
-    this.lostState = config.reclaimKeepsState ? undefined : new LostState(config.rerunLongestMs);
+    this.lostState = config.reclaimKeepsState
+      ? undefined
+      : new LostStateCounter(config.rerunLongestMs);
     this.delayMax = new Float64Array(count);
     this.tctSum = new Float64Array(count);
     this.lostSum = new Float64Array(count);
@@ -138,7 +145,7 @@ export class Recorder implements Observer {
   }
 
   /** Sets the scheduler state to observe. Call once, before the first event. */
-  watch(state: State): void {
+  watch(state: SchedulerState): void {
     this.state = state;
   }
 
@@ -154,18 +161,21 @@ export class Recorder implements Observer {
     for (const execution of this.state!.executions.slots) {
       if (execution.state === 'done') continue;
       const { id, steps, step, stepSince } = execution;
-      const queuedMs = step === STEP.suspended ? at - stepSince : 0;
-      const ongoingMs = isUnderWay(execution) ? stoodStillMs(execution, at) : queuedMs;
-      this.suspendedAtTraceEnd.set(id, steps[STEP.suspended]! + ongoingMs);
+      const queuedMs = step === CELL_STEP_INDEX.suspended ? at - stepSince : 0;
+      const ongoingMs = isUnderWay(execution) ? totalSuspendedMs(execution, at) : queuedMs;
+      this.suspendedAtTraceEnd.set(id, steps[CELL_STEP_INDEX.suspended]! + ongoingMs);
     }
   }
 
   /** How long a cell that was unfinished at the end of the trace has been suspended since. */
   private lateSuspensionMs({ id, steps }: Readonly<Execution>): number {
-    return Math.max(0, steps[STEP.suspended]! - (this.suspendedAtTraceEnd.get(id) ?? Infinity));
+    return Math.max(
+      0,
+      steps[CELL_STEP_INDEX.suspended]! - (this.suspendedAtTraceEnd.get(id) ?? Infinity),
+    );
   }
 
-  after(event: Event, effects: readonly Effect[]): void {
+  after(event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     if (event.kind === 'cell-submitted') this.submittedCells[event.session]!++;
     if (this.lostState !== undefined) this.watchKernels(event, this.lostState);
     for (let i = 0; i < effects.length; i++) {
@@ -183,7 +193,7 @@ export class Recorder implements Observer {
     if (event.kind === 'session-closed') this.noteClosed(event.session, event.at);
   }
 
-  private watchKernels(event: Event, lost: LostState): void {
+  private watchKernels(event: SchedulerEvent, lost: LostStateCounter): void {
     if (event.kind === 'cell-submitted') lost.submitted(event.session);
     if (event.kind !== 'timer' || event.timer !== 'reclaim') return;
     if (this.state!.sessions[event.key]?.kernel === 'idle') lost.stopped(event.key);
@@ -195,15 +205,15 @@ export class Recorder implements Observer {
       if (execution.state === 'done') continue;
       const runMs = Math.max(0, runMsOf(execution));
       if (isUnderWay(execution)) {
-        execution.steps[STEP.run]! += runMs;
-        execution.steps[STEP.suspended]! += stoodStillMs(execution, at);
+        execution.steps[CELL_STEP_INDEX.run]! += runMs;
+        execution.steps[CELL_STEP_INDEX.suspended]! += totalSuspendedMs(execution, at);
       } else if (execution.state !== 'replying') {
         execution.steps[execution.step]! += at - execution.stepSince;
       }
       this.unfinished++;
-      this.vainDelaySum[execution.session]! += delayOf(execution);
-      this.suspendedSum[execution.session]! += execution.steps[STEP.suspended]!;
-      const ranMs = execution.steps[STEP.run]!;
+      this.vainDelaySum[execution.session]! += startDelayMs(execution);
+      this.suspendedSum[execution.session]! += execution.steps[CELL_STEP_INDEX.suspended]!;
+      const ranMs = execution.steps[CELL_STEP_INDEX.run]!;
       const gpuMs = ranMs * this.gpuMillisOf(execution);
       this.addBusy(gpuMs, gpuMs * execution.rate, at - this.lateSuspensionMs(execution), ranMs);
       this.busyGpuMsOf[execution.session]! += gpuMs;
@@ -221,7 +231,7 @@ export class Recorder implements Observer {
   }
 
   /** A copy of the cluster's totals, with their time integrals advanced to `at`. */
-  totalsAt(at: number): Totals {
+  totalsAt(at: number): ClusterTotals {
     const totals = { ...this.state!.totals };
     advanceTotals(totals, at, this.config.replicas);
     return totals;
@@ -254,25 +264,28 @@ export class Recorder implements Observer {
     const { sessions, cells } = this.trace;
     const durationMs = cells.durationMs[sessions.firstCell[session]! + cell]!;
     const gpuMillis = this.gpuMillisOf(execution);
-    this.lostSum[session]! += execution.steps[STEP.lost]!;
-    this.suspendedSum[session]! += execution.steps[STEP.suspended]!;
+    this.lostSum[session]! += execution.steps[CELL_STEP_INDEX.lost]!;
+    this.suspendedSum[session]! += execution.steps[CELL_STEP_INDEX.suspended]!;
     this.firstSubmittedAt = Math.min(this.firstSubmittedAt, execution.submittedAt);
     this.lastRepliedAt = at;
     if (status === 'completed') {
       const first = this.completedCells[session] === 0;
       this.completedCells[session]!++;
       const { steps } = execution;
-      const busy = (steps[STEP.run]! - execution.slowedMs) * gpuMillis;
-      const after = steps[STEP.device_unload]! + steps[STEP.state_commit]! + steps[STEP.reply]!;
+      const busy = (steps[CELL_STEP_INDEX.run]! - execution.slowedMs) * gpuMillis;
+      const after =
+        steps[CELL_STEP_INDEX.device_unload]! +
+        steps[CELL_STEP_INDEX.state_commit]! +
+        steps[CELL_STEP_INDEX.reply]!;
       const endedAt = at - after - this.lateSuspensionMs(execution);
-      this.addBusy(busy, durationMs * gpuMillis, endedAt, steps[STEP.run]!);
+      this.addBusy(busy, durationMs * gpuMillis, endedAt, steps[CELL_STEP_INDEX.run]!);
       this.busyGpuMsOf[session]! += busy;
       this.slowedSum[session]! += execution.slowedMs;
       this.replyWaitSum[session]! += after;
-      const delay = delayOf(execution);
+      const delay = startDelayMs(execution);
       this.delaySum[session]! += delay;
       if (delay > this.delayMax[session]!) this.delayMax[session] = delay;
-      this.tctSum[session]! += tctOf(execution);
+      this.tctSum[session]! += taskCompletionMs(execution);
       this.lostState?.completed(session, durationMs, gpuMillis);
       if (this.targets.counts?.(session) ?? true)
         this.statistics.add(execution, gpuMillis, durationMs, first);
@@ -281,7 +294,7 @@ export class Recorder implements Observer {
     } else {
       this.rejected++;
     }
-    if (status !== 'completed') this.vainDelaySum[session]! += delayOf(execution);
+    if (status !== 'completed') this.vainDelaySum[session]! += startDelayMs(execution);
     if (this.targets.cells !== undefined) this.writeCell(execution, status);
     if (this.targets.events !== undefined) {
       this.event(at, 'reply', execution.ranOn, session, cell, gpuMillis, status);
@@ -326,7 +339,7 @@ export class Recorder implements Observer {
     if (this.closed === this.closedAt.length) this.atDone = this.totalsAt(at);
   }
 
-  private fact(fact: Fact, at: number): void {
+  private fact(fact: ReportFact, at: number): void {
     const { explain } = this.state!;
     if (explain !== null && explain.session === fact.session && explain.cell === fact.cell) {
       this.explained.push({ ...fact, at });

@@ -1,10 +1,10 @@
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { hostRow } from '../../core/record/host-row.ts';
-import type { State } from '../../core/state/state.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Recorder } from './recorder.ts';
-import type { Summary } from './summary.ts';
+import type { RunSummary } from './summary.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
@@ -13,7 +13,7 @@ const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 export interface EndedRun {
   readonly trace: Trace;
   readonly recorder: Recorder;
-  readonly state: State;
+  readonly state: SchedulerState;
   /**
    * when the simulation stopped; sessions still open and hosts still up are counted until this time
    */
@@ -63,7 +63,7 @@ export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: Ende
 }
 
 /** Writes summary.csv: one row. */
-export function writeSummary(writer: CsvWriter | undefined, summary: Summary): void {
+export function writeSummary(writer: CsvWriter | undefined, summary: RunSummary): void {
   if (writer === undefined) return;
   writer.row(SUMMARY_COLUMNS.map(({ name }) => summary[name] ?? null));
   writer.close();

@@ -1,18 +1,18 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import type { State } from '../../core/state/state.ts';
-import type { Totals } from '../../core/state/totals.ts';
-import type { Oracle } from '../../traces/inspect/oracle.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
+import type { ClusterTotals } from '../../core/state/totals.ts';
+import type { IdealGpuUsage } from '../../traces/inspect/oracle.ts';
 import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { knowsFuture } from '../foresight.ts';
-import { costOf, energyOf, hourColumns } from './hours.ts';
+import { costOf, energyOf, gpuHourColumns } from './gpu-hours.ts';
 import type { Recorder } from './recorder.ts';
 import { waitColumns } from './waits.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
-export type Summary = Readonly<Record<string, string | number>>;
+export type RunSummary = Readonly<Record<string, string | number>>;
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
@@ -22,14 +22,14 @@ export interface SummaryInput {
   readonly trace: Trace;
   readonly policy: Policy;
   readonly config: Config;
-  readonly oracle: Oracle;
+  readonly oracle: IdealGpuUsage;
   /**
    * GPU demand over time if no cell waited and all ran on the fastest host type; omitted if all GPU
    * hosts have speed 1
    */
-  readonly fastest?: Oracle | undefined;
+  readonly fastest?: IdealGpuUsage | undefined;
   readonly recorder: Recorder;
-  readonly state: State;
+  readonly state: SchedulerState;
   /** when the trace ends, or the time limit `untilMs` if that comes first */
   readonly traceEndMs: number;
   /** when the simulation finished or reached its time limit */
@@ -38,7 +38,7 @@ export interface SummaryInput {
 }
 
 /** Computes the row of summary.csv from what the recorder kept. */
-export function summarize(input: SummaryInput): Summary {
+export function summarize(input: SummaryInput): RunSummary {
   const { trace, policy, config, recorder, state, traceEndMs, endMs } = input;
   const done = recorder.atDone ?? recorder.totalsAt(endMs);
   const atTraceEnd = recorder.atTraceEnd ?? done;
@@ -91,7 +91,7 @@ export function summarize(input: SummaryInput): Summary {
     lost_gpu_hours: done.lostGpuMs / GPU_MS_PER_HOUR,
     host_hours: done.hostMs / MS_PER_HOUR,
     ...recorder.statistics.measures(),
-    ...hourColumns(state, done),
+    ...gpuHourColumns(state, done),
     ...money(state, done),
     energy_kwh: energyOf(state, done.at),
     knows_future: Number(knowsFuture(policy, config)),
@@ -124,7 +124,7 @@ function makespanOf({ firstSubmittedAt, lastRepliedAt }: Recorder): number | nul
 }
 
 /** The number of sessions that were opened before the simulation stopped. */
-function openedSessions({ sessions }: State): number {
+function openedSessions({ sessions }: SchedulerState): number {
   return sessions.reduce((opened, session) => opened + (session === undefined ? 0 : 1), 0);
 }
 
@@ -132,7 +132,7 @@ function openedSessions({ sessions }: State): number {
  * Cost and revenue in dollars, and the margin. Users pay `userPriceFactor` times the provider's
  * cost of their GPUs. For each standby replica they pay `standbyRate` times the mean cost of a GPU.
  */
-function money(state: State, totals: Totals): Record<string, number | null> {
+function money(state: SchedulerState, totals: ClusterTotals): Record<string, number | null> {
   const { policy, config } = state;
   const cost = costOf(state, totals);
   const billed = totals.billedPriceMs / MS_PER_HOUR;

@@ -1,19 +1,19 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import type { State } from '../../core/state/state.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
-import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
+import { type IdealGpuUsage, wholeHostGpus } from '../../traces/inspect/oracle.ts';
 
 /**
  * Writes timeline.csv at regular intervals. Each row shows the cluster just before the row's time.
  */
-export class Timeline {
+export class TimelineWriter {
   private next = 0;
   private readonly writer: CsvWriter;
   private readonly askedMs: number;
   private readonly maxRows: number;
   private intervalMs: number;
-  private readonly oracle: Oracle;
+  private readonly oracle: IdealGpuUsage;
   private readonly endMs: number;
   private step = -1;
 
@@ -24,7 +24,7 @@ export class Timeline {
   constructor(
     writer: CsvWriter,
     askedMs: number,
-    oracle: Oracle,
+    oracle: IdealGpuUsage,
     endMs: number,
     maxRows = Number.POSITIVE_INFINITY,
   ) {
@@ -37,7 +37,7 @@ export class Timeline {
   }
 
   /** Writes the rows of timeline.csv that are due at or before the time `at`. */
-  before(at: number, state: State | undefined): void {
+  before(at: number, state: SchedulerState | undefined): void {
     while (this.next <= at) {
       if (state !== undefined) this.sample(this.next, state);
       // The run may outlast the trace indefinitely. Beyond `maxRows`, double the interval after
@@ -58,7 +58,7 @@ export class Timeline {
     ];
   }
 
-  finish(state: State | undefined): void {
+  finish(state: SchedulerState | undefined): void {
     this.before(this.endMs, state);
   }
 
@@ -68,7 +68,7 @@ export class Timeline {
     return this.step === -1 ? 0 : gpuMillis[this.step]!;
   }
 
-  private sample(at: number, state: State): void {
+  private sample(at: number, state: SchedulerState): void {
     const { totals, config } = state;
     const oracle = this.oracleGpuMillis(at);
     const gpus = Math.max(1, state.hostTypes[0]!.gpus);

@@ -1,10 +1,10 @@
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import { isShareable } from '../../core/state/gpu.ts';
-import type { State } from '../../core/state/state.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 
 /** What hosts measured during a run in which cells could share GPUs. */
-export interface SharedMemory {
+export interface MeasuredGpuMemory {
   /** by session number: the most memory that its process held on one GPU, with its CUDA context */
   readonly sessionMb: ReadonlyMap<number, number>;
   /** simulator options for the size of a CUDA context, and the RAM for parked processes */
@@ -12,16 +12,16 @@ export interface SharedMemory {
 }
 
 /** Collects the GPU memory that hosts measured, while a journal is replayed. */
-export class GpuMemoryWatch {
-  readonly #state: State;
+export class GpuMemoryCollector {
+  readonly #state: SchedulerState;
   readonly #sessionMb = new Map<number, number>();
 
-  constructor(state: State) {
+  constructor(state: SchedulerState) {
     this.#state = state;
   }
 
   /** Call it after the scheduler has handled each event. */
-  after(event: Event): void {
+  after(event: SchedulerEvent): void {
     if (event.kind !== 'cards-kept' || event.kept === undefined) return;
     const session = this.#state.containers.get(event.container)?.session ?? -1;
     const { keptMb, cards } = event.kept;
@@ -30,7 +30,7 @@ export class GpuMemoryWatch {
   }
 
   /** The measurements so far; undefined if the run had no shared GPU. */
-  measured(): SharedMemory | undefined {
+  measured(): MeasuredGpuMemory | undefined {
     const { gpuSharing, parkedMb } = this.#state.config;
     const hosts = this.#state.hosts.filter(({ gpus }) => gpus.some(isShareable));
     if (gpuSharing !== 'managed' || hosts.length === 0) return undefined;
@@ -49,7 +49,7 @@ export class GpuMemoryWatch {
 }
 
 /** Options for a cluster of hosts like the largest of these; none if there is no host. */
-export function likeLargestHost(
+export function largestHostOptions(
   hosts: readonly Pick<HostType, 'gpus' | 'gpuSizesMb'>[],
 ): PartialConfig {
   const [largest] = hosts.toSorted((a, b) => b.gpus - a.gpus);

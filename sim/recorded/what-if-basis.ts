@@ -1,14 +1,14 @@
-import type { Summary } from '../record/summary.ts';
-import type { Workload } from './workload.ts';
+import type { RunSummary } from '../record/summary.ts';
+import type { TraceWithOptions } from './workload.ts';
 
 /** A run that a what-if changes: its workload, cluster and policy. */
-export interface WhatIfBasis extends Workload {
+export interface WhatIfBasis extends TraceWithOptions {
   /** name of the policy, or path of its file */
   readonly policy: string;
   /** ms since the epoch at which the trace's clock is 0 */
   readonly epochMs: number;
   /** the summary that a finished run has stored */
-  readonly recorded?: Summary | undefined;
+  readonly recorded?: RunSummary | undefined;
   /** says so if the trace had to be rebuilt from the run's reports */
   readonly note?: string;
 }

@@ -1,5 +1,5 @@
 import type { PastCell, PastSession } from '../../core/record/history.ts';
-import { STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 
 type CellRecord = Pick<
@@ -14,7 +14,7 @@ export interface Recording {
   readonly untilMs: number;
   readonly sessions: readonly PastSession[];
   readonly cells: Iterable<CellRecord>;
-  /** by session number, as `GpuMemoryWatch` measures it; undefined if no GPU was shared */
+  /** by session number, as `GpuMemoryCollector` measures it; undefined if no GPU was shared */
   readonly gpuMemoryMb?: ReadonlyMap<number, number> | undefined;
 }
 
@@ -137,7 +137,10 @@ function addCells(
     const outcome =
       endedAt === -1
         ? { runMs: 0, repliedAt: -1 }
-        : { runMs: past.durationMs ?? past.steps[STEP.run]!, repliedAt: endedAt + shiftMs };
+        : {
+            runMs: past.durationMs ?? past.steps[CELL_STEP_INDEX.run]!,
+            repliedAt: endedAt + shiftMs,
+          };
     const known = earlier.get(`${past.session} ${cell}`);
     const submittedAt = Math.max(session.openedAt, past.submittedAt + shiftMs);
     if (known === undefined)

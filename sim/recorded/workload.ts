@@ -4,7 +4,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { type RecordedWork, sessionEndOf } from './work.ts';
 
 /** A trace, with the options that describe how it arrives and the cluster on which it ran. */
-export interface Workload {
+export interface TraceWithOptions {
   readonly trace: Trace;
   readonly options: PartialConfig;
 }
@@ -14,7 +14,10 @@ export interface Workload {
  * waited for a reply, the recorded system's delays are subtracted from later submit times, which
  * leaves only the users' think times between cells.
  */
-export function workloadOf(work: RecordedWork, name: string): Workload | undefined {
+export function recordedWorkToTrace(
+  work: RecordedWork,
+  name: string,
+): TraceWithOptions | undefined {
   const loop = loopOf(work);
   const builder = new TraceBuilder();
   for (const session of work.sessions.values()) {

@@ -2,11 +2,11 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { SETTINGS } from '../../experiments/builtin/frontier.ts';
+import { FRONTIER_CONFIGS } from '../../experiments/builtin/frontier.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
@@ -24,15 +24,15 @@ const COLUMNS = {
   moves: 'drain_migrations',
 } as const;
 type Measure = keyof typeof COLUMNS;
-type Means = Record<Measure, number> & { summaries: Summary[] };
+type Means = Record<Measure, number> & { summaries: RunSummary[] };
 
 async function meansOf(traces: readonly Trace[], name: string, options: PartialConfig) {
   const policy = POLICIES[name]!;
   const means: Record<string, number> = {};
-  const summaries: Summary[] = [];
+  const summaries: RunSummary[] = [];
   for (const [at, trace] of traces.entries()) {
-    const config = configFor(policy, options, { seed: SEEDS[at]! });
-    const { summary } = await simulate({ trace, policy, config });
+    const config = buildRunConfig(policy, options, { seed: SEEDS[at]! });
+    const { summary } = await simulateToFolder({ trace, policy, config });
     summaries.push(summary);
     for (const [key, column] of Object.entries(COLUMNS))
       means[key] = (means[key] ?? 0) + Number(summary[column]) / traces.length;
@@ -43,7 +43,7 @@ async function meansOf(traces: readonly Trace[], name: string, options: PartialC
 /** A rival may also have the options that `ahead` sets, so that those are not what wins. */
 function alsoAsAhead(options: PartialConfig): PartialConfig[] {
   const { prewarmPerHost, minHosts, scaleIntervalMs, scaleInHoldMs, subscriptionSamples } =
-    configFor(POLICIES['ahead']!);
+    buildRunConfig(POLICIES['ahead']!);
   const shared = { prewarmPerHost, minHosts, scaleIntervalMs, scaleInHoldMs, subscriptionSamples };
   return [options, { ...shared, ...options }];
 }
@@ -84,7 +84,7 @@ export async function run(): Promise<BenchResult[]> {
   const usual = await meansOf(demos, 'notebookos', { hosts: 30 });
   const saved = await meansOf(demos, 'culling-saved', { hosts: 30 });
   let rival = { name: 'none is as quick', hours: Number.NaN };
-  for (const [name, settings] of Object.entries(SETTINGS))
+  for (const [name, settings] of Object.entries(FRONTIER_CONFIGS))
     for (const options of name === 'ahead' ? [] : [{}, ...settings].flatMap(alsoAsAhead)) {
       const means = await meansOf(demos, name, { ...options, hosts: 30 });
       const { hours, p95, p99 } = means;

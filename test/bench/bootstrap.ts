@@ -1,4 +1,4 @@
-import { hash4 } from '../../core/hash.ts';
+import { hashFourIntegers } from '../../core/hash.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 
 const STREAM = 0x626f6f74;
@@ -18,7 +18,7 @@ export function bootstrapBounds(
   const resample = new Float64Array(count);
   for (let b = 0; b < RESAMPLES; b++) {
     for (let i = 0; i < count; i++)
-      resample[i] = values[Math.floor((hash4(1, STREAM, b, i) / 2 ** 32) * count)]!;
+      resample[i] = values[Math.floor((hashFourIntegers(1, STREAM, b, i) / 2 ** 32) * count)]!;
     found[b] = statistic(resample);
   }
   const sorted = sortedCopy(found);

@@ -1,6 +1,6 @@
 /**
- * One fresh process of the bench `releases`: prints the CPU time, in µs a cell, that a build's engine
- * takes for a trace. Arguments: the build's folder, the trace, options as JSON.
+ * One fresh process of the bench `releases`: prints the CPU time, in µs a cell, that a build's
+ * engine takes for a trace. Arguments: the build's folder, the trace, options as JSON.
  */
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -13,8 +13,11 @@ const built = (file: string) => import(pathToFileURL(join(root, 'dist', file)).h
 // 0d53d31 has it in the second place.
 const { loadTrace } = await built('traces/formats/load.js').catch(() => built('traces/load.js'));
 const { resolveConfig } = await built('core/config/config.js');
-const { notebookos: policy } = await built('core/policies/notebookos.js');
-const { simulate } = await built('sim/simulate.js');
+// Releases up to 0.8.0 export these under other names.
+const { notebookos, notebookosPolicy: policy = notebookos } = await built(
+  'core/policies/notebookos.js',
+);
+const { simulate: earlier, simulateToFolder: simulate = earlier } = await built('sim/simulate.js');
 const { trace } = await loadTrace(path);
 const config = resolveConfig(policy.defaults, JSON.parse(settings));
 let min = Number.POSITIVE_INFINITY;

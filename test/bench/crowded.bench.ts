@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { POLICIES } from '../../core/policies/index.ts';
 import { usersTakeTurns } from '../../core/state/state.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { csvOfJobs, drawJobs } from '../sim/job-log.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { commandCost, inScratch } from './processes.ts';
@@ -24,7 +24,7 @@ export async function run(): Promise<BenchResult[]> {
   return inScratch((folder) =>
     Object.values(POLICIES).flatMap((policy) => {
       const { name } = policy;
-      const config = configFor(policy);
+      const config = buildRunConfig(policy);
       const isSlow = usersTakeTurns(policy, config) || config.gpuSharing !== 'none';
       const { jobs, gapS, fewHosts, manyHosts } = isSlow ? SHORT_LOG : LONG_LOG;
       const seconds = (count: number, hosts: number): number => {

@@ -5,7 +5,7 @@
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 
 /** What the process prints, the last line of its standard output. */
@@ -29,10 +29,10 @@ const policy = POLICIES[policyName!]!;
 const config = resolveConfig(policy.defaults, JSON.parse(settings!) as PartialConfig);
 const engineMs: number[] = [];
 const cpuMs: number[] = [];
-let last: Awaited<ReturnType<typeof simulate>> | undefined;
+let last: Awaited<ReturnType<typeof simulateToFolder>> | undefined;
 for (let run = 0; run < Number(runs); run++) {
   const before = process.cpuUsage();
-  last = await simulate({ trace, policy, config });
+  last = await simulateToFolder({ trace, policy, config });
   const { user, system } = process.cpuUsage(before);
   cpuMs.push((user + system) / 1000);
   engineMs.push(last.timings.engineMs);

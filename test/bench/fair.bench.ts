@@ -4,7 +4,7 @@ import seedrandom from 'seedrandom';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { cellOf } from '../../traces/native/copy.ts';
+import { cellInputOf } from '../../traces/native/copy.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import {
   type Answered,
@@ -51,7 +51,7 @@ export function openNotebooks(trace: Trace, count: number, seed: number): Trace 
         const submitMs = cells.submitMs[c]! + shiftMs;
         const durationMs = Math.min(cells.durationMs[c]!, endMs - submitMs);
         if (submitMs < endMs)
-          builder.addCell({ ...cellOf(trace, c, session), submitMs, durationMs, model: '' });
+          builder.addCell({ ...cellInputOf(trace, c, session), submitMs, durationMs, model: '' });
       }
       startMs = endMs;
     }

@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import seedrandom from 'seedrandom';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { type ResourceVector, vector } from '../../core/state/resources.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import bestFit from '../../experiments/examples/policies/best-fit.ts';
 import fgd from '../../experiments/examples/policies/fgd.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { readOpenbNodes } from '../../traces/formats/openb.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -17,7 +17,7 @@ const SEEDS = 10;
 /** Pods arrive 1 ms apart, so the mean allocation over this time is the final one. */
 const RUN_MS = 360_000_000;
 const PUBLISHED = [
-  ['random', batchFcfs, 86.3],
+  ['random', batchFcfsPolicy, 86.3],
   ['best fit', bestFit, 92.9],
   ['FGD', fgd, 95.2],
 ] as const;
@@ -27,7 +27,7 @@ function readPods(path: string): ResourceVector[] {
   const rows = gunzipSync(readFileSync(path)).toString().trim().split('\n').slice(1);
   return rows.map((row) => {
     const [, cpuMillis, mib, gpus, share] = row.split(',').map(Number);
-    return vector(cpuMillis!, Math.floor(mib! * 1.048576), gpus! * share!, 0);
+    return resourceVector(cpuMillis!, Math.floor(mib! * 1.048576), gpus! * share!, 0);
   });
 }
 
@@ -52,7 +52,14 @@ export async function run(): Promise<BenchResult[] | string> {
   const hostTypes = (await readOpenbNodes(nodeFile)).filter(({ gpus }) => gpus > 0);
   const hosts = hostTypes.reduce((sum, type) => sum + type.maxHosts, 0);
   const gpus = hostTypes.reduce((sum, type) => sum + type.gpus * type.maxHosts, 0);
-  const cluster = { ...IDEAL, hostTypes, hosts, fixed: true, starvationMs: 0, untilMs: RUN_MS };
+  const cluster = {
+    ...ZERO_OVERHEAD_OPTIONS,
+    hostTypes,
+    hosts,
+    fixed: true,
+    starvationMs: 0,
+    untilMs: RUN_MS,
+  };
   const results: BenchResult[] = [];
   for (const [name, policy, published] of PUBLISHED) {
     const shares: number[] = [];

@@ -8,8 +8,8 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import type { ComparedHeadline } from '../../experiments/fidelity/fidelity.ts';
-import { shownInUnit, shownValue } from '../../sim/record/measures.ts';
+import type { ComparedMetric } from '../../experiments/fidelity/fidelity.ts';
+import { formatInUnit, formatMeasure } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
@@ -102,16 +102,16 @@ async function shownRun({ printed, fidelity, folder }: LiveRun): Promise<number>
   return judged.filter(({ isMet }) => isMet === false).length + (isWhole ? 0 : 1);
 }
 
-function shownHeadline(headline: ComparedHeadline): string[] {
+function shownHeadline(headline: ComparedMetric): string[] {
   const { name, label, live, simulated, low, high } = headline;
   // JSON has null for what could not be measured.
-  const shown = (value: number | null) => shownValue(value ?? Number.NaN, name);
+  const shown = (value: number | null) => formatMeasure(value ?? Number.NaN, name);
   const range = `${shown(low)} … ${shown(high)}`;
   return [label, shown(live), shown(simulated), range, errorText(headline)];
 }
 
 interface Judged {
-  readonly headline: ComparedHeadline;
+  readonly headline: ComparedMetric;
   /** what the cells of the live run leave open, for measures of cells */
   readonly interval: string;
   readonly target: string;
@@ -120,7 +120,7 @@ interface Judged {
 }
 
 /** A tail is met within the interval that the cells of the live run leave for it. */
-function judge(headline: ComparedHeadline, columns: ReadonlyMap<string, Float64Array>): Judged {
+function judge(headline: ComparedMetric, columns: ReadonlyMap<string, Float64Array>): Judged {
   const { name, live, simulated } = headline;
   const [, column = '', percent = ''] = /^(.*)_p(\d+)_ms$/.exec(name) ?? [];
   const values = columns.get(column);
@@ -130,7 +130,7 @@ function judge(headline: ComparedHeadline, columns: ReadonlyMap<string, Float64A
     const { low, high } = bootstrapBounds(values, (each) =>
       quantileSorted(sortedCopy(each), share),
     );
-    interval = `${shownInUnit(low, 'ms')} … ${shownInUnit(high, 'ms')}`;
+    interval = `${formatInUnit(low, 'ms')} … ${formatInUnit(high, 'ms')}`;
     if (share > 0.5) {
       const isMet = simulated >= low && simulated <= high;
       return { headline, interval, target: 'in the interval', isMet };
@@ -142,7 +142,7 @@ function judge(headline: ComparedHeadline, columns: ReadonlyMap<string, Float64A
   return { headline, interval, target: `${100 * TARGET} %`, isMet };
 }
 
-function errorText({ relative }: ComparedHeadline): string {
+function errorText({ relative }: ComparedMetric): string {
   if (relative === null || !Number.isFinite(relative)) return '-';
   return `${relative < 0 ? '' : '+'}${(100 * relative).toFixed(1)} %`;
 }

@@ -1,6 +1,6 @@
-import { shared } from '../../core/policies/shared.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
@@ -16,8 +16,8 @@ function costOfCell(students: number, days: number, seed: number): { ms: number;
     hours: 24 * days,
     seed,
   });
-  const config = configFor(shared, SERVER, { seed });
-  const engine = new Engine(trace, shared, config, { before() {}, after() {} });
+  const config = buildRunConfig(sharedPolicy, SERVER, { seed });
+  const engine = new SimulationEngine(trace, sharedPolicy, config, { before() {}, after() {} });
   const before = process.cpuUsage();
   engine.advance(Infinity, Infinity);
   const { user, system } = process.cpuUsage(before);

@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { delaysAfterWarmup, WARMUP_MS } from '../../experiments/builtin/warm-up.ts';
-import { GPUS_PER_HOST, HOSTS } from '../../experiments/builtin/workloads.ts';
-import { fewest } from '../../experiments/capacity/plan.ts';
+import { GPUS_PER_HOST, PAPER_HOST_COUNT } from '../../experiments/builtin/workloads.ts';
+import { findFewestHosts } from '../../experiments/capacity/plan.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { rangeOf, tInterval } from '../../experiments/statistics.ts';
-import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
-import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
+import { measureRangeOf, tInterval } from '../../experiments/statistics.ts';
+import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
+import { idealGpuUsageOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/fair-share-kit.ts';
@@ -40,7 +40,7 @@ class Samples {
   }
 
   result(name: string, unit: string, target?: number): BenchResult {
-    const { mean, ...bounds } = tInterval(this.of(name), rangeOf(name));
+    const { mean, ...bounds } = tInterval(this.of(name), measureRangeOf(name));
     const result = { name, value: mean, unit, less: true, note: intervalText(bounds) };
     return target === undefined ? result : { ...result, target };
   }
@@ -66,7 +66,7 @@ async function demo(): Promise<BenchResult[]> {
   const nameOf = (rival: string): string => `demo: GPU-hours saved, notebookos against ${rival}`;
   for (const seed of SEEDS) {
     const trace = await buildTrace({ demo: {} }, seed, true);
-    const config = { hosts: HOSTS, seed };
+    const config = { hosts: PAPER_HOST_COUNT, seed };
     const paid = async (policy: string): Promise<number> =>
       Number((await simulate({ trace, policy, config })).summary['paid_gpu_hours']);
     const own = await paid('notebookos');
@@ -80,7 +80,7 @@ async function cloud(): Promise<BenchResult[]> {
   const ratio = `cloud: GPU-hours, ahead / ${BASELINE}`;
   for (const seed of SEEDS) {
     const trace = await buildTrace({ demo: {} }, seed, true);
-    const config = { ...SCENARIOS.cloud, hosts: HOSTS, seed };
+    const config = { ...SCENARIOS.cloud, hosts: PAPER_HOST_COUNT, seed };
     const paid: number[] = [];
     for (const policy of ['ahead', BASELINE]) {
       const { summary, p99Ms } = await day(trace, policy, config);
@@ -105,7 +105,7 @@ async function lab(): Promise<BenchResult[]> {
     const serversOf = async (policy: string): Promise<number> => {
       const isEnough = async (hosts: number): Promise<boolean> =>
         (await day(trace, policy, { ...SCENARIOS.lab, hosts, seed })).p99Ms <= LAB_P99_MS;
-      return (await fewest(3, 18, { max: 72 }, isEnough)) ?? Number.NaN;
+      return (await findFewestHosts(3, 18, { max: 72 }, isEnough)) ?? Number.NaN;
     };
     const baseline = await serversOf(BASELINE);
     samples.add(needed, baseline);
@@ -114,7 +114,9 @@ async function lab(): Promise<BenchResult[]> {
       samples.add(`lab: servers, ${name}`, servers);
       samples.add(ratioOf(name), servers / baseline);
     }
-    const peakServers = Math.ceil(oraclePeakGpuMillis(oracleOf(trace)) / 1000 / GPUS_PER_HOST);
+    const peakServers = Math.ceil(
+      oraclePeakGpuMillis(idealGpuUsageOf(trace)) / 1000 / GPUS_PER_HOST,
+    );
     samples.add(ratioOf(peak), peakServers / baseline);
   }
   return [
@@ -130,7 +132,7 @@ function quiet(month: Trace): BenchResult[] {
   const nameOf = (policy: string): string => `quiet, 30 GB models: hours lost, ${policy}`;
   for (const seed of SEEDS) {
     const trace = openNotebooks(month, QUIET_NOTEBOOKS, seed);
-    const config = { ...CLUSTER, ...modelsOf(30), seed };
+    const config = { ...CLUSTER, ...modelSizeOptions(30), seed };
     for (const policy of ['fair', 'notebookos']) {
       const { cells } = play(trace, config, { policy, check: false });
       samples.add(nameOf(policy), measured(cells).waitedHours);

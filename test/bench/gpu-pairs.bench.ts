@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'csv-parse/sync';
 import { OPTIONS } from '../../core/config/options.ts';
-import { drawLoad, sharedSpeed } from '../../sim/chance/gpu-load.ts';
+import { drawGpuLoad, sharedGpuSpeed } from '../../sim/chance/gpu-load.ts';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { BenchResult } from './bench.ts';
 
@@ -13,7 +13,7 @@ const FILES = {
   'simulation_throughputs.json': 'stanford-futuredata/gavel, scheduler',
 };
 const SWITCHING = OPTIONS.switchingShare.default;
-const AT_FULL_LOAD = sharedSpeed(2, SWITCHING);
+const AT_FULL_LOAD = sharedGpuSpeed(2, SWITCHING);
 
 type Row = Record<string, string>;
 /** By GPU and job: its throughput alone (`null`), and with each other job the throughputs of both. */
@@ -42,7 +42,10 @@ function againstLucid(alone: readonly Row[], rows: readonly Row[]): BenchResult[
     )
     .map((row) => ({
       measured: (Number(row['speed1']) + Number(row['speed2'])) / 2,
-      simulated: sharedSpeed(loads.get(keyOf(row, '1'))! + loads.get(keyOf(row, '2'))!, SWITCHING),
+      simulated: sharedGpuSpeed(
+        loads.get(keyOf(row, '1'))! + loads.get(keyOf(row, '2'))!,
+        SWITCHING,
+      ),
     }));
   const sorted = sortedCopy(Float64Array.from(loads.values()));
   const deciles = Array.from({ length: 11 }, (_, at) =>
@@ -73,8 +76,8 @@ function againstLucid(alone: readonly Row[], rows: readonly Row[]): BenchResult[
 
 /** Gavel recorded no loads, so its pairs are compared with the mean over drawn loads. */
 function againstGavel(throughputs: Throughputs): BenchResult[] {
-  const loads = Array.from({ length: 100 }, (_, at) => drawLoad((at + 0.5) / 100));
-  const drawn = mean(loads.flatMap((a) => loads.map((b) => sharedSpeed(a + b, SWITCHING))));
+  const loads = Array.from({ length: 100 }, (_, at) => drawGpuLoad((at + 0.5) / 100));
+  const drawn = mean(loads.flatMap((a) => loads.map((b) => sharedGpuSpeed(a + b, SWITCHING))));
   return ['k80', 'p100', 'v100'].map((gpu) => {
     const onOneGpu = Object.entries(throughputs[gpu]!).filter(([job]) => job.endsWith(', 1)'));
     // A throughput of 0 marks a pair that did not fit.

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { hash4 } from '../../core/hash.ts';
+import { hashFourIntegers } from '../../core/hash.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { DEBIAN_PYTHON, JUPYTER_PYTHON } from '../live/stacks/python.ts';
 import { type BenchResult, median } from './bench.ts';
@@ -60,7 +60,8 @@ function table(): string {
   const rows = ['job,who,submitted,runtime_s,gpus,state'];
   let at = Date.UTC(2024, 0, 1);
   for (let job = 0; job < ROWS; job++) {
-    const draw = (stream: number, below: number): number => hash4(1, stream, job, 0) % below;
+    const draw = (stream: number, below: number): number =>
+      hashFourIntegers(1, stream, job, 0) % below;
     at += draw(0, 6) * 1000;
     const submitted = new Date(at).toISOString().slice(0, 19).replace('T', ' ');
     rows.push(`j${job},user${draw(1, 2000)},${submitted},${draw(2, 9000)},${2 ** draw(3, 4)},DONE`);

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import seedrandom from 'seedrandom';
-import type { Fidelity } from '../../experiments/fidelity/fidelity.ts';
+import type { FidelityReport } from '../../experiments/fidelity/fidelity.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
@@ -52,7 +52,7 @@ function randomOrder(): Trace {
   return builder.build({ name: 'cards', source: 'made for a comparison' });
 }
 
-async function replayed(settings: readonly string[]): Promise<Fidelity> {
+async function replayed(settings: readonly string[]): Promise<FidelityReport> {
   const files = mkdtempSync(join(tmpdir(), 'nbos-replay-'));
   mkdirSync(join(files, 'profile_default/startup'), { recursive: true });
   writeFileSync(join(files, 'profile_default/startup/keep.py'), STARTUP);
@@ -84,7 +84,7 @@ async function replayed(settings: readonly string[]): Promise<Fidelity> {
   try {
     const out = join(files, 'live');
     await succeeds('replay', '--trace', join(files, 'trace'), '--speed', '1', '--out', out);
-    return JSON.parse(await succeeds('fidelity', out, '--json')) as Fidelity;
+    return JSON.parse(await succeeds('fidelity', out, '--json')) as FidelityReport;
   } finally {
     await system.stop();
     delete process.env['IPYTHONDIR'];
@@ -97,7 +97,7 @@ async function sharing(): Promise<BenchResult[]> {
   const common = ['maxSubscriptionRatio=4', 'parkedMb=16000', 'ownCardWaitMs=4000'];
   const [parked, ended] = [await replayed(common), await replayed([...common, 'parking=false'])];
   const count = (name: string): number => Number(parked.live[name as 'parkings']);
-  const error = (name: string, { live, simulated, headlines }: Fidelity): BenchResult => {
+  const error = (name: string, { live, simulated, headlines }: FidelityReport): BenchResult => {
     const headline = headlines.find((each) => each.name === name);
     const was = headline?.live ?? Number(live[name as 'parkings']);
     const is = headline?.simulated ?? Number(simulated[name as 'parkings']);

@@ -7,12 +7,12 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as realPause, setImmediate as yieldToLoop } from 'node:timers/promises';
-import type { LoadPolicy } from '../../cli/live/options/system-options.ts';
+import type { PolicyLoader } from '../../cli/live/options/system-options.ts';
 import { runAgent } from '../../cli/live/serve/run-agent.ts';
 import { runGateway } from '../../cli/live/serve/run-gateway.ts';
 import type { RuntimeOptions } from '../../live/agent/kernel/runtime.ts';
-import { Nearby } from '../../live/wire/nearby.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { InProcessTransport } from '../../live/wire/in-process-transport.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { type StubCell, StubFactory, StubRuntime } from '../live/stub-runtime.ts';
 import { advance, timers } from './live-day-clock.ts';
@@ -66,11 +66,11 @@ async function finish<Result>(work: Promise<Result>): Promise<Result> {
 }
 
 const [data, count] = [process.argv[2]!, Number(process.argv[3])];
-const loadPolicy: LoadPolicy = async (name, layers) => {
+const loadPolicy: PolicyLoader = async (name, layers) => {
   const { policy } = await resolvePolicy(name);
-  return { policy, config: configFor(policy, ...layers) };
+  return { policy, config: buildRunConfig(policy, ...layers) };
 };
-const nearby = new Nearby();
+const nearby = new InProcessTransport();
 const given = { _: [], $0: '', data, port: 0, set: SETTINGS };
 const gateway = await runGateway(given, loadPolicy, nearby);
 const { cluster, log, url, token } = gateway;

@@ -1,7 +1,7 @@
 import { chmodSync, chownSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DEFAULT_IMAGE, KERNEL_ARGV, LABELS } from '../../live/agent/container/names.ts';
+import { CONTAINER_LABELS, DEFAULT_IMAGE, KERNEL_ARGV } from '../../live/agent/container/names.ts';
 import type { MigrateAnswer } from '../../live/api/admin-types.ts';
 import {
   missingEngines,
@@ -184,7 +184,7 @@ async function hostLoss(system: System, { docker }: TestEngine): Promise<BenchRe
   const { id, client } = await loaded(system);
   const { executor, replicas } = await system.kernel(id);
   const host = replicas.find((replica) => replica.id === executor)!.host;
-  const label = [`${LABELS.host}=${host}`];
+  const label = [`${CONTAINER_LABELS.host}=${host}`];
   const theirs = await docker.listContainers({ all: true, filters: { label } });
   const { hosts } = await system.status();
   const from = performance.now();

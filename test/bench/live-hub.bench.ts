@@ -5,7 +5,7 @@ import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { freePort } from '../../live/wire/free-port.ts';
+import { findFreePort } from '../../live/wire/free-port.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { choose, kernelIsIdle } from '../live/stacks/lab-page.ts';
@@ -141,7 +141,7 @@ async function startOurs(folder: string, bin: string): Promise<Site> {
 }
 
 async function startHub(folder: string, bin: string): Promise<Site> {
-  const address = async () => `http://127.0.0.1:${await freePort()}`;
+  const address = async () => `http://127.0.0.1:${await findFreePort()}`;
   const [url, secret] = [await address(), randomUUID()];
   const config = {
     JupyterHub: {

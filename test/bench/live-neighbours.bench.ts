@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../live/client/remote-kernel.ts';
-import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../live/jupyter/headers.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { System } from '../live/e2e/system.ts';
 import type { BenchResult } from './bench.ts';
@@ -87,7 +87,7 @@ async function printerOn(system: System) {
   const header = newHeader('execute_request', kernel.session);
   const content = { code: PRINTS, silent: false };
   return {
-    print: () => kernel.send('shell', messageOf({ header, content })),
+    print: () => kernel.send('shell', buildMessage({ header, content })),
     end: () => kernel.close().then(() => bytes / 1e6),
   };
 }

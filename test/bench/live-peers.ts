@@ -4,7 +4,7 @@ import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } fr
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Dealer, Subscriber } from 'zeromq';
-import { freePort } from '../../live/wire/free-port.ts';
+import { findFreePort } from '../../live/wire/free-port.ts';
 import { median } from './bench.ts';
 
 /** What the live system is measured against, in the same run. */
@@ -133,7 +133,7 @@ export class StockServer {
     python = PYTHON,
     folder = mkdtempSync(join(tmpdir(), 'nbos-stock-')),
   ): Promise<StockServer> {
-    const server = new StockServer(await freePort(), python, folder);
+    const server = new StockServer(await findFreePort(), python, folder);
     for (let left = 300; left > 0; left--) {
       const up = await server.get('/api').then(
         ({ ok }) => ok,

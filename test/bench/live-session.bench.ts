@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { residentMb } from '../../live/agent/kernel/tree/resident.ts';
-import { orElse } from '../../live/agent/kernel/tree/tree.ts';
+import { tryOrDefault } from '../../live/agent/kernel/tree/process-tree.ts';
+import { residentMb } from '../../live/agent/kernel/tree/resident-memory.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../live/e2e/system.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, costRatio } from './bench.ts';
@@ -48,7 +48,10 @@ features = encoder(**tokenizer(texts, padding=True, return_tensors='pt')).last_h
 ];
 
 function descendantsOf(pid: number): number[] {
-  return orElse(() => childrenOf(pid), []).flatMap((child) => [child, ...descendantsOf(child)]);
+  return tryOrDefault(() => childrenOf(pid), []).flatMap((child) => [
+    child,
+    ...descendantsOf(child),
+  ]);
 }
 
 /** The bytes that these processes and their ended children have sent to disks, in MB. */

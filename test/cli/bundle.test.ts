@@ -25,7 +25,7 @@ test('a command that uses one name of the gateway does not load the gateway', ()
     for (const [, chunk] of text.matchAll(/(?:from|import) "\.\/(.+)";/g)) loaded.add(chunk!);
     code += text;
   }
-  assert.ok(code.includes('// live/gateway/record/parts.ts'));
+  assert.ok(code.includes('// live/gateway/record/journal-files.ts'));
   assert.not.ok(code.includes('// live/gateway/gateway.ts'));
 });
 

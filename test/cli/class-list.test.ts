@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { namesOf } from '../../cli/live/people/list.ts';
+import { readUserNames } from '../../cli/live/people/list.ts';
 
 async function namesIn(text: string | Buffer, column?: string): Promise<string[]> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-class-'));
   try {
     writeFileSync(join(folder, 'class.csv'), text);
-    return await namesOf({ from: join(folder, 'class.csv'), column, quiet: true });
+    return await readUserNames({ from: join(folder, 'class.csv'), column, quiet: true });
   } finally {
     rmSync(folder, { recursive: true });
   }

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { SiteReport } from '../../experiments/capacity/site-page.ts';
 import { loadTrace, simulate } from '../../experiments/index.ts';
-import { modelsOf } from '../../sim/scenarios.ts';
+import { modelSizeOptions } from '../../sim/scenarios.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { withoutGpuMemory } from '../traces/rows.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
@@ -113,7 +113,7 @@ test('explain uses the record of a run whose log is now imported with model size
     trace: withoutGpuMemory((await loadTrace(path)).trace),
     policy: 'fair',
     out,
-    config: { hosts: 2, gpusPerHost: 2, fixed: true, ...modelsOf(5) },
+    config: { hosts: 2, gpusPerHost: 2, fixed: true, ...modelSizeOptions(5) },
     provenance: {
       source: { trace: { path }, seed: 1, resample: false, policy: 'fair', policyHash: '' },
     },

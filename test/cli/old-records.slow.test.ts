@@ -2,12 +2,15 @@ import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { recordedParts, simulatedParts } from '../../cli/simulate/view/parts.ts';
+import {
+  writeRecordedJournal,
+  writeSimulatedJournal,
+} from '../../cli/simulate/view/journal-parts.ts';
 import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
-import { delayOf, STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import { partsIn } from '../../live/gateway/record/parts.ts';
+import { listJournalFiles } from '../../live/gateway/record/journal-files.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { dataFile } from '../traces/scratch.ts';
 import { followed } from '../web/followed.ts';
@@ -82,9 +85,9 @@ async function viewed(run: string, isLive: boolean, trace?: string) {
   let page: Awaited<ReturnType<typeof followed>> | undefined;
   await inFolder(async (folder) => {
     await (isLive
-      ? recordedParts(folder, run)
-      : simulatedParts({ quiet: true, trace }, folder, run));
-    const parts = partsIn(folder).map(({ name, fromMs }) => {
+      ? writeRecordedJournal(folder, run)
+      : writeSimulatedJournal({ quiet: true, trace }, folder, run));
+    const parts = listJournalFiles(folder).map(({ name, fromMs }) => {
       const rows = readFileSync(join(folder, `${name}.ndjson`), 'utf8')
         .trimEnd()
         .split('\n');
@@ -194,8 +197,8 @@ for (const release of RELEASES) {
       assert.is(again.length, 15);
       for (const cell of (await readHistory(run)).cells) {
         const found = again.find(({ submittedAt }) => submittedAt === cell.submittedAt)!;
-        assert.is(found.steps[STEP.run], cell.steps[STEP.run]);
-        assert.ok(Math.abs(delayOf(found) - delayOf(cell)) <= START_SLACK_MS);
+        assert.is(found.steps[CELL_STEP_INDEX.run], cell.steps[CELL_STEP_INDEX.run]);
+        assert.ok(Math.abs(startDelayMs(found) - startDelayMs(cell)) <= START_SLACK_MS);
       }
       const { words, delayMs } = await slowest(folder);
       assert.is(JSON.parse(await works([...words, '--json'])).outcome.delay_ms, delayMs);
@@ -210,7 +213,7 @@ test('9af94fa: the page reads parts that begin with a snapshot, also one that it
   const folder = dataFile('releases/9af94fa/recorded-parts');
   assert.ok(readdirSync(folder).length > 1);
   const { summary } = await readHistory(dataFile('releases/9af94fa/recorded-live'));
-  const parts = partsIn(folder).map(({ name, fromMs }) => {
+  const parts = listJournalFiles(folder).map(({ name, fromMs }) => {
     const text = readFileSync(join(folder, `${name}.ndjson`), 'utf8')
       .replace('"snapshot":{"version":2', '"snapshot":{"version":0')
       .trimEnd();

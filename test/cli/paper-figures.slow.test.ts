@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { aboutRun } from '../../cli/simulate/view/about.ts';
+import { describeViewedRun } from '../../cli/simulate/view/run-description.ts';
 import { inFolder, refuses, TIRESIAS, works } from './nbos.ts';
 
 test('a comparison has chosen names in all figures, PDFs of a column, and one saving', () =>
@@ -27,7 +27,7 @@ test('a comparison has chosen names in all figures, PDFs of a column, and one sa
     const { value } = policies[1].measures.find(
       ({ name }: { name: string }) => name === 'saved_gpu_hours',
     );
-    const { saved } = aboutRun(join(dir, 'out/runs', run));
+    const { saved } = describeViewedRun(join(dir, 'out/runs', run));
     assert.is(saved?.against, 'reservation');
     assert.ok(Math.abs(saved!.gpuHours - value.mean) < 1e-3);
   }));

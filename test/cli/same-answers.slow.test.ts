@@ -2,19 +2,19 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { basisOfSimulatedRun } from '../../cli/simulate/recorded.ts';
+import { loadSimulatedWhatIfBasis } from '../../cli/simulate/recorded-workload.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { basisOfLiveRun, fidelityOf } from '../../experiments/fidelity/fidelity.ts';
+import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import type { Summary } from '../../sim/record/summary.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { repeatedPart } from '../../web/model/part.ts';
-import { basisOfJournal, tryOut } from '../../web/model/what-if.ts';
+import { replayedJournalPart } from '../../web/model/journal-part.ts';
+import { simulateWhatIf, whatIfBasisOfJournal } from '../../web/model/what-if.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
 import { Dice } from '../random-run.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
@@ -51,7 +51,10 @@ function drawTrace(dice: Dice, sizes: readonly number[]): Trace {
 
 /** The page's answer, for a basis that has travelled to it as JSON. */
 async function onPage(basis: WhatIfBasis, policy: string, hosts: number) {
-  const answer = await tryOut({ policy, hosts, options: {} }, basisFromJson(basisToJson(basis)));
+  const answer = await simulateWhatIf(
+    { policy, hosts, options: {} },
+    basisFromJson(basisToJson(basis)),
+  );
   if (answer.kind === 'refused') throw new Error(answer.trouble);
   if (typeof answer.unchanged === 'string') throw new Error(answer.unchanged);
   return { changed: answer.changed.summary, unchanged: answer.unchanged.summary };
@@ -73,7 +76,7 @@ for (const seed of seedsWith(seedCount(12), [])) {
     ].join(' ');
     const scenario = dice.of(['', '--fixed', '--scenario fixed', '--scenario cloud']);
     const nbos = async (line: string) => JSON.parse(await works(`${line} --json`.split(/ +/), cwd));
-    const simulate = async (policy: string, flags: string): Promise<Summary> =>
+    const simulate = async (policy: string, flags: string): Promise<RunSummary> =>
       (await nbos(`simulate --trace trace ${cluster} --policy ${policy} ${flags}`)).summary;
     const unchanged = await simulate(viewed, `${scenario} --hosts ${hosts} --out run`);
     const changed = await simulate(other, `${scenario} --hosts ${otherHosts}`);
@@ -82,7 +85,7 @@ for (const seed of seedsWith(seedCount(12), [])) {
     const [compared] = (await nbos(`${compare} --policies ${viewed}`)).runs;
     assert.equal(compared.summary, unchanged, 'compare');
     for (const run of ['run', compared.folder]) {
-      const basis = await basisOfSimulatedRun({ quiet: true }, join(cwd, run));
+      const basis = await loadSimulatedWhatIfBasis({ quiet: true }, join(cwd, run));
       assert.equal(
         await onPage(basis, other, otherHosts),
         { changed, unchanged },
@@ -119,17 +122,17 @@ for (const seed of seedsWith(seedCount(12), [])) {
     const journal = recordedJournal(drawTrace(dice, [1, 2]), policy, cluster, true);
     const folder = join(mkdtempSync(join(SCRATCH, 'live-')), 'run');
     await writeRecordedRun({ folder, journal, name: 'run', replace: false, provenance: {} });
-    const basis = await basisOfLiveRun(folder);
-    const { simulated } = await fidelityOf(folder, { seeds: 1 });
+    const basis = await loadLiveWhatIfBasis(folder);
+    const { simulated } = await measureFidelity(folder, { seeds: 1 });
     assert.equal((await onPage(basis, policy, 0)).changed, simulated);
 
     const [start, ...lines] = journal
       .trimEnd()
       .split('\n')
       .map((line) => JSON.parse(line));
-    const part = repeatedPart(start as JournalStart);
+    const part = replayedJournalPart(start as JournalStart);
     for (const line of lines as JournalLine[]) part.take(line);
-    const { trace } = basisOfJournal([part.stretch()], part.epochMs, part)!;
+    const { trace } = whatIfBasisOfJournal([part.stretch()], part.epochMs, part)!;
     assert.is(trace.hash, basis.trace.hash, "the dashboard's trace");
   });
 }

@@ -2,21 +2,21 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { comparisonText } from '../../cli/text/compare.ts';
 import { compare } from '../../experiments/run/compare.ts';
-import { shownValue } from '../../sim/record/measures.ts';
+import { formatMeasure } from '../../sim/record/measures.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
 
 test('values are written for people in the unit of their column', () => {
-  assert.is(shownValue(-6054.4, 'cost'), '-$6,054');
-  assert.is(shownValue(6054.4, 'revenue'), '$6,054');
-  assert.is(shownValue(-11.456, 'margin'), '-1,145.6 %');
-  assert.is(shownValue(90_000, 'delay_p50_ms'), '1 min 30 s');
-  assert.is(shownValue(1234.56, 'provisioned_gpu_hours'), '1,235');
-  assert.is(shownValue(59.93, 'provisioned_gpu_hours'), '59.93');
-  assert.is(shownValue(0.25, 'provisioned_gpu_hours'), '0.250');
-  assert.is(shownValue(-1e-9, 'provisioned_gpu_hours'), '0');
-  for (const tiny of [-0, -1e-5]) assert.is(shownValue(tiny, 'saved_share'), '0.0 %');
-  assert.is(shownValue(-0.1, 'cost'), '$0');
-  assert.is(shownValue('', 'margin'), '-');
+  assert.is(formatMeasure(-6054.4, 'cost'), '-$6,054');
+  assert.is(formatMeasure(6054.4, 'revenue'), '$6,054');
+  assert.is(formatMeasure(-11.456, 'margin'), '-1,145.6 %');
+  assert.is(formatMeasure(90_000, 'delay_p50_ms'), '1 min 30 s');
+  assert.is(formatMeasure(1234.56, 'provisioned_gpu_hours'), '1,235');
+  assert.is(formatMeasure(59.93, 'provisioned_gpu_hours'), '59.93');
+  assert.is(formatMeasure(0.25, 'provisioned_gpu_hours'), '0.250');
+  assert.is(formatMeasure(-1e-9, 'provisioned_gpu_hours'), '0');
+  for (const tiny of [-0, -1e-5]) assert.is(formatMeasure(tiny, 'saved_share'), '0.0 %');
+  assert.is(formatMeasure(-0.1, 'cost'), '$0');
+  assert.is(formatMeasure('', 'margin'), '-');
 });
 
 test('differences keep the sign before the unit', async () => {

@@ -3,9 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { memoryMbOf, parametersOf, variablesOf } from '../../cli/live/jobs/flags.ts';
-import { lastLines } from '../../cli/live/jobs/remote-job.ts';
-import { shortened } from '../../cli/live/jobs/table.ts';
+import {
+  parseEnvFlags,
+  parseMemoryFlag,
+  parseNotebookParameters,
+} from '../../cli/live/jobs/flags.ts';
+import { tailJobOutputs } from '../../cli/live/jobs/remote-job.ts';
+import { shortenCommands } from '../../cli/live/jobs/table.ts';
 
 test('long commands show the words in which they differ', () => {
   const long = '--config configs/resnet50_imagenet_baseline.yaml';
@@ -13,7 +17,7 @@ test('long commands show the words in which they differ', () => {
   const commands = grid.map(
     ([lr, seed]) => `python train.py --lr ${lr} ${long} --seed ${seed} -n 2`,
   );
-  assert.equal(shortened([...commands, 'python train.py --help']), [
+  assert.equal(shortenCommands([...commands, 'python train.py --help']), [
     ...grid.map(([lr, seed]) => `python train.py --lr ${lr} … --seed ${seed} …`),
     'python train.py --help',
   ]);
@@ -24,7 +28,7 @@ test('long commands show the words in which they differ', () => {
     `sh ${long} ${long}`,
     `sh ${long} -v ${long}`,
   ];
-  assert.is(new Set(shortened(others)).size, others.length);
+  assert.is(new Set(shortenCommands(others)).size, others.length);
 });
 
 test('parameters keep their types, and flags override the file', () => {
@@ -32,16 +36,16 @@ test('parameters keep their types, and flags override the file', () => {
   const file = join(folder, 'p.json');
   writeFileSync(file, '{"a": 1.0, "b": [true, {"c,": null}], "d": 1}');
   const parameter = ['d', '007', 'e', 'None', 'f', 'it"s'];
-  const found = parametersOf({ parameter, 'parameters-file': file });
+  const found = parseNotebookParameters({ parameter, 'parameters-file': file });
   rmSync(folder, { recursive: true });
   assert.equal(found, { a: '1.0', b: '[True,{"c,":None}]', d: '7', e: 'None', f: '"it\\"s"' });
 });
 
 test('memory needs a unit, and a variable without a value must exist', () => {
-  assert.is(memoryMbOf({ memory: '1.5GiB' }), 1536);
-  assert.throws(() => memoryMbOf({ memory: '16' }), /such as 500M/);
-  assert.equal(variablesOf({ env: ['PATH', 'A='] }), { PATH: process.env['PATH'], A: '' });
-  assert.throws(() => variablesOf({ env: 'NOT_SET_ANYWHERE' }), /no such variable/);
+  assert.is(parseMemoryFlag({ memory: '1.5GiB' }), 1536);
+  assert.throws(() => parseMemoryFlag({ memory: '16' }), /such as 500M/);
+  assert.equal(parseEnvFlags({ env: ['PATH', 'A='] }), { PATH: process.env['PATH'], A: '' });
+  assert.throws(() => parseEnvFlags({ env: 'NOT_SET_ANYWHERE' }), /no such variable/);
 });
 
 test('the last lines of a log span its pieces', () => {
@@ -50,7 +54,7 @@ test('the last lines of a log span its pieces', () => {
     data: btoa(text),
   }));
   const tail = (count: number) =>
-    lastLines(outputs, count)
+    tailJobOutputs(outputs, count)
       ?.map(({ data }) => atob(data))
       .join('');
   assert.equal([0, 1, 2, 3].map(tail), ['', 'd\n', 'bc\nd\n', undefined]);

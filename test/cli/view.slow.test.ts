@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { JournalLine } from '../../core/record/journal.ts';
-import { Follower } from '../../web/model/follower.ts';
-import type { FromWorker } from '../../web/model/messages.ts';
-import type { PartInfo } from '../../web/model/past.ts';
+import { JournalFollower } from '../../web/model/journal-follower.ts';
+import type { WorkerToPageMessage } from '../../web/model/messages.ts';
+import type { JournalPartInfo } from '../../web/model/past-views.ts';
 import { ended, inFolder, refuses, start, TIRESIAS, works } from './nbos.ts';
 
 const HOUR_MS = 3_600_000;
@@ -39,14 +39,14 @@ test('a simulated run is shown as it was, to who has the address only', () =>
       const asked = (path: string) => fetch(new URL(path, address), { headers: { cookie } });
       assert.is((await asked('/web/worker.js')).status, 200);
 
-      const list = async () => (await (await asked('/nbos/parts')).json()) as PartInfo[];
+      const list = async () => (await (await asked('/nbos/parts')).json()) as JournalPartInfo[];
       const lines = async (part: string): Promise<JournalLine[]> =>
         (await (await asked(`/nbos/parts/${part}`)).text())
           .trimEnd()
           .split('\n')
           .map((line) => JSON.parse(line));
-      const told: FromWorker[] = [];
-      const follower = new Follower({
+      const told: WorkerToPageMessage[] = [];
+      const follower = new JournalFollower({
         list,
         lines,
         now: () => 0,

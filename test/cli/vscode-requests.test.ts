@@ -1,14 +1,19 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { editorRequestOf, isOfVsCode } from '../../cli/live/kernelspec/vscode-requests.ts';
-import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+import {
+  classifyVsCodeRequest,
+  isVsCodeConnectionFile,
+} from '../../cli/live/kernelspec/vscode-requests.ts';
+import { buildMessage, newHeader } from '../../live/jupyter/headers.ts';
 
 const read = (content: object, metadata = {}) =>
-  editorRequestOf(messageOf({ header: newHeader('execute_request', 's'), content, metadata }));
+  classifyVsCodeRequest(
+    buildMessage({ header: newHeader('execute_request', 's'), content, metadata }),
+  );
 
 test('VS Code is known by its connection file', () => {
-  assert.ok(isOfVsCode('/run/kernel-v3a1b2.json'));
-  assert.not.ok(isOfVsCode(`/run/kernel-${crypto.randomUUID()}.json`));
+  assert.ok(isVsCodeConnectionFile('/run/kernel-v3a1b2.json'));
+  assert.not.ok(isVsCodeConnectionFile(`/run/kernel-${crypto.randomUUID()}.json`));
 });
 
 test('its setup code names a saved notebook', () => {

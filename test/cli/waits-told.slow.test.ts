@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
-import { reasonLines } from '../../cli/live/jobs/table.ts';
-import { CellWatch, explanationOf } from '../../cli/simulate/explanation.ts';
-import { shellWord } from '../../core/config/shell-word.ts';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { jobReasonLines } from '../../cli/live/jobs/table.ts';
+import { CellEventCollector, formatExplanation } from '../../cli/simulate/explanation.ts';
+import { shellQuote } from '../../core/config/shell-quote.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import type { JobStatus } from '../../live/api/job-types.ts';
 import type { AdminClient } from '../../live/client/admin-client.ts';
 import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
@@ -15,13 +15,13 @@ test('an explanation counts the time suspended', () => {
     { user: 'ann', gpus: 8, cells: [[0, 2 * HOUR_MS]] },
     { user: 'bob', gpus: 8, cells: [[HOUR_MS, 20_000]] },
   ]);
-  const watch = new CellWatch(0, 0);
+  const watch = new CellEventCollector(0, 0);
   play(
     trace,
     { hosts: 1, replicas: 1 },
     { onEvent: (event, effects) => watch.after(event, effects) },
   );
-  const { text } = explanationOf({ ...watch, title: '', json: {}, source: 'repeated' });
+  const { text } = formatExplanation({ ...watch, title: '', json: {}, source: 'repeated' });
   assert.match(text, /of delay and [\d.]+ s of suspension/);
 });
 
@@ -29,9 +29,9 @@ test('the list of jobs explains few failures, and waits last', () => {
   const jobs = [...'abcdefg'].map((id, at) =>
     at < 2 ? { id, reason: 'waits', endedAt: null } : { id, reason: 'lost', endedAt: id },
   );
-  const lines = reasonLines(jobs as JobStatus[]);
+  const lines = jobReasonLines(jobs as JobStatus[]);
   assert.equal([lines.length, lines[0], lines[4]], [5, 'e: lost', 'a and 1 more: waits']);
-  assert.equal(['a/b.py', "it's", ''].map(shellWord), ['a/b.py', "'it'\\''s'", "''"]);
+  assert.equal(['a/b.py', "it's", ''].map(shellQuote), ['a/b.py', "'it'\\''s'", "''"]);
 });
 
 test('one request that timed out is not blamed on the gateway', async () => {
@@ -48,7 +48,10 @@ test('one request that timed out is not blamed on the gateway', async () => {
 });
 
 test('the check of a policy that always waits ends, and says so', async () => {
-  const { fault } = await runPolicyCheck({ ...batchFcfs, place: () => 'wait' }, policyChecks()[1]!);
+  const { fault } = await runPolicyCheck(
+    { ...batchFcfsPolicy, place: () => 'wait' },
+    policyChecks()[1]!,
+  );
   assert.match(fault, 'wait for ever');
 });
 

@@ -2,8 +2,8 @@ import { cpSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { kernelsWithSentCells, withJournal } from '../../cli/live/exec/cell-journal.ts';
-import { Overflow } from '../../live/agent/raft/overflow.ts';
+import { kernelsWithSentCells, withExecJournal } from '../../cli/live/exec/cell-journal.ts';
+import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
 import { readVerdicts } from '../../live/agent/trial/verdicts.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
@@ -23,7 +23,7 @@ for (const release of readdirSync(dataFile('releases'))) {
   });
 
   test(`${release}: writes that found the disk full are read`, async () => {
-    const overflow = await Overflow.open(folder);
+    const overflow = await DiskFullOverflowFile.open(folder);
     overflow.close();
     assert.equal(overflow.operations, [
       { type: 'put', key: 'kept', value: Buffer.from('value') },
@@ -39,7 +39,7 @@ for (const release of readdirSync(dataFile('releases'))) {
     process.env['XDG_STATE_HOME'] = state;
     cpSync(appended, join(state, 'nbos/cells/kernel.json'));
     assert.equal(kernelsWithSentCells('server:a.ipynb'), ['kernel']);
-    await withJournal('kernel', ({ appended, undos }) => {
+    await withExecJournal('kernel', ({ appended, undos }) => {
       assert.equal(appended, [{ id: 'appended', code: 'x = 1', count: 1 }]);
       assert.equal(undos, [{ count: 2, to: 0 }]);
     });

@@ -6,10 +6,13 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Following } from '../../live/agent/links/following.ts';
+import { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
 import type { EffectiveSettings } from '../../live/api/admin-types.ts';
 import { storedLogin } from '../../live/client/login.ts';
-import { Homes, homesFile } from '../../live/gateway/kernel-control/homes.ts';
+import {
+  kernelHostsFile,
+  LastKnownKernelHosts,
+} from '../../live/gateway/kernel-control/last-known-hosts.ts';
 import { PreferenceFiles } from '../../live/gateway/lab/preferences.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
@@ -127,7 +130,7 @@ async function assertPreferences({ system, folder, token }: Site) {
 async function assertSingleHost(site: Site, kernel: string) {
   const system = System.on(join(site.folder, 'single'));
   const log = pino({ level: 'silent' });
-  const homes = new Homes(homesFile(join(system.data, 'gateway'), log), log);
+  const homes = new LastKnownKernelHosts(kernelHostsFile(join(system.data, 'gateway'), log), log);
   assert.equal(
     homes.standIns().map(([host, report]) => [host, report.kernel]),
     [['h1', kernel]],
@@ -191,7 +194,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       await assertVariables(site, system.token, kernels.archived!);
       assert.match(await (await get(site, '/nbos/users')).text(), /"kernels":\{[^}]*"most":5/);
       assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
-      const voter = await Following.open(join(site.folder, 'voter'));
+      const voter = await GatewayVoter.open(join(site.folder, 'voter'));
       assert.equal(voter.kept(), VOTER_STATE);
       if (site.closed !== undefined) await assertClosedNotebook(site, site.closed);
       if (site.job !== undefined) await assertFormatsOfJobs(site);

@@ -3,14 +3,14 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { packagePlace } from '../../live/agent/kernel/environment/packages.ts';
-import { placeOf } from '../../live/agent/kernel/user-place.ts';
+import { ensurePackageEnvironment } from '../../live/agent/kernel/environment/packages.ts';
+import { userDirectoriesOf } from '../../live/agent/kernel/user-folders.ts';
 import { missingKernel } from '../live/e2e/parts.ts';
 import { testWithPart } from '../skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 
-async function print(place: ReturnType<typeof placeOf>, imports: string, value: string) {
-  const { python } = (await packagePlace('python3', place, process.env))!;
+async function print(place: ReturnType<typeof userDirectoriesOf>, imports: string, value: string) {
+  const { python } = (await ensurePackageEnvironment('python3', place, process.env))!;
   const code = `import ${imports}; print(${value})`;
   return execFileSync(python, ['-c', code], { encoding: 'utf8' }).trim();
 }
@@ -25,8 +25,12 @@ testWithPart(
     const earlier = { reached: [workspace], packages: join(workspace, '.nbos') };
     const site = await print(earlier, 'sysconfig', 'sysconfig.get_path("purelib")');
     writeFileSync(join(site, 'installed.py'), '');
-    const finds = (user: Parameters<typeof placeOf>[1]) =>
-      print(placeOf(workspace, user), 'importlib.util as u', 'bool(u.find_spec("installed"))');
+    const finds = (user: Parameters<typeof userDirectoriesOf>[1]) =>
+      print(
+        userDirectoriesOf(workspace, user),
+        'importlib.util as u',
+        'bool(u.find_spec("installed"))',
+      );
     assert.is(await finds({ userId: 'ann' }), 'True');
     assert.is(await finds({ userId: 'bob', folders: ['bob', 'shared'] }), 'False');
   },

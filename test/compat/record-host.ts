@@ -4,8 +4,8 @@ import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { withJournal } from '../../cli/live/exec/cell-journal.ts';
-import type { Overflow } from '../../live/agent/raft/overflow.ts';
+import type { withExecJournal } from '../../cli/live/exec/cell-journal.ts';
+import type { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
 import type { writeVerdict } from '../../live/agent/trial/verdicts.ts';
 import { dataFile } from '../traces/scratch.ts';
 
@@ -22,8 +22,10 @@ await verdicts.writeVerdict(folder, { ...setting, model: 'B' }, { state: 'failed
 
 // An agent reserves megabytes, of which the records take only the beginning.
 writeFileSync(join(folder, 'overflow'), Buffer.alloc(512));
-const log: { Overflow: typeof Overflow } = await load('agent/raft/overflow.js');
-const overflow = await log.Overflow.open(folder);
+const log: { DiskFullOverflowFile: typeof DiskFullOverflowFile } = await load(
+  'agent/raft/overflow-file.js',
+);
+const overflow = await log.DiskFullOverflowFile.open(folder);
 await overflow.append([{ type: 'put', key: 'kept', value: Buffer.from('value') }]);
 await overflow.append([{ type: 'del', key: 'gone' }]);
 overflow.close();
@@ -32,10 +34,10 @@ const journalModule = resolve(checkout, 'dist/cli/live/exec/cell-journal.js');
 if (existsSync(journalModule)) {
   const state = mkdtempSync(join(tmpdir(), 'nbos-state-'));
   process.env['XDG_STATE_HOME'] = state;
-  const release: { withJournal: typeof withJournal } = await import(
+  const release: { withExecJournal: typeof withExecJournal } = await import(
     pathToFileURL(journalModule).href
   );
-  await release.withJournal('kernel', (journal) => {
+  await release.withExecJournal('kernel', (journal) => {
     journal.notebook = 'server:a.ipynb';
     journal.sent.push({ id: 'sent', code: 'y = 2', sentAt: 1 });
     journal.appended.push({ id: 'appended', code: 'x = 1', count: 1 });

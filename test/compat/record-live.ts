@@ -14,7 +14,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Following } from '../../live/agent/links/following.ts';
+import type { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
 import type { recordCosts } from '../../live/doctor/gpu/costs.ts';
 import type { InvitationList } from '../../live/keys/invitation-list.ts';
 import { NotebookClient } from '../live/e2e/notebook-client.ts';
@@ -96,10 +96,10 @@ async function keepUp(): Promise<string> {
   await system.until('the workload is done', async () => (await state()) === 'done', 240_000);
   await nbos('backup', join(site, 'backup'), '--data', system.data);
 
-  const module = pathToFileURL(join(checkout, 'dist/live/agent/links/following.js')).href;
-  const release: { Following: typeof Following } = await import(module);
+  const module = pathToFileURL(join(checkout, 'dist/live/agent/links/gateway-voter.js')).href;
+  const release: { GatewayVoter: typeof GatewayVoter } = await import(module);
   mkdirSync(join(site, 'voter'));
-  await (await release.Following.open(join(site, 'voter'))).keep(VOTER_STATE);
+  await (await release.GatewayVoter.open(join(site, 'voter'))).keep(VOTER_STATE);
   return archived;
 }
 

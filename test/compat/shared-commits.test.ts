@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { historyOf, parseJournal } from '../../experiments/fidelity/journal.ts';
+import { journalPartHistory, parseJournal } from '../../experiments/fidelity/journal.ts';
 import { parseEntry } from '../../live/log/entry-codec.ts';
-import { KernelLog } from '../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../live/log/kernel-log.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 
 /**
@@ -21,13 +21,13 @@ test('historyOf reads every cell of a journal of 0.3.0 with a shared commit', as
   assert.ok(part!.events.some((event) => 'successor' in event));
   const submitted = part!.events.filter(({ kind }) => kind === 'cell-submitted');
   assert.equal(
-    historyOf(part!).cells.map(({ status }) => status),
+    journalPartHistory(part!).cells.map(({ status }) => status),
     submitted.map(() => 'completed'),
   );
 });
 
 test('a Raft log of 0.3.0 with a shared commit starts and ends each cell once', () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   const applied = linesOf('log.ndjson')
     .map((line) => parseEntry(line))
     .filter((entry, at) => log.apply(at + 1, entry).changed);

@@ -1,28 +1,28 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Effect } from '../../core/effects.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { reservation } from '../../core/policies/reservation.ts';
-import { Core } from '../../core/scheduler.ts';
+import { reservationPolicy } from '../../core/policies/reservation.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 
 /** One host of two GPUs, on which kernels have one replica each. */
-function start(policy: Policy): Core {
+function start(policy: Policy): SchedulerCore {
   const options = { hosts: 1, gpusPerHost: 2, fixed: true, replicas: 1, deviceIds: true };
-  const core = Core.create(configFor(policy, options), policy);
+  const core = SchedulerCore.create(buildRunConfig(policy, options), policy);
   core.step({ kind: 'cluster-started', at: 0 });
   core.step({ kind: 'host-up', at: 0, host: 0 });
   return core;
 }
 
-function devices(effects: readonly Effect[]): number[] {
+function devices(effects: readonly SchedulerEffect[]): number[] {
   return effects.flatMap((each) => (each.kind === 'execute' ? [each.devices] : []));
 }
 
 /** What the first cell of a new kernel is told to run on. */
-function run(core: Core, session: number, gpuMillis: number): number[] {
+function run(core: SchedulerCore, session: number, gpuMillis: number): number[] {
   const need = vectorForGpus(gpuMillis);
   core.step({ kind: 'session-opened', at: 3, session, need, gpuType: '' });
   for (const { container } of core.state.sessions[session]!.replicas)
@@ -34,20 +34,20 @@ function run(core: Core, session: number, gpuMillis: number): number[] {
 }
 
 test('cells that need a part of a GPU are told which', () => {
-  const core = start(notebookos);
+  const core = start(notebookosPolicy);
   assert.equal(run(core, 0, 500), [0b01]);
   assert.equal(run(core, 1, 700), [0b10]);
   assert.equal(run(core, 2, 300), [0b10]);
 });
 
 test('cells of a reservation are told the GPUs that it holds', () => {
-  const core = start(reservation);
+  const core = start(reservationPolicy);
   assert.equal(run(core, 0, 1000), [0b01]);
   assert.equal(run(core, 1, 1000), [0b10]);
 });
 
 test('an adopted cell keeps its part of a GPU, also beside another', () => {
-  const core = start(notebookos);
+  const core = start(notebookosPolicy);
   const adopt = (session: number, gpuMillis: number, held: number): number[] => {
     const need = vectorForGpus(gpuMillis);
     const replicas = [{ container: 10 + session, host: 0, state: 'ready' as const }];

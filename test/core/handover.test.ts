@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type GpuHost, planHandover } from '../../core/allocation/handover.ts';
+import { type HandoverHost, planHandover } from '../../core/allocation/handover.ts';
 import type { GpuProcess, MemoryClaim } from '../../core/state/gpu.ts';
 
 type Named = GpuProcess & { name: string };
@@ -31,7 +31,7 @@ function plan(
   own: Named,
   others: Named[],
   asked?: MemoryClaim,
-  host: Partial<GpuHost<Named>> = {},
+  host: Partial<HandoverHost<Named>> = {},
 ) {
   const all = {
     gpus: [GPU, GPU],

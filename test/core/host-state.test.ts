@@ -3,10 +3,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
   allocateOn,
-  devicesServe,
+  type DeviceLease,
+  devicesCanHold,
   excludeDevice,
   excludedGpuMillis,
-  type Lease,
   newHost,
   releaseOn,
   restoreDevice,
@@ -17,7 +17,7 @@ import {
   fitsIn,
   isNonNegative,
   type ResourceVector,
-  vector,
+  resourceVector,
   vectorForGpus,
 } from '../../core/state/resources.ts';
 import { FIRST_SEED } from '../seeds.ts';
@@ -38,7 +38,7 @@ const TYPE = {
 const NEED = fc.oneof(
   fc.integer({ min: 1, max: 9 }).map((tenths) => vectorForGpus(100 * tenths)),
   fc.integer({ min: 1, max: GPUS }).map((gpus) => vectorForGpus(1000 * gpus)),
-  fc.constant(vector(500, 1_000, 0, 0)),
+  fc.constant(resourceVector(500, 1_000, 0, 0)),
 );
 const ACTION = fc.record({
   what: fc.constantFrom('commit', 'commit', 'release', 'exclude', 'restore'),
@@ -46,7 +46,7 @@ const ACTION = fc.record({
   which: fc.nat(100),
 });
 
-interface Held extends Lease {
+interface Held extends DeviceLease {
   readonly need: ResourceVector;
 }
 
@@ -59,7 +59,7 @@ test('leases, shares and exclusions add up; devices belong to one lease each', (
     const host = newHost(0, 0, TYPE, 0);
     let held: Held[] = [];
     for (const { what, need, which } of actions) {
-      if (what === 'commit' && fitsIn(need, host.idle) && devicesServe(host, need.gpuMillis)) {
+      if (what === 'commit' && fitsIn(need, host.idle) && devicesCanHold(host, need.gpuMillis)) {
         const lease: Held = { need, devices: 0, sharedDevice: -1 };
         allocateOn(host, need, lease, true);
         held.push(lease);
@@ -88,7 +88,7 @@ test('leases, shares and exclusions add up; devices belong to one lease each', (
 });
 
 function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): void {
-  const sum = vector(0, 0, 0, 0);
+  const sum = resourceVector(0, 0, 0, 0);
   const shares: number[] = Array.from({ length: GPUS }, () => 0);
   let leased = 0;
   for (const { need, devices, sharedDevice } of held) {
@@ -114,15 +114,15 @@ function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): vo
 
 test('a share goes to the fullest device with room, whole GPUs to free ones', () => {
   const host = newHost(0, 0, TYPE, 0);
-  const lease = (): Lease => ({ devices: 0, sharedDevice: -1 });
+  const lease = (): DeviceLease => ({ devices: 0, sharedDevice: -1 });
   const [a, b, c, d] = [lease(), lease(), lease(), lease()];
   allocateOn(host, vectorForGpus(600), a, true);
   allocateOn(host, vectorForGpus(700), b, true);
   allocateOn(host, vectorForGpus(300), c, true);
   allocateOn(host, vectorForGpus(4000), d, true);
   assert.equal([a.sharedDevice, b.sharedDevice, c.sharedDevice, d.devices], [0, 1, 1, 0b111100]);
-  assert.ok(devicesServe(host, 400));
-  assert.not.ok(devicesServe(host, 500));
+  assert.ok(devicesCanHold(host, 400));
+  assert.not.ok(devicesCanHold(host, 500));
 });
 
 test.run();

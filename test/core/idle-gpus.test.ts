@@ -1,19 +1,19 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
-import { vector, vectorForGpus } from '../../core/state/resources.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
+import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { type Cell, notebooks, runCells } from '../sim/run-cells.ts';
 
 test('the subscription limit gives way to a cell where the cluster cannot grow', () => {
   // Four hosts take 28 kernels of 8 GPUs.
   const trace = notebooks(28_800, ...Array.from({ length: 28 }, () => []), [[2_400, 60, 8]]);
-  const config = configFor(notebookos, { hosts: 4, fixed: true });
-  const { delayMs } = runCells(trace, notebookos, config).get('n28/0')!;
+  const config = buildRunConfig(notebookosPolicy, { hosts: 4, fixed: true });
+  const { delayMs } = runCells(trace, notebookosPolicy, config).get('n28/0')!;
   assert.ok(delayMs < 2 * config.scaleIntervalMs, `waited ${delayMs} ms`);
 });
 
@@ -21,7 +21,9 @@ test('the limit gives way to a move, when only a host without a replica has idle
   const busy: Cell[] = [[100, 3_000, 8]];
   const trace = notebooks(4_000, busy, [], [[200, 60, 8]], []);
   const options = { hosts: 2, fixed: true, replicas: 1, maxSubscriptionRatio: 2 };
-  const answer = runCells(trace, notebookos, configFor(notebookos, options)).get('c/0')!;
+  const answer = runCells(trace, notebookosPolicy, buildRunConfig(notebookosPolicy, options)).get(
+    'c/0',
+  )!;
   assert.is(answer.host, 1);
   assert.ok(answer.delayMs < 60_000, `waited ${answer.delayMs} ms`);
 });
@@ -40,8 +42,8 @@ test('idle GPUs that are scattered over busy hosts are not the whole buffer', ()
   }
   const trace = builder.build({ name: 'scattered', source: 'written for a test' });
   const waited = (idleBufferHosts: number): number => {
-    const config = configFor(notebookos, { idleBufferHosts });
-    return runCells(trace, notebookos, config).get('s4/0')!.steps['provisioning']!;
+    const config = buildRunConfig(notebookosPolicy, { idleBufferHosts });
+    return runCells(trace, notebookosPolicy, config).get('s4/0')!.steps['provisioning']!;
   };
   assert.ok(waited(0) > 0);
   assert.is(waited(1), 0);
@@ -59,12 +61,19 @@ test('a host that a cell behind the head of a strict queue asked for does not co
   const builder = new TraceBuilder();
   for (const [at, gpuType] of ['A100', 'A100', 'V100'].entries()) {
     const session = builder.addSession({ id: `j${at}`, startMs: at, endMs: 60_000, gpuType });
-    builder.addCell({ session, submitMs: at, durationMs: 50_000, shape: vector(1, 1, 1000, 0) });
+    builder.addCell({
+      session,
+      submitMs: at,
+      durationMs: 50_000,
+      shape: resourceVector(1, 1, 1000, 0),
+    });
   }
   const hosts = { hosts: 2, hostTypes, minHosts: 0, bufferHosts: 0, emptyHostHoldMs: 0 };
-  const config = configFor(batchFcfs, IDEAL, hosts, { strictOrder: true });
+  const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, hosts, {
+    strictOrder: true,
+  });
   const trace = builder.build({ name: 'strict', source: 'written for a test' });
-  const engine = new Engine(trace, batchFcfs, config, { before() {}, after() {} });
+  const engine = new SimulationEngine(trace, batchFcfsPolicy, config, { before() {}, after() {} });
   assert.not.ok(engine.advance(1_000, Number.POSITIVE_INFINITY), 'the run does not end');
   assert.is(engine.replies, 3);
 });
@@ -75,23 +84,28 @@ test('at the limit of hosts, empty ones make room for the type that a strict que
   const builder = new TraceBuilder();
   for (const [at, gpuType] of ['A100', 'V100'].entries()) {
     const session = builder.addSession({ id: `j${at}`, startMs: at, endMs: 60_000, gpuType });
-    builder.addCell({ session, submitMs: at, durationMs: 50_000, shape: vector(1, 1, 1000, 0) });
+    builder.addCell({
+      session,
+      submitMs: at,
+      durationMs: 50_000,
+      shape: resourceVector(1, 1, 1000, 0),
+    });
   }
-  const config = configFor(batchFcfs, IDEAL, {
+  const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, {
     hosts: 1,
     hostTypes,
     minHosts: 0,
     strictOrder: true,
   });
   const trace = builder.build({ name: 'strict', source: 'written for a test' });
-  assert.is(runCells(trace, batchFcfs, config).get('j1/0')?.status, 'completed');
+  assert.is(runCells(trace, batchFcfsPolicy, config).get('j1/0')?.status, 'completed');
 });
 
 test('hosts that a kernel waits for are not released before the last of them is up', () => {
   const few = { minHosts: 1, bufferHosts: 0, scaleInHoldMs: 0, scaleIntervalMs: 1_000 };
-  const config = configFor(notebookos, few, { replicas: 5, hostStartSdMs: 5_000 });
+  const config = buildRunConfig(notebookosPolicy, few, { replicas: 5, hostStartSdMs: 5_000 });
   const trace = notebooks(900, [[1, 1, 1]]);
-  const engine = new Engine(trace, notebookos, config, { before() {}, after() {} });
+  const engine = new SimulationEngine(trace, notebookosPolicy, config, { before() {}, after() {} });
   engine.advance(1_000, 100_000);
   assert.equal([engine.replies, engine.core.state.totals.scaleOuts], [1, 5]);
 });

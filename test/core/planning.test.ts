@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { candidatesFor, planFor } from '../../core/allocation/plan.ts';
+import { placementCandidates, planFor } from '../../core/allocation/plan.ts';
 import { findPreemption } from '../../core/allocation/preempt.ts';
 import { planAfterMigration } from '../../core/allocation/whole-gpus.ts';
-import { Engine } from '../../sim/engine.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
 import {
   randomFairShareRun,
   randomGpuRun,
@@ -20,7 +20,7 @@ for (const draw of [randomGpuRun, randomFairShareRun, randomSharingRun, randomNe
     let asked = 0;
     for (let seed = 1; seed <= SEEDS; seed++) {
       const { trace, policy, config } = draw(seed);
-      const engine = new Engine(trace, policy, config, { before() {}, after() {} }, {});
+      const engine = new SimulationEngine(trace, policy, config, { before() {}, after() {} }, {});
       const { core } = engine;
       const { state } = core;
       for (let moments = 0; moments < MAX_MOMENTS && engine.advance(7, Infinity); ) {
@@ -32,7 +32,8 @@ for (const draw of [randomGpuRun, randomFairShareRun, randomSharingRun, randomNe
         for (const cell of state.queue.inOrder()) {
           asked++;
           planFor(state, cell);
-          if (state.takesTurns) findPreemption(state, cell, candidatesFor(state, cell), 'later');
+          if (state.takesTurns)
+            findPreemption(state, cell, placementCandidates(state, cell), 'later');
           core.whyWaits(cell);
           core.shouldStartAgain(cell, () => true);
         }

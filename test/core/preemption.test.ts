@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { fair } from '../../core/policies/fair.ts';
-import { shared } from '../../core/policies/shared.ts';
-import { delayOf } from '../../core/state/execution.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
+import { fairPolicy } from '../../core/policies/fair.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
+import { startDelayMs } from '../../core/state/execution.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Notebook, traceOf } from '../sim/fair-share-kit.ts';
 import { markCells } from '../sim/live-cells.ts';
@@ -31,13 +31,13 @@ function notebook(user: string, atS: number, forS: number, gpus = 1): Notebook {
 function delaysS(notebooks: Notebook[], whole: number[], options: PartialConfig = {}): number[] {
   const serving = new SuspensionsServe();
   const delays: number[] = [];
-  const config = configFor(shared, SERVER, modelsOf(1), options);
-  const engine: Engine = new Engine(traceOf(notebooks), shared, config, {
+  const config = buildRunConfig(sharedPolicy, SERVER, modelSizeOptions(1), options);
+  const engine: SimulationEngine = new SimulationEngine(traceOf(notebooks), sharedPolicy, config, {
     before() {},
     after(event, effects) {
       if (event.at > 0) serving.after(engine.core.state, event, effects);
       for (const each of effects)
-        if (each.kind === 'reply') delays[each.session] = delayOf(each.execution) / 1000;
+        if (each.kind === 'reply') delays[each.session] = startDelayMs(each.execution) / 1000;
     },
   });
   markCells(engine, ({ session }) => ({ wholeGpus: whole.includes(session) }));
@@ -52,7 +52,7 @@ test('a short cell gets the GPU that was freed for it, although its rank has fal
 
 test('trainings in their first cell, whose size no host has reported, do not overfill RAM', () => {
   const day = [notebook('ann', 100, 3000), notebook('bob', 100, 3000), notebook('cy', 900, 5, 2)];
-  const options = { gpuSharing: 'none', gpusPerHost: 2, ...modelsOf(10) } as const;
+  const options = { gpuSharing: 'none', gpusPerHost: 2, ...modelSizeOptions(10) } as const;
   const delayS = (parkedMb: number) => delaysS(day, [], { ...options, parkedMb })[2]!;
   assert.equal([delayS(15_000) > 2_000, delayS(25_000) < 30], [true, true]);
 });
@@ -71,12 +71,13 @@ test('in a crowded class, reserved whole GPUs do not pass from cell to cell as u
   for (const seed of [1, 2, 3]) {
     const trace = synthesize({ profile: 'class', sessions: 10, hours: 4, seed });
     const server = { hosts: 1, gpusPerHost: 2, gpuSizeMb: 16_000, replicas: 1 };
-    const config = configFor(fair, { ...SCENARIOS.fixed, ...server }, { seed });
+    const config = buildRunConfig(fairPolicy, { ...SCENARIOS.fixed, ...server }, { seed });
     const delays: number[] = [];
-    new Engine(trace, fair, config, {
+    new SimulationEngine(trace, fairPolicy, config, {
       before() {},
       after(_, effects) {
-        for (const each of effects) if (each.kind === 'reply') delays.push(delayOf(each.execution));
+        for (const each of effects)
+          if (each.kind === 'reply') delays.push(startDelayMs(each.execution));
       },
     }).advance(Infinity, Infinity);
     const p99 = delays.sort((a, b) => a - b)[Math.floor(delays.length * 0.99)]!;

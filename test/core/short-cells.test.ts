@@ -4,8 +4,8 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -13,7 +13,7 @@ import { type Answer, notebooks, runCells } from '../sim/run-cells.ts';
 
 function answerOf(trace: Trace, name: string, cell: string, options: PartialConfig): Answer {
   const policy = POLICIES[name]!;
-  return runCells(trace, policy, configFor(policy, { fixed: true }, options)).get(cell)!;
+  return runCells(trace, policy, buildRunConfig(policy, { fixed: true }, options)).get(cell)!;
 }
 
 async function measured(
@@ -76,7 +76,7 @@ test('a cell waits for its GPU while its state is too fresh to be loaded elsewhe
     hosts: 1,
     gpusPerHost: 2,
     parkedMb: 100_000,
-    ...modelsOf(30),
+    ...modelSizeOptions(30),
   });
   // Moving to the free GPU would take 180 s.
   assert.ok(delayMs < 90_000, `${delayMs} ms`);
@@ -106,14 +106,14 @@ test('a cell without GPUs stays with its model, although another host is better 
     ],
     [[120, 3_000, 1]],
   );
-  const { steps } = answerOf(trace, 'ahead', 'a/2', { hosts: 3, ...modelsOf(5) });
+  const { steps } = answerOf(trace, 'ahead', 'a/2', { hosts: 3, ...modelSizeOptions(5) });
   assert.is(steps['device_load'], 0);
 });
 
 test('where hosts can be added, large models in use do not push each other off their GPUs', async () => {
   const trace = synthesize({ profile: 'class', sessions: 12, hours: 2, seed: 1 });
   // Without the rule, the waits are 41 and 37 minutes.
-  const config = { ...modelsOf(30), gpusPerHost: 2 };
+  const config = { ...modelSizeOptions(30), gpusPerHost: 2 };
   for (const [policy, maxMinutes] of [
     ['ahead', 4],
     ['fair', 30],

@@ -1,36 +1,39 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
-import { reservation } from '../../core/policies/reservation.ts';
-import { Core } from '../../core/scheduler.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
+import { reservationPolicy } from '../../core/policies/reservation.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { Latencies } from '../../sim/chance/latency.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { LatencyModel } from '../../sim/chance/latency.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import las from '../policies/las.policy.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
 
 test('each container start after a suspension has a draw of its own', () => {
-  const config = configFor(las, { hosts: 1, gpusPerHost: 2, fixed: true });
+  const config = buildRunConfig(las, { hosts: 1, gpusPerHost: 2, fixed: true });
   const trace = jobs(['a', 0, 400_000, 2], ['b', 5_000, 60_000, 2], ['c', 9_000, 60_000, 2]);
   const keys: string[] = [];
-  const after = (_event: Event, effects: readonly Effect[]): void => {
+  const after = (_event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects)
       if (effect.kind === 'start-container')
         keys.push(`${effect.session}/${effect.cell} ${effect.attempt}`);
   };
-  const engine = new Engine(trace, las, config, { before: () => undefined, after });
+  const engine = new SimulationEngine(trace, las, config, { before: () => undefined, after });
   while (engine.advance(1_000, Number.POSITIVE_INFINITY));
   assert.ok(keys.length > 3, 'nothing was suspended');
   assert.is(new Set(keys).size, keys.length, keys.join(', '));
 });
 
 test('standbys count while they are placed, not while their kernel waits for hosts', () => {
-  const core = Core.create(configFor(notebookos, { hosts: 3, fixed: true }), notebookos);
+  const core = SchedulerCore.create(
+    buildRunConfig(notebookosPolicy, { hosts: 3, fixed: true }),
+    notebookosPolicy,
+  );
   core.step({ kind: 'cluster-started', at: 0 });
   const need = vectorForGpus(1000);
   core.step({ kind: 'session-opened', at: 1, session: 0, need, gpuType: '' });
@@ -40,8 +43,11 @@ test('standbys count while they are placed, not while their kernel waits for hos
 });
 
 test('a host where the replica still starts is refused for that, not called free', () => {
-  const config = configFor(notebookos, { hosts: 3, fixed: true });
-  const core = Core.create(config, notebookos, { facts: true, explain: { session: 0, cell: 0 } });
+  const config = buildRunConfig(notebookosPolicy, { hosts: 3, fixed: true });
+  const core = SchedulerCore.create(config, notebookosPolicy, {
+    facts: true,
+    explain: { session: 0, cell: 0 },
+  });
   const need = vectorForGpus(1000);
   core.step({ kind: 'cluster-started', at: 0 });
   for (const host of [0, 1, 2]) core.step({ kind: 'host-up', at: 1, host });
@@ -72,8 +78,10 @@ test('users pay for GPUs at the price of the host type that they run on', async 
       maxHosts: 2,
       pricePerHour,
     };
-    const config = configFor(reservation, { hosts: 2, hostTypes: [type], fixed: true });
-    return Number((await simulate({ trace, policy: reservation, config })).summary['revenue']);
+    const config = buildRunConfig(reservationPolicy, { hosts: 2, hostTypes: [type], fixed: true });
+    return Number(
+      (await simulateToFolder({ trace, policy: reservationPolicy, config })).summary['revenue'],
+    );
   };
   const [low, high] = [await revenueAt(8), await revenueAt(80)];
   assert.ok(low > 0 && Math.abs(high / low - 10) < 1e-9, `${low} and ${high}`);
@@ -81,12 +89,17 @@ test('users pay for GPUs at the price of the host type that they run on', async 
 
 test('a session without a data set waits for no download', () => {
   const sizes = { datasetSizesMb: { LibriSpeech: 1_000_000 } };
-  const config = configFor(reservation, { ...sizes, hosts: 30, gpusPerHost: 1, fixed: true });
+  const config = buildRunConfig(reservationPolicy, {
+    ...sizes,
+    hosts: 30,
+    gpusPerHost: 1,
+    fixed: true,
+  });
   const trace = jobs(
     ...Array.from({ length: 30 }, (_, at) => [`s${at}`, at * 1_000, 60_000, 1] as const),
   );
-  const answers = runCells(trace, reservation, config);
-  const latencies = new Latencies(config);
+  const answers = runCells(trace, reservationPolicy, config);
+  const latencies = new LatencyModel(config);
   let without = 0;
   for (let session = 0; session < 30; session++) {
     if (latencies.datasetOf(session) !== -1) continue;

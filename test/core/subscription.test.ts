@@ -1,38 +1,38 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { MEASURED_RULES } from '../../core/allocation/need.ts';
+import { MEASURED_MEMORY_RULES } from '../../core/allocation/measured-memory-rules.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
-  currentSample,
+  currentDemandRatio,
   exceedsLimit,
-  limitOf,
-  ratioWith,
-  takeSample,
+  sampleDemandRatio,
+  subscriptionLimitOf,
+  subscriptionRatioWith,
 } from '../../core/hosts/subscription.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { type Host, newHost } from '../../core/state/host.ts';
-import { vector } from '../../core/state/resources.ts';
+import { resourceVector } from '../../core/state/resources.ts';
 import { newSession } from '../../core/state/session.ts';
-import { newState, type State } from '../../core/state/state.ts';
+import { newState, type SchedulerState } from '../../core/state/state.ts';
 import { advanceTotals, newTotals } from '../../core/state/totals.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { FIRST_SEED } from '../seeds.ts';
 
 const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.max(1, a, b);
 
-function stateWith(options: Record<string, number>): State {
-  const config = configFor(POLICIES['notebookos']!, options);
+function stateWith(options: Record<string, number>): SchedulerState {
+  const config = buildRunConfig(POLICIES['notebookos']!, options);
   const placement = PLACEMENTS[config.placement]!;
-  return newState(config, POLICIES['notebookos']!, placement, MEASURED_RULES, {});
+  return newState(config, POLICIES['notebookos']!, placement, MEASURED_MEMORY_RULES, {});
 }
 
-function hostOf(state: State, subscribed: readonly number[]): Host {
+function hostOf(state: SchedulerState, subscribed: readonly number[]): Host {
   const host = newHost(0, 0, hostTypesOf(state.config)[0]!, 0);
   Object.assign(
     host.subscribed,
-    vector(subscribed[0]!, subscribed[1]!, subscribed[2]!, subscribed[3]!),
+    resourceVector(subscribed[0]!, subscribed[1]!, subscribed[2]!, subscribed[3]!),
   );
   return host;
 }
@@ -53,8 +53,8 @@ test('the ratio of a host is the largest over its dimensions; above the limit is
       const ratios = spec.map((max, d) =>
         max === 0 ? 0 : (claims[d]! + need[d]!) / max / replicas,
       );
-      const wanted = vector(need[0]!, need[1]!, need[2]!, need[3]!);
-      const ratio = ratioWith(state, host, wanted);
+      const wanted = resourceVector(need[0]!, need[1]!, need[2]!, need[3]!);
+      const ratio = subscriptionRatioWith(state, host, wanted);
       assert.ok(near(ratio, Math.max(...ratios)), `${ratio} of ${ratios}`);
       state.scaling.limit = limit;
       assert.is(exceedsLimit(state, host, newSession(0, wanted, '', 0, 1)), ratio > limit);
@@ -84,11 +84,11 @@ test('the limit is the mean of the last samples, one for each round', () => {
         totals.allocatedGpuMillis = leased;
         const busy = Math.max(running, leased);
         const sample = busy === 0 ? 7 : demanded / busy;
-        assert.is(currentSample(state), sample);
+        assert.is(currentDemandRatio(state), sample);
         for (let round = 0; round < rounds; round++) {
           samples.push(sample);
           const { limit } = state.scaling;
-          assert.is(takeSample(state), state.scaling.limit > limit);
+          assert.is(sampleDemandRatio(state), state.scaling.limit > limit);
         }
         const last = samples.slice(-window);
         const mean = last.reduce((sum, x) => sum + x, 0) / last.length;
@@ -100,9 +100,9 @@ test('the limit is the mean of the last samples, one for each round', () => {
 });
 
 test('without samples the limit is the maximum', () => {
-  assert.is(limitOf([], 7), 7);
-  assert.is(limitOf([0.1], 7), 1);
-  assert.is(limitOf([50], 7), 7);
+  assert.is(subscriptionLimitOf([], 7), 7);
+  assert.is(subscriptionLimitOf([0.1], 7), 1);
+  assert.is(subscriptionLimitOf([50], 7), 7);
 });
 
 test('totals integrate whatever the steps', () => {

@@ -10,7 +10,7 @@ import { vectorForGpus } from '../../core/state/resources.ts';
 import {
   byExpectedTime,
   bySubmission,
-  type Served,
+  type StartAttemptResult,
   WaitQueue,
 } from '../../core/state/wait-queue.ts';
 import { FIRST_SEED } from '../seeds.ts';
@@ -74,7 +74,7 @@ class Pair {
    */
   private pass({ idle, strict, blocked }: Action, before: Execution | null): void {
     let left = 1000 * idle;
-    const outcomeOf = ({ id, need }: Execution): Served => {
+    const outcomeOf = ({ id, need }: Execution): StartAttemptResult => {
       if (need.gpuMillis > left) return 'blocked-class';
       if (id % blocked === 0) return 'blocked-self';
       left -= need.gpuMillis;

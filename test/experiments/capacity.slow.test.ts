@@ -2,12 +2,12 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { planHosts } from '../../experiments/capacity/plan.ts';
-import { isMet, parseTarget, shownValue } from '../../experiments/capacity/target.ts';
-import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
+import { formatTargetValue, isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
 import { planUsers } from '../../experiments/capacity/users.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { population, sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
+import { resampleUsers, sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { greedy, HOUR_MS, traceOf } from '../sim/fair-share-kit.ts';
 
@@ -16,12 +16,12 @@ const TRACE = synthesize({ profile: 'adobe-15s', sessions: 24, hours: 12, seed: 
 test('a target names a measure, and a limit in its unit', () => {
   const target = parseTarget('delay.p95<30s');
   assert.equal([target.column, target.isMost, target.value], ['delay_p95_ms', true, 30_000]);
-  assert.is(shownValue(target, 12_300), '12.3 s');
+  assert.is(formatTargetValue(target, 12_300), '12.3 s');
   assert.is(parseTarget('utilization > 40%').value, 0.4);
-  assert.not.ok(isMet(target, { delay_p95_ms: 30_000, unfinished: 0 }));
-  assert.ok(isMet(target, { delay_p95_ms: 29_999, unfinished: 0 }));
-  assert.not.ok(isMet(target, { delay_p95_ms: 1, unfinished: 1 }), 'cells wait to the end');
-  assert.not.ok(isMet(target, { delay_p95_ms: '', unfinished: 0 }), 'nothing was measured');
+  assert.not.ok(isTargetMet(target, { delay_p95_ms: 30_000, unfinished: 0 }));
+  assert.ok(isTargetMet(target, { delay_p95_ms: 29_999, unfinished: 0 }));
+  assert.not.ok(isTargetMet(target, { delay_p95_ms: 1, unfinished: 1 }), 'cells wait to the end');
+  assert.not.ok(isTargetMet(target, { delay_p95_ms: '', unfinished: 0 }), 'nothing was measured');
 });
 
 test('an unknown measure is refused with the one that was meant', () => {
@@ -58,14 +58,14 @@ test('a plan has the fewest hosts that meet the target, and says how sure that i
 
 test('a record that is too small to plan by says what it lacks', () => {
   const enough = { notebooks: 30, cells: 200, ms: 7 * 86_400_000 };
-  assert.is(tooLittle(enough, parseTarget('delay.p95<30s')), '');
+  assert.is(smallWorkloadWarning(enough, parseTarget('delay.p95<30s')), '');
   assert.match(
-    tooLittle(enough, parseTarget('delay.p99<30s')),
+    smallWorkloadWarning(enough, parseTarget('delay.p99<30s')),
     /least 1000 cells for delay.p99, not 200\.$/,
   );
   const few = { ...enough, notebooks: 2, ms: 60_000 };
   assert.match(
-    tooLittle(few, parseTarget('delay.mean<1s')),
+    smallWorkloadWarning(few, parseTarget('delay.mean<1s')),
     /a week, not .*; 30 notebooks, not 2\.$/,
   );
 });
@@ -101,7 +101,7 @@ test('users who are added join a peak at the very start of a record', () => {
 
 test('a population has whole copies of users, shifted in time, and contains a smaller one', () => {
   const trace = traceOf([...greedy('ann', 2, 1, HOUR_MS)]);
-  const [few, many] = [population(trace, 2, 1), population(trace, 5, 1)];
+  const [few, many] = [resampleUsers(trace, 2, 1), resampleUsers(trace, 5, 1)];
   assert.equal([sessionsByUser(many).length, many.cells.count], [5, 5 * trace.cells.count]);
   assert.ok([...few.cells.submitMs].every((ms) => many.cells.submitMs.includes(ms)));
   assert.is(new Set(many.cells.submitMs).size, 5 * (trace.cells.count / 2));

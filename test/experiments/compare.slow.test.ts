@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { measured } from '../../experiments/report/comparison.ts';
+import { findComparedMeasure } from '../../experiments/report/comparison.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { type CompareOptions, compare } from '../../experiments/run/compare.ts';
@@ -60,7 +60,8 @@ test('policies are compared for the same work, and who could not keep up is told
     config: { hosts: 1 },
   });
   const [reservation, batch] = compared.policies;
-  const hoursOf = (policy: typeof batch, name: string) => measured(policy!, name).value.mean;
+  const hoursOf = (policy: typeof batch, name: string) =>
+    findComparedMeasure(policy!, name).value.mean;
   // Until the second person has left: one host of 8 GPUs for 10 hours after the first one did.
   assert.ok(Math.abs(hoursOf(reservation, 'provisioned_gpu_hours') - 8 * 19) < 0.1);
   assert.ok(Math.abs(hoursOf(batch, 'provisioned_gpu_hours') - 8 * 10) < 0.1);
@@ -92,8 +93,8 @@ test('policies are compared with the first, on the same draws', async () => {
   });
   for (const { measure, difference } of compared[0]!.measures)
     if (!Number.isNaN(difference.mean)) assert.is(difference.mean, 0, measure.name);
-  const saved = measured(compared[2]!, 'saved_gpu_hours');
-  const paid = measured(compared[2]!, 'paid_gpu_hours');
+  const saved = findComparedMeasure(compared[2]!, 'saved_gpu_hours');
+  const paid = findComparedMeasure(compared[2]!, 'paid_gpu_hours');
   assert.is(saved.value.count, 3);
   assert.ok(saved.value.mean > 0);
   assert.ok(Math.abs(saved.value.mean + paid.difference.mean) < 1e-9);
@@ -107,7 +108,7 @@ test('the first policy is the baseline, whichever it is', async () => {
     config,
   });
   assert.is(baseline, 'lcp');
-  assert.ok(measured(compared[1]!, 'saved_share').value.mean < 0);
+  assert.ok(findComparedMeasure(compared[1]!, 'saved_share').value.mean < 0);
 });
 
 test('resampling varies the workload, and more than latencies do; both are said', async () => {
@@ -164,7 +165,10 @@ test('a comparison with a folder is an experiment with one trace', async () => {
   const cost = intervals.find(
     (row) => row[column('policy')] === 'notebookos' && row[column('measure')] === 'cost',
   )!;
-  assert.is(Number(cost[column('difference')]), measured(compared[2]!, 'cost').difference.mean);
+  assert.is(
+    Number(cost[column('difference')]),
+    findComparedMeasure(compared[2]!, 'cost').difference.mean,
+  );
   await refuses(() => compare({ ...asked, out }), 'file-exists', /a comparison/);
 
   const page = readFileSync(join(out, 'report.html'), 'utf8');

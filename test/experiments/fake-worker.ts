@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import type { RunOrder } from '../../experiments/run/execute.ts';
-import { serveOrders } from '../../experiments/run/worker-loop.ts';
+import type { WorkerRunRequest } from '../../experiments/run/execute.ts';
+import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';
 import { CRASHES, FAILS, HANGS } from './fakes.ts';
 
 /** A worker of the runner whose results follow from the run's key alone. */
-serveOrders(async ({ run, folder }: RunOrder, { onProgress }) => {
+serveWorkerRequests(async ({ run, folder }: WorkerRunRequest, { onProgress }) => {
   await mkdir(folder);
   writeFileSync(join(folder, 'trail.txt'), run.title);
   onProgress(1, 2);

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { fidelityOf, fidelityText } from '../../experiments/fidelity/fidelity.ts';
-import { parseJournal, replayPart } from '../../experiments/fidelity/journal.ts';
+import { fidelityText, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
+import { parseJournal, replayJournalPart } from '../../experiments/fidelity/journal.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -21,7 +21,7 @@ const SEEDS = 5;
 async function refuses(text: string, code: string, message: RegExp): Promise<void> {
   try {
     const [part] = await parseJournal(text, 'j');
-    replayPart(part!);
+    replayJournalPart(part!);
   } catch (error) {
     assert.instance(error, NbosError);
     assert.is((error as NbosError).code, code);
@@ -33,19 +33,19 @@ async function refuses(text: string, code: string, message: RegExp): Promise<voi
 
 test('a recorded journal gives the same effects again; a changed one does not', async () => {
   const [part] = await parseJournal(JOURNAL, 'j');
-  const { isSame, compared } = replayPart(part!);
+  const { isSame, compared } = replayJournalPart(part!);
   assert.ok(isSame);
   assert.is(compared, part!.events.length);
   const hash = 'f'.repeat(64);
   const changed = JOURNAL.replace(/"hash":"[0-9a-f]{64}"/, `"hash":"${hash}"`);
   const [other] = await parseJournal(changed, 'j');
-  assert.not.ok(replayPart(other!).isSame);
+  assert.not.ok(replayJournalPart(other!).isSame);
 });
 
 test('facts do not count: a replay that asks for them compares equal', async () => {
   const [part] = await parseJournal(JOURNAL, 'j');
   const silent = { watch: () => undefined, before: () => undefined, after: () => undefined };
-  assert.ok(replayPart(part!, silent).isSame);
+  assert.ok(replayJournalPart(part!, silent).isSame);
 });
 
 test('a line cut off by a kill is left out; other damage is named by its line', async () => {
@@ -81,7 +81,7 @@ test('a simulated run passes for itself: fitted latencies come out again', () =>
     const folder = join(dir, 'live');
     const run = { folder, replace: false, journal: JOURNAL, name: 'small', provenance: {} };
     await writeRecordedRun(run);
-    const fidelity = await fidelityOf(folder, { seeds: SEEDS });
+    const fidelity = await measureFidelity(folder, { seeds: SEEDS });
     assert.ok(fidelity.isSame);
     const of = (name: string) => fidelity.headlines.find((each) => each.name === name)!;
     assert.ok(Math.abs(of('provisioned_gpu_hours').relative) < 0.001);
@@ -104,7 +104,7 @@ test('a simulated run passes for itself: fitted latencies come out again', () =>
 test('a folder without a journal is said', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'run.json'), '{"format":"nbos-run","version":1}');
-    const told = await fidelityOf(dir, { seeds: 1 }).catch((error: unknown) => error);
+    const told = await measureFidelity(dir, { seeds: 1 }).catch((error: unknown) => error);
     assert.is((told as NbosError).code, 'file-not-found');
   }));
 

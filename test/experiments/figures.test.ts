@@ -2,8 +2,8 @@ import { parseHTML } from 'linkedom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { integrateHours, thinMeans } from '../../experiments/figures/data.ts';
-import { durationLabel, shortNumber } from '../../experiments/figures/drawing/numbers.ts';
+import { downsampleMeans, integrateHours } from '../../experiments/figures/data.ts';
+import { durationLabel, formatThreeDigits } from '../../experiments/figures/drawing/numbers.ts';
 import {
   barsFigure,
   completionFigure,
@@ -156,7 +156,7 @@ test('a run without a single completed cell can be drawn', () => {
 
 test('a thinned series keeps its integral', () => {
   const { timeMs, provisionedGpus } = RUNS[0]!.timeline;
-  const thin = thinMeans(timeMs, provisionedGpus, 100);
+  const thin = downsampleMeans(timeMs, provisionedGpus, 100);
   assert.ok(thin.length <= 101);
   const [x, y] = [thin.map((p) => p.x), thin.map((p) => p.y)].map((list) =>
     Float64Array.from(list),
@@ -166,7 +166,7 @@ test('a thinned series keeps its integral', () => {
 });
 
 test('numbers and durations are short', () => {
-  assert.equal([0, 0.5, 12.345, 999.5, 12_345.6, 123_456, 2_500_000].map(shortNumber), [
+  assert.equal([0, 0.5, 12.345, 999.5, 12_345.6, 123_456, 2_500_000].map(formatThreeDigits), [
     '0',
     '0.5',
     '12.3',
@@ -175,7 +175,7 @@ test('numbers and durations are short', () => {
     '123k',
     '2.5M',
   ]);
-  assert.is(shortNumber(Number.NaN), '–');
+  assert.is(formatThreeDigits(Number.NaN), '–');
   assert.equal(
     [0.001, 0.1, 1, 60, 300, 3600, 172_800].map((s) => durationLabel(s)),
     ['1 ms', '0.1 s', '1 s', '1 min', '5 min', '1 h', '2 d'],

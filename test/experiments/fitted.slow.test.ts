@@ -1,13 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { PartialConfig, Quantiles } from '../../core/config/options.ts';
+import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
-import { type Fidelity, fidelityOf } from '../../experiments/fidelity/fidelity.ts';
-import { fittedLatencies } from '../../experiments/fidelity/fitted.ts';
+import { type FidelityReport, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
+import { fittedLatencies } from '../../experiments/fidelity/fitted-latencies.ts';
 import { parseJournal } from '../../experiments/fidelity/journal.ts';
-import { renewalSamples } from '../../experiments/fidelity/renewal.ts';
+import { prewarmRenewalSamples } from '../../experiments/fidelity/prewarm-renewal.ts';
 import {
-  noSamples,
+  emptyStepSamples,
   type StepSamples,
   stepSamples,
 } from '../../experiments/fidelity/step-samples.ts';
@@ -39,7 +39,7 @@ function busyTrace(users: number, cellsEach: number): Trace {
   return builder.build({ name: 'busy', source: 'a test' });
 }
 
-const HOPS: Quantiles = [
+const HOPS: LatencyQuantiles = [
   [0, 0],
   [100, 1],
 ];
@@ -50,8 +50,12 @@ async function samplesOf(journal: string, counts?: (session: number) => boolean)
 }
 
 /** The fitted table says at each point of `truth` about what that says. */
-function comesBack(fitted: PartialConfig, name: keyof PartialConfig, truth: Quantiles): void {
-  const table = fitted[name] as Quantiles;
+function comesBack(
+  fitted: PartialConfig,
+  name: keyof PartialConfig,
+  truth: LatencyQuantiles,
+): void {
+  const table = fitted[name] as LatencyQuantiles;
   for (const [percent, ms] of truth) {
     if (percent === 0 || percent === 100) continue;
     const found = table.find(([each]) => each === percent)![1];
@@ -59,23 +63,23 @@ function comesBack(fitted: PartialConfig, name: keyof PartialConfig, truth: Quan
   }
 }
 
-async function fidelityOfJournal(journal: string): Promise<Fidelity> {
-  let fidelity: Fidelity | undefined;
+async function fidelityOfJournal(journal: string): Promise<FidelityReport> {
+  let fidelity: FidelityReport | undefined;
   await inFolder(async (dir) => {
     const folder = `${dir}/live`;
     await writeRecordedRun({ folder, replace: false, journal, name: 'busy', provenance: {} });
-    fidelity = await fidelityOf(folder, { seeds: SEEDS });
+    fidelity = await measureFidelity(folder, { seeds: SEEDS });
   });
   return fidelity!;
 }
 
-function near(fidelity: Fidelity, name: string, share: number): void {
+function near(fidelity: FidelityReport, name: string, share: number): void {
   const { live, simulated } = fidelity.headlines.find((each) => each.name === name)!;
   const isNear = Math.abs(simulated - live) <= share * live + 1;
   assert.ok(isNear, `${name}: live ${live}, simulated ${simulated}`);
 }
 
-const TAIL: Quantiles = [
+const TAIL: LatencyQuantiles = [
   [0, 1],
   [50, 3],
   [90, 10],
@@ -85,7 +89,7 @@ const TAIL: Quantiles = [
 ];
 
 test('a kernel of one replica keeps the tail of its starts and commits', async () => {
-  const soloCommitMs: Quantiles = [
+  const soloCommitMs: LatencyQuantiles = [
     [0, 1],
     [50, 8],
     [95, 60],
@@ -110,13 +114,13 @@ test('a kernel of one replica keeps the tail of its starts and commits', async (
   for (const name of ['tct_p50_ms', 'bound_gpu_hours']) near(fidelity, name, 0.02);
 });
 
-const AGAIN: Quantiles = [
+const AGAIN: LatencyQuantiles = [
   [0, 2],
   [50, 6],
   [90, 12],
   [100, 20],
 ];
-const OTHER: Quantiles = [
+const OTHER: LatencyQuantiles = [
   [0, 20],
   [50, 40],
   [90, 90],
@@ -265,13 +269,13 @@ test('when containers are ready again is told by who found them ready, and who d
     const idleMs = (index * 7) % 2_000;
     return { idleMs, isReady: 500 + ((index * 389) % 1_000) <= idleMs };
   });
-  const sorted = Float64Array.from(renewalSamples(taken)).sort();
+  const sorted = Float64Array.from(prewarmRenewalSamples(taken)).sort();
   for (const share of [0.1, 0.5, 0.9]) {
     const found = quantileSorted(sorted, share);
     assert.ok(Math.abs(found - (500 + 1_000 * share)) < 80, `${share}: ${found}`);
   }
-  assert.equal(renewalSamples([{ idleMs: 5, isReady: true }]), []);
-  assert.equal(renewalSamples([{ idleMs: 5, isReady: false }]), [5]);
+  assert.equal(prewarmRenewalSamples([{ idleMs: 5, isReady: true }]), []);
+  assert.equal(prewarmRenewalSamples([{ idleMs: 5, isReady: false }]), [5]);
 });
 
 test('only the sessions that are asked for are looked at', async () => {
@@ -305,7 +309,7 @@ test('the times to park and restore come back', async () => {
 
 test('a few slow restores after a parking do not decide the time of all restores', () => {
   const restores = { restore: [6_000, 7_000, 7_000], parkAndRestore: [25_000, 130_000] };
-  const { parkMs, unparkMs } = fittedLatencies({ ...noSamples(), park: [500], ...restores });
+  const { parkMs, unparkMs } = fittedLatencies({ ...emptyStepSamples(), park: [500], ...restores });
   assert.equal([parkMs, unparkMs], [500, 7_000]);
 });
 

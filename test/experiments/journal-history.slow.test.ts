@@ -2,14 +2,14 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { PastCell } from '../../core/record/history.ts';
-import { DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
-import { delayOf, STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import {
-  historyOf,
+  journalPartHistory,
   parseJournal,
-  replayPart,
-  whyNotRepeated,
+  replayJournalPart,
+  whyReplayDiverges,
 } from '../../experiments/fidelity/journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { followed } from '../web/followed.ts';
@@ -25,14 +25,14 @@ async function partOf(policy: string, options: PartialConfig, hasDecisions: bool
 }
 
 function timesOf(cell: PastCell): string {
-  return [cell.session, cell.cell, cell.steps[STEP.run], cell.endedAt].join();
+  return [cell.session, cell.cell, cell.steps[CELL_STEP_INDEX.run], cell.endedAt].join();
 }
 
 test('recorded decisions give each cell as the scheduler had it', async () => {
   const part = await partOf('notebookos', FAULTS, true);
-  const { cells } = historyOf(part);
+  const { cells } = journalPartHistory(part);
   let replies = 0;
-  replayPart(part, {
+  replayJournalPart(part, {
     watch: () => undefined,
     before: () => undefined,
     after: ({ at }, effects) => {
@@ -52,19 +52,21 @@ test('recorded decisions give each cell as the scheduler had it', async () => {
 
 for (const policy of ['notebookos', 'reservation', 'batch-fcfs', 'lcp'])
   test(`${policy}: a journal without decisions gives every cell its times`, async () => {
-    const truth = historyOf(await partOf(policy, {}, true));
-    const { cells, uncertain } = historyOf(await partOf(policy, {}, false));
-    assert.ok(cells.some(({ steps }) => steps[STEP.queue]! > 60_000));
+    const truth = journalPartHistory(await partOf(policy, {}, true));
+    const { cells, uncertain } = journalPartHistory(await partOf(policy, {}, false));
+    assert.ok(cells.some(({ steps }) => steps[CELL_STEP_INDEX.queue]! > 60_000));
     assert.equal(cells.map(timesOf), truth.cells.map(timesOf));
     for (const [index, cell] of cells.entries())
-      assert.ok(Math.abs(delayOf(cell) - delayOf(truth.cells[index]!)) <= START_SLACK_MS);
+      assert.ok(Math.abs(startDelayMs(cell) - startDelayMs(truth.cells[index]!)) <= START_SLACK_MS);
     assert.is(uncertain, 0);
   });
 
 test('after losses, such a journal says how many runs may belong to another cell', async () => {
   const options = { ...FAULTS, hosts: 10 };
-  const truth = historyOf(await partOf('notebookos', options, true)).cells;
-  const { cells, uncertain, missing } = historyOf(await partOf('notebookos', options, false));
+  const truth = journalPartHistory(await partOf('notebookos', options, true)).cells;
+  const { cells, uncertain, missing } = journalPartHistory(
+    await partOf('notebookos', options, false),
+  );
   assert.ok(truth.some(({ status }) => status === 'aborted'));
   const right = new Set(truth.map(timesOf));
   const completed = cells.filter(({ status }) => status === 'completed');
@@ -79,13 +81,13 @@ test('a repetition stands for the record only when every event is confirmed', as
     ...part,
     lines: part.lines.filter(({ t }) => t !== 'effects'),
   });
-  assert.is(whyNotRepeated(old), '');
-  assert.match(whyNotRepeated(unhashed(old)), 'without a hash');
-  assert.is(whyNotRepeated(unhashed(now)), '');
+  assert.is(whyReplayDiverges(old), '');
+  assert.match(whyReplayDiverges(unhashed(old)), 'without a hash');
+  assert.is(whyReplayDiverges(unhashed(now)), '');
   const lines = unhashed(now).lines.map((line) =>
     JSON.parse(JSON.stringify(line).replace(/("kind":"run",.*"host":)0/, '$11')),
   );
-  assert.is(whyNotRepeated({ ...now, lines }), DECIDES_OTHERWISE);
+  assert.is(whyReplayDiverges({ ...now, lines }), REPLAY_DIVERGED_TEXT);
 });
 
 test("a live page shows an earlier gateway's part from its record, if it must", async () => {

@@ -1,13 +1,17 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Core } from '../../core/scheduler.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { fidelityOf } from '../../experiments/fidelity/fidelity.ts';
-import { lastRunOf, parseJournal, policyOf } from '../../experiments/fidelity/journal.ts';
-import { clusterOf } from '../../experiments/fidelity/recorded-site.ts';
+import { measureFidelity } from '../../experiments/fidelity/fidelity.ts';
+import {
+  joinLastRunParts,
+  journalPartPolicy,
+  parseJournal,
+} from '../../experiments/fidelity/journal.ts';
+import { recordedPeakCluster } from '../../experiments/fidelity/recorded-site.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import { Journal } from '../../live/gateway/record/journal.ts';
+import { JournalRecorder } from '../../live/gateway/record/journal.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { recordedJournal } from './recorded-journal.ts';
@@ -23,10 +27,16 @@ async function longJournal(): Promise<string> {
     builder.addCell({ session, submitMs: cell * 60_000, durationMs: 1_000, shape });
   const trace = builder.build({ name: 'long', source: 'a test' });
   const part = (await parseJournal(recordedJournal(trace, 'notebookos', {}), 'whole'))[0]!;
-  const core = Core.create(part.config, policyOf(part));
+  const core = SchedulerCore.create(part.config, journalPartPolicy(part));
   const log = pino({ level: 'silent' });
   const limits = { partEvents: 30 };
-  const journal = new Journal({ ...part.start, folder: scratchFolder(), core, log, limits });
+  const journal = new JournalRecorder({
+    ...part.start,
+    folder: scratchFolder(),
+    core,
+    log,
+    limits,
+  });
   for (const event of part.events) journal.append(event, core.step(event));
   let text = '';
   for await (const line of journal.lines()) text += `${JSON.stringify(line)}\n`;
@@ -42,9 +52,9 @@ test('reports and the comparison cover a run that has filled several journal fil
   const run = { folder, journal, replace: true, name: 'long', provenance: {} };
   const { summary, warnings } = await writeRecordedRun(run);
   assert.equal([summary['completed'], warnings], [CELLS, []]);
-  assert.is((await fidelityOf(folder, { seeds: 1 })).simulated['completed'], CELLS);
-  assert.is(clusterOf(parts[2]!).hosts, 4, 'hosts are also found in a snapshot');
-  assert.not(lastRunOf(parts.filter((_, at) => at !== 1)).isWhole, 'a gap is noticed');
+  assert.is((await measureFidelity(folder, { seeds: 1 })).simulated['completed'], CELLS);
+  assert.is(recordedPeakCluster(parts[2]!).hosts, 4, 'hosts are also found in a snapshot');
+  assert.not(joinLastRunParts(parts.filter((_, at) => at !== 1)).isWhole, 'a gap is noticed');
 });
 
 test.run();

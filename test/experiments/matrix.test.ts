@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { parseExperiment, pointsOf, readExperiment } from '../../experiments/matrix/matrix.ts';
-import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
+import { matrixPoints, parseExperiment, readExperiment } from '../../experiments/matrix/matrix.ts';
+import { distinctRunsOf, planMatrices } from '../../experiments/matrix/plan.ts';
 import { put, refuses, scratchFolder } from '../traces/scratch.ts';
 import { matrix } from './fakes.ts';
 
@@ -14,7 +14,7 @@ function parse(changes: Record<string, unknown>) {
 }
 
 test('the product is complete and in order: seeds fastest, traces slowest', () => {
-  const points = pointsOf(
+  const points = matrixPoints(
     parse({
       traces: [{ demo: {} }, { path: 't.csv', label: 'file' }],
       policies: ['reservation', { policy: 'notebookos', replicas: 5 }],
@@ -39,7 +39,7 @@ test('the product is complete and in order: seeds fastest, traces slowest', () =
 
 test('only runs of the first seed keep their cells unless told otherwise', () => {
   const kept = (cells: string) =>
-    pointsOf(parse({ seeds: 3, cells })).map((point) => point.reports.includes('cells.csv'));
+    matrixPoints(parse({ seeds: 3, cells })).map((point) => point.reports.includes('cells.csv'));
   assert.equal(kept('first-seed'), [true, false, false]);
   assert.equal(kept('none'), [false, false, false]);
   assert.equal(kept('all'), [true, true, true]);
@@ -171,7 +171,7 @@ test("a policy file's content is part of the key", async () => {
 });
 
 test('runs of one trace and seed stand together, so that a worker loads it once', async () => {
-  const runs = runsOf(await planMatrices([matrix()]));
+  const runs = distinctRunsOf(await planMatrices([matrix()]));
   assert.equal(
     runs.map((run) => `${run.seed} ${run.policy}`),
     [1, 2, 3].flatMap((seed) => [`${seed} reservation`, `${seed} notebookos`]),

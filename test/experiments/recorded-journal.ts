@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { eventLine, hashedText, type JournalLine } from '../../core/record/journal.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { effectsTextForHash, eventLine, type JournalLine } from '../../core/record/journal.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 
 /** Hosts that are there from the start, and no step that is drawn from a model or a data set. */
@@ -30,22 +30,22 @@ export function recordedJournal(
   hasDecisions = false,
 ): string {
   const policy = POLICIES[name]!;
-  const config = configFor(policy, AS_LIVE, options);
+  const config = buildRunConfig(policy, AS_LIVE, options);
   const start = { t: 'start', v: 1, policy: policy.name, config, epochMs: 1_700_000_000_000 };
   const lines = [(hasDecisions ? { ...start, hasDecisions } : start) as JournalLine];
   const digest = createHash('sha256');
   let events = 0;
   const observer = {
     before: () => undefined,
-    after: (event: never, effects: readonly Effect[]) => {
+    after: (event: never, effects: readonly SchedulerEffect[]) => {
       events++;
       lines.push(eventLine(structuredClone(event), hasDecisions ? effects : []));
-      digest.update(hashedText(effects));
+      digest.update(effectsTextForHash(effects));
       if (events % 50 === 0)
         lines.push({ t: 'effects', events, hash: digest.copy().digest('hex') });
     },
   };
-  const engine = new Engine(trace, policy, config, observer as never);
+  const engine = new SimulationEngine(trace, policy, config, observer as never);
   // A gateway gives core each event alone, where the simulator makes batches.
   const { core } = engine;
   const step = core.step.bind(core);

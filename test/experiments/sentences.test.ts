@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { notesOfSeeds } from '../../experiments/report/seed-notes.ts';
-import { inWords } from '../../experiments/report/sentences.ts';
+import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
 import type { Verdict } from '../../experiments/report/verdict.ts';
 
 function verdict(policy: string, savedShare: number, medianDelayMs: number): Verdict {
@@ -13,7 +13,7 @@ function verdict(policy: string, savedShare: number, medianDelayMs: number): Ver
 const BASE = verdict('reservation', 0, 3);
 
 function allSentences(verdicts: readonly Verdict[]): string[] {
-  const { findings, caveats } = inWords(verdicts);
+  const { findings, caveats } = summarizeVerdicts(verdicts);
   return [...findings, ...caveats];
 }
 
@@ -153,7 +153,7 @@ test('inWords states no saving and no delay whose interval includes zero', () =>
 });
 
 test('inWords warns that one seed has no interval', () => {
-  const { caveats } = inWords([{ ...BASE, seeds: 1 }, verdict('a', 0.5, 3)]);
+  const { caveats } = summarizeVerdicts([{ ...BASE, seeds: 1 }, verdict('a', 0.5, 3)]);
   assert.match(caveats.join(), 'One seed gives no interval');
 });
 

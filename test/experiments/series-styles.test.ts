@@ -4,7 +4,7 @@ import {
   type SeriesStyle,
   seriesStylesOf,
 } from '../../experiments/figures/drawing/series-styles.ts';
-import { onDark, PAPER } from '../../experiments/figures/drawing/theme.ts';
+import { BACKGROUND_COLOR, darkModeColor } from '../../experiments/figures/drawing/theme.ts';
 
 const SHIPPED = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'];
 const OWN = ['mine', 'yours', 'theirs'];
@@ -80,7 +80,7 @@ function contrast(a: string, b: string): number {
 
 test('colours of policies, also of three of the user, differ for every kind of colour vision', () => {
   const styles = [...seriesStylesOf([...SHIPPED, ...OWN]).values()];
-  for (const shown of [(color: string) => color, onDark])
+  for (const shown of [(color: string) => color, darkModeColor])
     for (const [kind, vision] of Object.entries(VISIONS))
       for (const [i, a] of styles.entries())
         for (const b of styles.slice(0, i)) {
@@ -91,8 +91,8 @@ test('colours of policies, also of three of the user, differ for every kind of c
 
 test('they stand out from the paper, white or dark', () => {
   for (const { color } of seriesStylesOf([...SHIPPED, ...OWN]).values())
-    for (const shown of [(same: string) => same, onDark])
-      assert.ok(contrast(shown(color), shown(PAPER)) >= 3, shown(color));
+    for (const shown of [(same: string) => same, darkModeColor])
+      assert.ok(contrast(shown(color), shown(BACKGROUND_COLOR)) >= 3, shown(color));
 });
 
 test('no two policies of a report share a style, however many there are', () => {

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { shardOf, shareOf } from '../../experiments/run/shard.ts';
+import { runsOfShard, shardOf } from '../../experiments/run/shard.ts';
 import { refuses } from '../traces/scratch.ts';
 
 test('i/n is read as it is written', () => {
@@ -75,7 +75,7 @@ test('shards divide any list, each member once, sizes within one', () => {
     fc.property(fc.nat(200), fc.integer({ min: 1, max: 40 }), (length, count) => {
       const list = Array.from({ length }, (_, i) => i);
       const shares = list.length
-        ? Array.from({ length: count }, (_, i) => shareOf(list, { index: i + 1, count }))
+        ? Array.from({ length: count }, (_, i) => runsOfShard(list, { index: i + 1, count }))
         : [[]];
       assert.equal(
         shares.flat().sort((a, b) => a - b),

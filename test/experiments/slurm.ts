@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freePort } from '../../live/wire/free-port.ts';
+import { findFreePort } from '../../live/wire/free-port.ts';
 
 const PROGRAMS = ['munged', 'slurmctld', 'slurmd', 'sbatch', 'squeue', 'scancel', 'scontrol'];
 const PATH = `${process.env['PATH']}${delimiter}/usr/sbin${delimiter}/sbin`;
@@ -68,7 +68,7 @@ export class OneNodeSlurm {
   async #configuration(cpus: number): Promise<string> {
     const at = (name: string) => join(this.#folder, name);
     const node = hostname().split('.')[0]!;
-    const [controlPort, nodePort] = [await freePort(), await freePort()];
+    const [controlPort, nodePort] = [await findFreePort(), await findFreePort()];
     return [
       'ClusterName=nbos',
       `SlurmctldHost=${node}(127.0.0.1)`,

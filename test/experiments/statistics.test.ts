@@ -1,13 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
+  downsampledCdf,
   isTie,
+  measureRangeOf,
   pairedInterval,
-  rangeOf,
-  thinCdf,
   tInterval,
 } from '../../experiments/statistics.ts';
-import { streamOf } from '../../traces/draws.ts';
+import { seededGenerator } from '../../traces/random.ts';
 
 function near(actual: number, expected: number, tolerance: number, what: string): void {
   assert.ok(Math.abs(actual - expected) <= tolerance, `${what}: ${actual} instead of ${expected}`);
@@ -28,10 +28,10 @@ test('one value has no interval, none has no mean', () => {
 });
 
 test('tInterval ends where its measure cannot go, and skips runs without a value', () => {
-  assert.is(tInterval([0, 1, 9], rangeOf('daily_lost_minutes')).low, 0);
-  const { low, high } = tInterval([0.1, 0.9], rangeOf('immediate_share'));
+  assert.is(tInterval([0, 1, 9], measureRangeOf('daily_lost_minutes')).low, 0);
+  const { low, high } = tInterval([0.1, 0.9], measureRangeOf('immediate_share'));
   assert.equal([low, high], [0, 1]);
-  const saved = tInterval([0.1, 0.9], rangeOf('saved_share'));
+  const saved = tInterval([0.1, 0.9], measureRangeOf('saved_share'));
   assert.ok(saved.low < -4 && saved.high === 1);
   assert.equal(tInterval([1, Number.NaN, 3]), tInterval([1, 3]));
 });
@@ -43,7 +43,7 @@ test('pairedInterval sees a small difference between policies whose seeds vary m
 });
 
 const TRIALS = 4_000;
-const uniform = streamOf(1, 'coverage');
+const uniform = seededGenerator(1, 'coverage');
 const normal = (): number =>
   Math.sqrt(-2 * Math.log(1 - uniform())) * Math.cos(2 * Math.PI * uniform());
 
@@ -63,7 +63,7 @@ for (const [name, [draw, mean, least]] of Object.entries(DISTRIBUTIONS))
       let [means, differences] = [0, 0];
       for (let trial = 0; trial < TRIALS; trial++) {
         const own = Array.from({ length: seeds }, draw);
-        const { low, high } = tInterval(own, rangeOf('daily_lost_minutes'));
+        const { low, high } = tInterval(own, measureRangeOf('daily_lost_minutes'));
         if (low <= mean && mean <= high) means++;
         if (isTie(pairedInterval(own, own.map(draw)))) differences++;
       }
@@ -75,7 +75,7 @@ for (const [name, [draw, mean, least]] of Object.entries(DISTRIBUTIONS))
 
 test('a thinned distribution keeps its ends, its order and its values', () => {
   const sorted = Float64Array.from({ length: 10_000 }, (_, i) => i);
-  const points = thinCdf(sorted, 200);
+  const points = downsampledCdf(sorted, 200);
   assert.ok(points.length <= 202 && points.length > 150);
   assert.equal(points[0], { x: 0, y: 1 / 10_000 });
   assert.equal(points.at(-1), { x: 9999, y: 1 });
@@ -84,8 +84,8 @@ test('a thinned distribution keeps its ends, its order and its values', () => {
     if (i > 0) assert.ok(point.x > points[i - 1]!.x && point.y > points[i - 1]!.y);
   }
   assert.ok(points.filter((p) => p.y > 0.99).length > 5, 'the tail is drawn');
-  assert.equal(thinCdf([7]), [{ x: 7, y: 1 }]);
-  assert.equal(thinCdf([]), []);
+  assert.equal(downsampledCdf([7]), [{ x: 7, y: 1 }]);
+  assert.equal(downsampledCdf([]), []);
 });
 
 test.run();

@@ -5,9 +5,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../core/config/options.ts';
 import { findStudy, STUDIES } from '../../experiments/builtin/index.ts';
-import { doubtfulVariations } from '../../experiments/builtin/variations.ts';
+import { sensitivityVariations } from '../../experiments/builtin/variations.ts';
 import { parseExperiment } from '../../experiments/matrix/matrix.ts';
-import { planMatrices, runsOf } from '../../experiments/matrix/plan.ts';
+import { distinctRunsOf, planMatrices } from '../../experiments/matrix/plan.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import { type Study, studyOf } from '../../experiments/report/study.ts';
@@ -52,7 +52,7 @@ test('every experiment that comes with the program can be planned', async () => 
   for (const name of Object.keys(STUDIES)) {
     const study = findStudy(name, { seeds: 2 });
     const points = await planMatrices(study.matrices);
-    assert.ok(runsOf(points).length > 20, name);
+    assert.ok(distinctRunsOf(points).length > 20, name);
     assert.is(study.command, `nbos experiment run ${name} --seeds 2`);
   }
 });
@@ -201,7 +201,7 @@ test('the study of sharing judges its goals, and reports a miss', async () => {
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {
-  const variations = doubtfulVariations();
+  const variations = sensitivityVariations();
   for (const [name, option] of Object.entries(OPTIONS)) {
     const mine = variations.filter((variation) => variation.option === name);
     const isDoubtful = option.source === 'guess' || option.source === 'summary';

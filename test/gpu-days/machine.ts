@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccess, GpuUser } from '../../live/agent/gpu/access.ts';
+import type { GpuAccess, GpuConsumer } from '../../live/agent/gpu/access.ts';
 import { BLOCK_MB, type Day, type MemoryStep } from './day.ts';
 
 export const CONTEXT_MB = 414;
@@ -83,7 +83,7 @@ export class Machine implements GpuAccess {
 
   async end(): Promise<void> {}
 
-  async usedBy(users: readonly GpuUser[]) {
+  async usedBy(users: readonly GpuConsumer[]) {
     return users.map(({ id }) =>
       [...this.memoryMb.keys()].filter((gpu) => this.processes.get(id)?.mbOn(gpu)),
     );

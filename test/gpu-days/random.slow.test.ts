@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { RESERVE_MB, withMarginMb } from '../../core/gpus/booking.ts';
+import { DRIVER_RESERVE_MB, withMarginMb } from '../../core/gpus/booking.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
 import { checkSuspensionExcuses } from '../support/suspensions-serve.ts';
 import { inVirtualTime } from '../virtual-time.ts';
@@ -46,7 +46,7 @@ const MAX_RUNS = 2;
 async function fitsPlainly(day: Day): Promise<boolean> {
   const { gpusMb, reserveMb, people, actions } = day;
   const sizeMb = Math.min(...gpusMb);
-  const spareMb = Math.max(RESERVE_MB, withMarginMb(sizeMb) - sizeMb);
+  const spareMb = Math.max(DRIVER_RESERVE_MB, withMarginMb(sizeMb) - sizeMb);
   const machine = new Machine([sizeMb], { ...day, reserveMb: reserveMb + spareMb });
   let fits = true;
   const refused = (mb: number): void => {

@@ -1,11 +1,11 @@
 import * as assert from 'uvu/assert';
 import { MAX_JOBS_PER_GPU } from '../../core/allocation/sweeps.ts';
-import { RETRY_MS, SHORT_QUEUE } from '../../core/cells/retries.ts';
+import { REPLAN_INTERVAL_MS, SHORT_QUEUE_LENGTH } from '../../core/cells/retries.ts';
 import { MAX_RANKING_PERIOD_MS } from '../../core/fair-share/ranks.ts';
 import { withMarginMb } from '../../core/gpus/booking.ts';
 import type { Execution } from '../../core/state/execution.ts';
-import type { Cause, Objection, WaitReport } from '../../core/state/plan.ts';
-import { waitText } from '../../core/wait-text.ts';
+import type { PlannerWaitCause, PreemptionObjection, WaitReport } from '../../core/state/plan.ts';
+import { cellWaitText } from '../../core/wait-text.ts';
 import { excuses } from './excuses.ts';
 
 /** The scheduler learns of the driver by readings and heartbeats, so a reason may lag this long. */
@@ -39,28 +39,29 @@ const someoneRuns = ({ others }: World): boolean => others.some(runs);
 const cannotPark = (world: World): boolean => !world.canPark && someoneRuns(world);
 
 /** What must be true for each reason. These days give no ground for the others. */
-const GROUNDS: Partial<Record<Cause | Objection, (world: World) => boolean>> = {
-  'running-cells': ({ beside }) => beside.some(runs),
-  'waiting-cell': ({ beside }) => beside.some(({ is, heldMb }) => is === 'queued' && heldMb > 0),
-  stuck: ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0 && !each.canLeave),
-  crowded: ({ beside, canPark }) => !canPark && beside.some(({ heldMb }) => heldMb > 0),
-  'just-used': ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0),
-  reserved: ({ others }) => others.some(({ is }) => is === 'queued'),
-  'sweep-unmeasured': ({ beside }) => beside.some(runs),
-  'sweep-full': ({ beside }) => beside.filter(runs).length >= MAX_JOBS_PER_GPU,
-  'no-gpus': someoneRuns,
-  'under-way': someoneRuns,
-  // A slice ends at the first ranking after its time is over.
-  'time-slice': ({ others, timeSliceMs }) =>
-    others.some((each) => runs(each) && each.forMs <= timeSliceMs + MAX_RANKING_PERIOD_MS),
-  'slow-to-park': someoneRuns,
-  'equal-use': someoneRuns,
-  'more-use': someoneRuns,
-  'own-work': someoneRuns,
-  prompt: () => true,
-  unparkable: cannotPark,
-  'own-unparkable': cannotPark,
-};
+const GROUNDS: Partial<Record<PlannerWaitCause | PreemptionObjection, (world: World) => boolean>> =
+  {
+    'running-cells': ({ beside }) => beside.some(runs),
+    'waiting-cell': ({ beside }) => beside.some(({ is, heldMb }) => is === 'queued' && heldMb > 0),
+    stuck: ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0 && !each.canLeave),
+    crowded: ({ beside, canPark }) => !canPark && beside.some(({ heldMb }) => heldMb > 0),
+    'just-used': ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0),
+    reserved: ({ others }) => others.some(({ is }) => is === 'queued'),
+    'sweep-unmeasured': ({ beside }) => beside.some(runs),
+    'sweep-full': ({ beside }) => beside.filter(runs).length >= MAX_JOBS_PER_GPU,
+    'no-gpus': someoneRuns,
+    'under-way': someoneRuns,
+    // A slice ends at the first ranking after its time is over.
+    'time-slice': ({ others, timeSliceMs }) =>
+      others.some((each) => runs(each) && each.forMs <= timeSliceMs + MAX_RANKING_PERIOD_MS),
+    'slow-to-park': someoneRuns,
+    'equal-use': someoneRuns,
+    'more-use': someoneRuns,
+    'own-work': someoneRuns,
+    prompt: () => true,
+    unparkable: cannotPark,
+    'own-unparkable': cannotPark,
+  };
 
 /** Compares the reason that each waiting cell's user is given with the true state of the GPUs. */
 export class Reasons {
@@ -84,20 +85,20 @@ export class Reasons {
       const world = { ...site, others, beside };
       const reasons =
         objection === 'prompt' ? [objection] : [cause, ...(objection ? [objection] : [])];
-      const text = waitText(report, (mb) => `${mb} MB`);
+      const text = cellWaitText(report, (mb) => `${mb} MB`);
       for (const each of reasons) Reasons.given.add(each);
       const isTrue =
         text !== '' &&
         reasons.every((each) => GROUNDS[each]?.(world)) &&
         (shortage === undefined || isRoom(shortage.roomMb, site.usableOn(shortage.gpu), beside));
       if (isTrue) continue;
-      const isBatched = cause === 'in-line' && waits.length > SHORT_QUEUE;
+      const isBatched = cause === 'in-line' && waits.length > SHORT_QUEUE_LENGTH;
       const earlier = before.get(session);
       const since = earlier?.isBatched === isBatched ? earlier.since : now;
       this.#falseSince.set(session, { since, isBatched });
       if (isBatched) excuses.applies({ 'a long queue is served in batches': since === now });
       assert.ok(
-        now - since <= (isBatched ? RETRY_MS : MAX_LAG_MS),
+        now - since <= (isBatched ? REPLAN_INTERVAL_MS : MAX_LAG_MS),
         `${session} was told "${text}" (${reasons}), but: ${JSON.stringify(others)}`,
       );
     }

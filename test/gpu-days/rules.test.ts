@@ -1,11 +1,11 @@
 import * as assert from 'uvu/assert';
 import type { CellSubmitted } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { shared } from '../../core/policies/shared.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { Repeats } from '../../live/gateway/cells/repeats.ts';
-import { sweepOf } from '../../live/gateway/jobs/sharing.ts';
-import { mayBeForMemory } from '../../live/wire/gpu-memory.ts';
+import { GpuFailureHistory } from '../../live/gateway/cells/gpu-failure-history.ts';
+import { parameterSweepKey } from '../../live/gateway/jobs/gpu-sharing.ts';
+import { mayBeOutOfMemoryError } from '../../live/wire/gpu-memory.ts';
 import { virtualSuite } from '../virtual-time.ts';
 import type { MemoryStep } from './day.ts';
 import { BUSY_PERCENT, CONTEXT_MB } from './machine.ts';
@@ -16,7 +16,7 @@ const EMPTY: MemoryStep = { to: 'empty-cache' };
 const load = (mb: number): MemoryStep => ({ to: 'load', mb });
 const batch = (mb: number): MemoryStep => ({ to: 'batch', mb });
 
-async function server(gpusMb = [8_192], canPark = true, policy: Policy = shared) {
+async function server(gpusMb = [8_192], canPark = true, policy: Policy = sharedPolicy) {
   const site = new Site({ gpusMb, driver: canPark ? 'parks' : 'old' }, policy);
   /** Starts a cell that has run for over a minute, and returns the function that ends it. */
   const train = async (
@@ -220,7 +220,7 @@ test('a repeat gets its turn, although a neighbour trains', async () => {
 });
 
 test('only the same code is a repeat, and after an unknown error only at once', () => {
-  const repeats = new Repeats();
+  const repeats = new GpuFailureHistory();
   for (const [outcome, later] of [
     ['lacked-memory', 'lacked-memory'],
     ['failed', undefined],
@@ -246,9 +246,13 @@ test('repeating a mistake with tensors earns no turn, but repeating a check of m
     'Engine core initialization failed. See root cause above.',
     'OOM when allocating tensor with shape[64,512]',
   ];
-  const found = [...mistakes, ...others].filter((text) => mayBeForMemory('RuntimeError', text));
+  const found = [...mistakes, ...others].filter((text) =>
+    mayBeOutOfMemoryError('RuntimeError', text),
+  );
   assert.equal(found, others);
-  assert.ok(mayBeForMemory('CalledProcessError', "Command 'train --batch-size 8' returned 1"));
+  assert.ok(
+    mayBeOutOfMemoryError('CalledProcessError', "Command 'train --batch-size 8' returned 1"),
+  );
 });
 
 test('an allocation beside a training waits for its turn, and the training is suspended', async () => {
@@ -340,7 +344,7 @@ test('a newcomer prefers room beside a training to a calm GPU that is small or f
 test("a host follows a policy file's GPU and order of giving way, and measures loads", async () => {
   let loads: number[] = [];
   const { site, train, ann, bob } = await server([8_192, 8_192], true, {
-    ...shared,
+    ...sharedPolicy,
     name: 'mine',
     gpu(offers) {
       loads = offers[1]!.processes.map((each) => each.load);
@@ -392,7 +396,7 @@ test('a sweep adds jobs as they are measured, and only while they fit', async ()
 
 test("a sweep is one user's runs of one program", () => {
   const keyOf = (line: string, id = 'ann'): string =>
-    sweepOf({ user: { id, admin: false }, kind: 'command', command: line.split(' ') });
+    parameterSweepKey({ user: { id, admin: false }, kind: 'command', command: line.split(' ') });
   assert.is(keyOf('python train.py --lr 0.1'), keyOf('python train.py model=vit'));
   assert.is(keyOf('python -m train 0.1 --net a'), keyOf('python -m train 0.02 --net b'));
   assert.is.not(keyOf('python train.py'), keyOf('python test.py'));

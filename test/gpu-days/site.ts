@@ -1,29 +1,29 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import type { Effect, Execute, ResumeExecution } from '../../core/effects.ts';
+import type { ExecuteCell, ResumeExecution, SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { CellSubmitted, Event } from '../../core/events.ts';
+import type { CellSubmitted, SchedulerEvent } from '../../core/events.ts';
 import { occupiedMb, UNUSABLE_MB, withMarginMb } from '../../core/gpus/booking.ts';
-import { agreesWithState } from '../../core/gpus/processes.ts';
+import { gpuReportMatchesState } from '../../core/gpus/processes.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { shared } from '../../core/policies/shared.ts';
-import { Core } from '../../core/scheduler.ts';
-import { devicesIn, type MemoryClaim } from '../../core/state/gpu.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import { deviceIdsInBits, type MemoryClaim } from '../../core/state/gpu.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import {
   firstScheduledCell,
-  type KernelFacts,
+  type GatewayKernelFacts,
   notebookState,
 } from '../../core/status/notebook-state.ts';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
+import type { ParkingTrials, TrialVerdict } from '../../live/agent/gpu/gpu-feature-gate.ts';
 import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
-import type { Room } from '../../live/agent/gpu/ledger/make-room.ts';
-import type { ParkingTrials, Verdict } from '../../live/agent/gpu/parking-proof.ts';
-import { HelperCuda } from '../../live/agent/kernel/cuda.ts';
-import { claimForHost } from '../../live/gateway/cells/host-claim.ts';
-import { Repeats } from '../../live/gateway/cells/repeats.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import type { MakeRoomResult } from '../../live/agent/gpu/ledger/make-room.ts';
+import { HelperCudaControl } from '../../live/agent/kernel/cuda.ts';
+import { GpuFailureHistory } from '../../live/gateway/cells/gpu-failure-history.ts';
+import { sharedGpuClaimFor } from '../../live/gateway/cells/shared-gpu-claim.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { seedCount } from '../seeds.ts';
 import { SuspensionsServe } from '../support/suspensions-serve.ts';
 import type { Day, MemoryStep, Person } from './day.ts';
@@ -45,9 +45,9 @@ const NO_TIMES = {
   stateCommitMs: 0,
 };
 
-type Untimed<E> = E extends Event ? Omit<E, 'at'> : never;
+type Untimed<E> = E extends SchedulerEvent ? Omit<E, 'at'> : never;
 
-function trialsWith(gpus: number, parking: Verdict): ParkingTrials {
+function trialsWith(gpus: number, parking: TrialVerdict): ParkingTrials {
   return {
     models: new Array(gpus).fill('A'),
     recall: async (subject) => (subject === 'stand-in' ? { is: 'passed' } : parking),
@@ -64,7 +64,7 @@ function trialsWith(gpus: number, parking: Verdict): ParkingTrials {
 export class Site {
   readonly machine: Machine;
   readonly guard: DeviceGuard;
-  readonly core: Core;
+  readonly core: SchedulerCore;
   readonly driver: Day['driver'];
   readonly kernels: Kernel[] = [];
   /** Everything that a plain process would not have met, such as `trim 0` or `wait 1`. */
@@ -79,13 +79,13 @@ export class Site {
 
   constructor(
     { gpusMb, driver, losesMapped, ...losses }: Pick<Day, 'gpusMb' | 'driver'> & Partial<Day>,
-    policy: Policy = shared,
+    policy: Policy = sharedPolicy,
   ) {
     this.driver = driver;
     this.machine = new Machine(gpusMb, losses);
     const log = pino({ level: 'silent' });
     const limits = { parkedMb: PARKED_MB, askForRoom: 1 };
-    const parking: Verdict =
+    const parking: TrialVerdict =
       driver === 'cannot-restore'
         ? { is: 'failed', reason: 'the restore failed' }
         : { is: 'passed', ...(losesMapped && { whyNoExportable: 'the restore failed' }) };
@@ -98,7 +98,7 @@ export class Site {
       gpusPerHost: gpusMb.length,
       parkedMb: PARKED_MB,
     };
-    this.core = Core.create(configFor(policy, server), policy);
+    this.core = SchedulerCore.create(buildRunConfig(policy, server), policy);
     this.post({ kind: 'cluster-started' });
     this.post({ kind: 'host-up', host: 0 });
   }
@@ -119,8 +119,8 @@ export class Site {
     return kernel;
   }
 
-  post(untimed: Untimed<Event>): void {
-    const event = { ...untimed, at: performance.now() } as Event;
+  post(untimed: Untimed<SchedulerEvent>): void {
+    const event = { ...untimed, at: performance.now() } as SchedulerEvent;
     const effects = this.core.step(event);
     this.core.check();
     this.#serving.after(this.core.state, event, effects);
@@ -136,7 +136,7 @@ export class Site {
     console.log(`${performance.now()} ${what}: ${sizes.join(', ')}`);
   }
 
-  #perform(effect: Effect): void {
+  #perform(effect: SchedulerEffect): void {
     if (effect.kind === 'execute' || effect.kind === 'resume-execution')
       this.log(`${effect.kind} ${effect.session} with ${effect.cards?.claim?.needMb} MB`);
     if (effect.kind === 'execute') this.kernels[effect.session]!.noteChoiceOfGpu();
@@ -200,10 +200,10 @@ export class Site {
     );
   }
 
-  claimOf({ execution }: Pick<Execute, 'execution'>): MemoryClaim | undefined {
+  claimOf({ execution }: Pick<ExecuteCell, 'execution'>): MemoryClaim | undefined {
     const { state } = this.core;
     const kernels = { bySession: (session: number) => ({ id: `${session}` }) };
-    return claimForHost(state, state.executions.slots[execution], kernels);
+    return sharedGpuClaimFor(state, state.executions.slots[execution], kernels);
   }
 
   heartbeat(): void {
@@ -218,7 +218,7 @@ export class Site {
       const kept = devices.kept();
       if (kept !== undefined && kernel.isPinned && !this.core.state.sessions[session]!.pinned)
         this.post({ kind: 'session-pinned', session, pinned: true });
-      if (!agreesWithState(this.core.state, container, kept))
+      if (!gpuReportMatchesState(this.core.state, container, kept))
         this.post({ kind: 'cards-kept', container, kept });
       kernel.reportWait();
     }
@@ -228,21 +228,21 @@ export class Site {
 export class Kernel {
   readonly session: number;
   readonly devices: KernelDevices;
-  readonly orders: Effect[] = [];
+  readonly orders: SchedulerEffect[] = [];
   process: TorchProcess;
   /** False for a library whose failed allocations do not ask for room. */
   asksForRoom: boolean;
   phase: 'idle' | 'starting' | 'running' | 'suspended' | 'closed' = 'idle';
   readonly #site: Site;
   readonly #person: Partial<Person>;
-  readonly #repeats = new Repeats();
+  readonly #repeats = new GpuFailureHistory();
   #cell = 0;
   #endedCell = 0;
   #gpu = -1;
   /** the GPU for which the agent is making room, or -1 */
   #orderedGpu = -1;
-  #run: Pick<Execute, 'execution' | 'ticket'> | undefined;
-  #room: Room | undefined;
+  #run: Pick<ExecuteCell, 'execution' | 'ticket'> | undefined;
+  #room: MakeRoomResult | undefined;
   /** By kernel: the memory that the agent had booked when it granted this kernel's latest lease. */
   #bookedMb = new Map<string, number>();
   /** The latest allocation that failed for good: on which GPU, and the size that it would have made. */
@@ -321,7 +321,7 @@ export class Kernel {
     if (this.#site.driver === 'old' || this.#hasLostMemory) return false;
     const isSilent = (): boolean => this.#person.holdsGil === true && this.process.isWaiting;
     if (!isSilent()) return true;
-    const cuda = new HelperCuda({
+    const cuda = new HelperCudaControl({
       ask: async (_channel, _type, _content, ms = 0) => {
         const giveUpAt = performance.now() + ms;
         while (isSilent() && performance.now() < giveUpAt) await sleep(TICK_MS);
@@ -338,7 +338,7 @@ export class Kernel {
   }
 
   /** What the gateway knows from the kernel's messages and its host's heartbeat. */
-  facts(): KernelFacts {
+  facts(): GatewayKernelFacts {
     const isOrdered = this.#orderedGpu !== -1 || this.orders.some(({ kind }) => kind === 'execute');
     const started = this.process.isWaiting ? 'making-room' : 'running';
     const stage = isOrdered ? 'preparing' : this.phase === 'idle' ? 'queued' : started;
@@ -529,7 +529,7 @@ export class Kernel {
     return (await Promise.all([work(), this.#site.until(() => !isRunning)]))[0];
   }
 
-  async #start(): Promise<Execute> {
+  async #start(): Promise<ExecuteCell> {
     const site = this.#site;
     const isOrdered = (): boolean => this.orders.some(({ kind }) => kind === 'execute');
     for (;;) {
@@ -537,8 +537,8 @@ export class Kernel {
       await site.until(isOrdered);
       const order = this.orders
         .splice(0, this.orders.findIndex(({ kind }) => kind === 'execute') + 1)
-        .pop() as Execute;
-      const isLeased = await this.#lease(devicesIn(order.devices), this.#site.claimOf(order));
+        .pop() as ExecuteCell;
+      const isLeased = await this.#lease(deviceIdsInBits(order.devices), this.#site.claimOf(order));
       this.#orderedGpu = -1;
       this.#latest = { is: 'running', since: performance.now() };
       if (isLeased) return order;
@@ -626,7 +626,7 @@ export class Kernel {
   }
 
   /** Returns false if the order must be tried again. */
-  async #obey(order: Effect): Promise<boolean> {
+  async #obey(order: SchedulerEffect): Promise<boolean> {
     const { devices, process } = this;
     const site = this.#site;
     if (order.kind === 'vacate-gpu' && this.phase === 'idle' && this.orders.length === 1) {

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
-import { stateText } from '../../core/status/words.ts';
+import { notebookStateText } from '../../core/status/state-labels.ts';
 
 /** A request to suspend a cell shows at once, although its host takes a moment to obey or refuse. */
 const MAX_LAG_MS = 4_000;
@@ -42,7 +42,7 @@ export class States {
   readonly #falseSince = new Map<number, number>();
 
   check(session: number, shown: NotebookState, truth: TrueState): void {
-    States.shown.add(stateText(shown));
+    States.shown.add(notebookStateText(shown));
     if (fits(shown, truth)) {
       this.#falseSince.delete(session);
       return;
@@ -53,7 +53,7 @@ export class States {
     const mayLag = shown.is === 'suspended' || (shown.is === 'waiting' && shown.for === 'memory');
     assert.ok(
       mayLag && now - since <= MAX_LAG_MS,
-      `${session} is shown as ${stateText(shown)}, but: ${JSON.stringify(truth)}`,
+      `${session} is shown as ${notebookStateText(shown)}, but: ${JSON.stringify(truth)}`,
     );
   }
 }

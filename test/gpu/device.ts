@@ -1,7 +1,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
-import { type NvidiaGpu, nvidiaGpus, nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid, type NvidiaGpu, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 
 const PROBE_MS = 120_000;
 const PROBE = `
@@ -73,7 +73,7 @@ export async function whyNoGpu(): Promise<string> {
  * process numbers of its own it does not, and then nobody can tell which kernel uses a GPU.
  */
 export async function seesUsers(): Promise<boolean> {
-  return whileFilled(2_000, async (pid) => (await nvidiaUsers()).has(pid));
+  return whileFilled(2_000, async (pid) => (await gpuUuidsByPid()).has(pid));
 }
 
 /** Another program leaves only `freeMb` of each GPU while `work` lasts. */

@@ -15,8 +15,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
-import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
-import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
+import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
+import type { GpuTrialEvidence } from '../../live/doctor/gpu/evidence.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { pythonWithTorch } from './device.ts';
@@ -38,7 +38,7 @@ async function doctorUntil(last: RegExp, bin: Record<string, string> = {}) {
       ? ['--docker', engines.all[0]!.engine]
       : ['--python', await pythonWithTorch()];
     const words = ['doctor', '--gpu', '--report', 'report.json', '--data', folder, ...place];
-    const before = await nvidiaUsers();
+    const before = await gpuUuidsByPid();
     const doctor = spawn(process.execPath, [join(PROJECT_ROOT, 'dist/cli/main.js'), ...words], {
       cwd: folder,
       env: { ...process.env, PATH: `${folder}:${process.env['PATH']}` },
@@ -51,12 +51,12 @@ async function doctorUntil(last: RegExp, bin: Record<string, string> = {}) {
       text += piece;
     });
     await once(doctor, 'close');
-    assert.equal(await nvidiaUsers(), before);
+    assert.equal(await gpuUuidsByPid(), before);
     assert.equal(
       readdirSync(folder).filter((name) => name.includes('nbos-doctor')),
       [],
     );
-    const report: Evidence = JSON.parse(readFileSync(join(folder, 'report.json'), 'utf8'));
+    const report: GpuTrialEvidence = JSON.parse(readFileSync(join(folder, 'report.json'), 'utf8'));
     return { text, report, isParkingOff: existsSync(join(folder, 'parking.off')) };
   } finally {
     rmSync(folder, { recursive: true });

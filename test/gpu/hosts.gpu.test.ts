@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
-import { freePort } from '../../live/wire/free-port.ts';
+import { findFreePort } from '../../live/wire/free-port.ts';
 import type { NotebookClient } from '../live/e2e/notebook-client.ts';
 import { NO_POOL, System } from '../live/e2e/system.ts';
 import { skipAloud } from '../skip.ts';
@@ -25,7 +25,7 @@ test.before(async () => {
   const words = ['keys', '--data', system.data, '--hosts', HOSTS.join(), '--out', keys];
   const made = await system.nbos(words);
   assert.is(made.status, 0, made.stderr);
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await findFreePort()}`;
   await system.start([
     ...['gateway', '--listen', address, '--port', '0', '--workspace', workspace],
     ...['--enable-faults', '--replicas', '3', '--gpus-per-host', String(devices.length)],

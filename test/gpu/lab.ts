@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
-import type { KeptGpus } from '../../core/state/kept.ts';
+import type { IdleGpuState } from '../../core/state/idle-gpu-state.ts';
 import type { GpuMemoryUse } from '../../live/wire/gpu-memory.ts';
 import { type Running, textOf } from '../live/e2e/notebook-client.ts';
 import { pythonWithTorch } from './device.ts';
@@ -73,12 +73,12 @@ export class Lab {
     await this.until(`a log has ${text}`, async () => readdirSync(logs).some(has));
   }
 
-  async kept({ id }: Notebook): Promise<KeptGpus | undefined> {
+  async kept({ id }: Notebook): Promise<IdleGpuState | undefined> {
     const { kernels } = await this.host.system.status();
     return kernels.find((each) => each.id === id)?.replicas[0]?.kept;
   }
 
-  async untilState(notebook: Notebook, state: KeptGpus['state'] | undefined): Promise<void> {
+  async untilState(notebook: Notebook, state: IdleGpuState['state'] | undefined): Promise<void> {
     await this.until(`it is ${state}`, async () => (await this.kept(notebook))?.state === state);
   }
 

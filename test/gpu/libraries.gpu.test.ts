@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
 import { OneHost } from './one-host.ts';
 
 /** A library as CuPy is one: its import starts CUDA, and it unpickles an array by uploading it. */
@@ -41,7 +41,7 @@ test('arrays of an unknown library wait for a lease, and outlive a neighbour', a
     await notebook.printed("import cardlib; a = cardlib.Array(b'abc'); plain = 1");
     await notebook.printed("class Box: pass\nbox = Box(); box.a = cardlib.Array(b'd'); del Box");
     await host.evict();
-    assert.equal([...(await nvidiaUsers()).keys()], []);
+    assert.equal([...(await gpuUuidsByPid()).keys()], []);
     assert.is(await notebook.printed('print(a.get())'), "b'abc'");
 
     const { status, stderr } = await host.system.nbos(['sleep', notebook.id]);
@@ -50,7 +50,7 @@ test('arrays of an unknown library wait for a lease, and outlive a neighbour', a
       await notebook.printed('# nbos: gpus=0\nimport gc; gc.collect(); plain += 1; print(plain)'),
       '2',
     );
-    assert.equal([...(await nvidiaUsers()).keys()], []);
+    assert.equal([...(await gpuUuidsByPid()).keys()], []);
     await notebook.printed(`# nbos: gpus=0\n${LOSE_RECORD}`);
     assert.is(await notebook.printed('print(a.get(), plain, box.a.get())'), "b'abc' 2 b'd'");
   } finally {

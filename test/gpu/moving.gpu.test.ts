@@ -1,7 +1,7 @@
 // time-limit: 900 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { nvidiaUsers } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
 import { skipAloud } from '../skip.ts';
 import { CAN_PARK, DRIVER_VERSION, GPUS, LAGGING, OneHost, PID } from './one-host.ts';
 
@@ -26,7 +26,7 @@ withMoves('with parkedMoves (driver 580) a parked process continues on another c
     const seen = await notebook.printed(`${PID}; print(x.device, x.tolist())`);
     assert.is(seen.split('\n').slice(-2).join(), `${before},cuda:0 [0.0, 1.0, 2.0]`);
     const other = GPUS.find(({ index }) => String(index) !== own)!;
-    assert.equal([...(await nvidiaUsers()).values()], [[other.uuid]]);
+    assert.equal([...(await gpuUuidsByPid()).values()], [[other.uuid]]);
   } finally {
     await host.stop();
   }

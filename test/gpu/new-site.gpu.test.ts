@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { NVIDIA_PLACES } from '../../live/agent/gpu/nvidia.ts';
-import { listsOwnPids } from '../../live/agent/gpu/nvidia-pids.ts';
-import { freePort } from '../../live/wire/free-port.ts';
+import { NVIDIA_PATHS } from '../../live/agent/gpu/nvidia.ts';
+import { driverUsesLocalPids } from '../../live/agent/gpu/nvidia-pids.ts';
+import { findFreePort } from '../../live/wire/free-port.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../live/e2e/system.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { pythonWithTorch } from './device.ts';
@@ -61,7 +61,7 @@ async function onNewHost(
   const data = join(folder, 'h1');
   try {
     await system.nbos(['keys', '--data', system.data, '--out', folder]);
-    const link = `127.0.0.1:${await freePort()}`;
+    const link = `127.0.0.1:${await findFreePort()}`;
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     const options = ['--hosts', '1', '--gpus-per-host', '1', ...NO_POOL, ...LONG_HOST_TIMEOUT];
     await system.start(['gateway', '--listen', link, ...place, ...options]);
@@ -114,7 +114,7 @@ onPretend(test, 'the probe of a rented container finds its own pid on driver 580
   const folder = mkdtempSync(join(tmpdir(), 'nbos-driver-'));
   try {
     writeFileSync(join(folder, 'version'), 'NVRM version: 580.65.06');
-    assert.ok(await listsOwnPids(GPUS, { ...NVIDIA_PLACES, cards: join(folder, 'gpus') }));
+    assert.ok(await driverUsesLocalPids(GPUS, { ...NVIDIA_PATHS, cards: join(folder, 'gpus') }));
   } finally {
     rmSync(folder, { recursive: true });
   }

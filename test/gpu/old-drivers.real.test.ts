@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { withoutFailed } from '../../live/agent/gpu/switched-off.ts';
+import { disableFailedOptions } from '../../live/agent/gpu/disabled-options.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { CUDA, missingMachine, onPretendMachine } from './pretend-machine.ts';
 
@@ -30,7 +30,7 @@ for (const [driver, said, off] of SAID)
         driver,
         gpuMb: 2_048,
       });
-      const limits = await withoutFailed({}, data, pino({ level: 'silent' }));
+      const limits = await disableFailedOptions({}, data, pino({ level: 'silent' }));
       rmSync(data, { recursive: true });
       assert.match(output, said);
       assert.equal(limits, off);

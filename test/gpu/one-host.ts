@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { nvidiaGpus, parkingDriver } from '../../live/agent/gpu/nvidia.ts';
-import { driverVersion } from '../../live/doctor/features.ts';
-import { type ParkingStatus, STAND_IN_AWAITED } from '../../live/wire/gpu-memory.ts';
+import { minParkingDriver, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { driverVersion } from '../../live/doctor/gpu-features.ts';
+import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../live/wire/gpu-memory.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -20,7 +20,7 @@ export const IS_CONTAINED = process.env['NBOS_TEST_CONTAINERS'] === '1';
 export const GPUS = (await nvidiaGpus()).slice(0, 2);
 export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
 export const DRIVER_VERSION = await driverVersion();
-export const CAN_PARK = DRIVER_VERSION >= parkingDriver();
+export const CAN_PARK = DRIVER_VERSION >= minParkingDriver();
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
 export const LAGGING = [
@@ -39,7 +39,8 @@ export const PID = "print(__import__('os').getpid(), open('/proc/self/stat').rea
 
 /** Returns `test`, or on a driver that cannot park a stand-in that skips each test aloud. */
 export function ifParking(test: Test): Test {
-  const skip = (name: string): void => skipAloud(test, name, `it needs driver ${parkingDriver()}`);
+  const skip = (name: string): void =>
+    skipAloud(test, name, `it needs driver ${minParkingDriver()}`);
   return CAN_PARK ? test : Object.assign(skip, test);
 }
 
@@ -124,7 +125,8 @@ export class OneHost {
         const { hosts } = await this.system.status();
         const isOver = hosts.every(
           ({ parking, whyNoRoom }) =>
-            (parking?.state === 'on' || parking?.state === 'off') && whyNoRoom !== STAND_IN_AWAITED,
+            (parking?.state === 'on' || parking?.state === 'off') &&
+            whyNoRoom !== CUDA_SHIM_PENDING_TEXT,
         );
         return isOver && hosts[0]?.parking;
       },

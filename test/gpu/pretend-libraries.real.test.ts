@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { RoomChannel } from '../../live/agent/kernel/room/channel.ts';
+import { GpuMemoryRequestSocket } from '../../live/agent/kernel/room/channel.ts';
 import { testWithPart } from '../skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { LIBRARIES, missingMachine, passOnPretendMachine } from './pretend-machine.ts';
@@ -48,7 +48,11 @@ testWithPart(test, MISSING, "the stand-in loads in front of NVIDIA's own library
     neighbours: async () => ({ idleMb: 0, busyMb: 0 }),
     neighboursHeldMb: async () => 0,
   };
-  const channel = (await RoomChannel.open({ home, shown: '' }, room, pino({ level: 'silent' })))!;
+  const channel = (await GpuMemoryRequestSocket.open(
+    { home, shown: '' },
+    room,
+    pino({ level: 'silent' }),
+  ))!;
   const { stdout } = await promisify(execFile)(
     join(LIBRARIES, 'bin/python'),
     ['-B', '-c', LOOK_UP, channel.path, home],

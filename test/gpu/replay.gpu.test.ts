@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import type { Fidelity } from '../../experiments/fidelity/fidelity.ts';
+import type { FidelityReport } from '../../experiments/fidelity/fidelity.ts';
 import { readJournal } from '../../experiments/fidelity/journal.ts';
-import { sharedMemoryOf } from '../../experiments/fidelity/recorded-site.ts';
+import { sharedGpuMemoryOf } from '../../experiments/fidelity/recorded-site.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
@@ -32,11 +32,11 @@ async function replayed(gpus: number, replay: (lab: Lab, out: string) => Promise
   try {
     const { ok, error, lost, warnings } = JSON.parse(await replay(lab, out));
     assert.equal({ error, lost, warnings }, { error: 0, lost: 0, warnings: [] });
-    const fidelity: Fidelity = JSON.parse(await nbos(lab, 'fidelity', out, '--json'));
+    const fidelity: FidelityReport = JSON.parse(await nbos(lab, 'fidelity', out, '--json'));
     assert.ok(fidelity.isSame);
     assert.is(fidelity.simulated['completed'], ok);
     const part = (await readJournal(out))[0]!;
-    const { sessionMb, config } = sharedMemoryOf(part)!;
+    const { sessionMb, config } = sharedGpuMemoryOf(part)!;
     const tensorsMb = [...sessionMb.values()].map((mb) => mb - config.gpuContextMb!);
     return { out, part, fidelity, tensorsMb };
   } finally {

@@ -1,16 +1,16 @@
 import type {
   ApplyResult,
   CellResult,
-  CellRun,
+  CellRunRequest,
   KernelEvents,
   KernelRuntime,
-  PooledKernel,
-  PooledOptions,
+  PrewarmedProcess,
+  PrewarmOptions,
   RuntimeFactory,
   RuntimeOptions,
   StateUpdate,
 } from '../../live/agent/kernel/runtime.ts';
-import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../live/jupyter/message.ts';
 import type { Delta } from '../../live/log/entries.ts';
 
@@ -53,7 +53,7 @@ export class StubRuntime implements KernelRuntime {
     this.state = 'ready';
   }
 
-  async run(cell: CellRun): Promise<CellResult> {
+  async run(cell: CellRunRequest): Promise<CellResult> {
     this.state = 'busy';
     const startedAt = performance.now();
     const parent = Buffer.from(cell.request.header);
@@ -63,7 +63,7 @@ export class StubRuntime implements KernelRuntime {
     const say = (type: string, content: object): void =>
       this.options.events.message(
         'iopub',
-        messageOf({ header: newHeader(type, 'stub'), parent, content }),
+        buildMessage({ header: newHeader(type, 'stub'), parent, content }),
       );
     say('status', { execution_state: 'busy' });
     say('execute_input', { code, execution_count: cell.count });
@@ -79,7 +79,7 @@ export class StubRuntime implements KernelRuntime {
       ...(ename === undefined ? { status: 'ok', payload: [], user_expressions: {} } : failed),
       execution_count: cell.count,
     };
-    const reply = messageOf({ header: newHeader('execute_reply', 'stub'), parent, content });
+    const reply = buildMessage({ header: newHeader('execute_reply', 'stub'), parent, content });
     const took = performance.now() - startedAt;
     return { reply, delta, helperError: '', runMs: took, captureMs: 0 };
   }
@@ -115,7 +115,11 @@ export class StubRuntime implements KernelRuntime {
     if (header.msg_type !== 'kernel_info_request') return;
     const parent = message.header;
     const content = { status: 'ok', protocol_version: '5.4', implementation: 'stub' };
-    const answer = messageOf({ header: newHeader('kernel_info_reply', 'stub'), parent, content });
+    const answer = buildMessage({
+      header: newHeader('kernel_info_reply', 'stub'),
+      parent,
+      content,
+    });
     setImmediate(() => this.options.events.message(channel, answer));
   }
 
@@ -158,7 +162,7 @@ export class StubFactory implements RuntimeFactory {
     return runtime;
   }
 
-  async startPooled({ pooled }: PooledOptions): Promise<PooledKernel> {
+  async startPooled({ pooled }: PrewarmOptions): Promise<PrewarmedProcess> {
     const [pid, isOutdated] = [this.#nextPid++, async () => false];
     return { pooled, pid, isOutdated, stop: async () => {} };
   }

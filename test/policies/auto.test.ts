@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { connectText } from '../../cli/live/inspect/connect-text.ts';
-import { writeCluster } from '../../cli/live/options/cluster-file.ts';
-import { describedCluster } from '../../cli/live/options/system-options.ts';
+import { startupMessage } from '../../cli/live/inspect/connect-text.ts';
+import { writeClusterFile } from '../../cli/live/options/cluster-file.ts';
+import { buildClusterFile } from '../../cli/live/options/system-options.ts';
 import type { Settings } from '../../cli/live/settings/settings.ts';
 import { nbosHere, works } from '../cli/here.ts';
 import { scratchFolder } from '../traces/scratch.ts';
@@ -53,8 +53,8 @@ async function policiesAfter(name: string, ...starts: Settings[]): Promise<strin
   const data = join(folder, name);
   const policies: string[] = [];
   for (const given of starts) {
-    const cluster = await describedCluster(given, data);
-    writeCluster(data, cluster);
+    const cluster = await buildClusterFile(given, data);
+    writeClusterFile(data, cluster);
     policies.push(cluster.policy);
   }
   return policies;
@@ -72,8 +72,14 @@ test('a site with real GPUs gets auto, unless its operator names a policy', asyn
   const renting = { 'min-hosts': 1, 'provision-command': '/bin/true' };
   assert.equal(await policiesAfter('renting', joined, renting), ['shared', 'shared']);
   assert.equal(await policiesAfter('zero', { ...joined, 'min-hosts': 0 }), ['notebookos']);
-  const cluster = await describedCluster(REAL, join(folder, 'told'));
-  const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });
+  const cluster = await buildClusterFile(REAL, join(folder, 'told'));
+  const text = startupMessage({
+    url: 'http://127.0.0.1',
+    token: 't',
+    cluster,
+    replicas: 1,
+    data: '',
+  });
   assert.match(text, '; policy shared;');
   assert.is(text.match(/http:/g)?.length, 1, 'one link');
 });

@@ -2,16 +2,16 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { ahead } from '../../core/policies/ahead.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
+import { aheadPolicy } from '../../core/policies/ahead.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { ClusterView, Policy } from '../../core/policies/policy.ts';
-import type { State } from '../../core/state/state.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { Engine } from '../../sim/engine.ts';
-import { checkPolicy, configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig, checkPolicy, resolvePolicy } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
-import { simulate } from '../../sim/simulate.ts';
-import { parseSettings } from '../../traces/files/config.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
+import { parseSetArguments } from '../../traces/files/config.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
 import { Client, create, startKit, stopKit, until } from '../live/gateway/control-plane-kit.ts';
@@ -21,18 +21,18 @@ import { PROJECT_ROOT } from '../skip.ts';
 const FILE = join(PROJECT_ROOT, 'test', 'policies', 'thrifty.policy.ts');
 const ONE_CELL = notebooks(900, [[10, 1, 1]]);
 
-function engineOf(trace: Trace, policy: Policy, options: PartialConfig = {}): Engine {
-  const config = configFor(policy, IDEAL, options);
-  return new Engine(trace, policy, config, { before() {}, after() {} }, { check: true });
+function engineOf(trace: Trace, policy: Policy, options: PartialConfig = {}): SimulationEngine {
+  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, options);
+  return new SimulationEngine(trace, policy, config, { before() {}, after() {} }, { check: true });
 }
 
-function stateAt(engine: Engine, seconds: number): State {
+function stateAt(engine: SimulationEngine, seconds: number): SchedulerState {
   engine.advance(100_000, 1000 * seconds);
   return engine.core.state;
 }
 
 /** The host and state of each replica of the first kernel, the executor's marked. */
-function replicasIn({ sessions }: State): string {
+function replicasIn({ sessions }: SchedulerState): string {
   const { replicas, lastReplica } = sessions[0]!;
   const words = replicas.map(
     ({ host, state }, at) => `${host}${at === lastReplica ? '*' : ''} ${state}`,
@@ -41,7 +41,7 @@ function replicasIn({ sessions }: State): string {
 }
 
 const ASLEEP = '0 recovering, 2 recovering, 3* recovering';
-const OPTIONS = parseSettings(['policyOptions.idleMs=100']);
+const OPTIONS = parseSetArguments(['policyOptions.idleMs=100']);
 
 test('one policy file places, runs, moves and hibernates in the simulator', async () => {
   const { policy } = await resolvePolicy(FILE);
@@ -76,7 +76,7 @@ test('… and does the same in a gateway', async () => {
 
 test('a policy sets the number of hosts, within the bounds, and drains one', () => {
   const hostsAt = (seconds: number, parts: Partial<Policy>): number[] => {
-    const policy = { ...notebookos, ...parts } as Policy;
+    const policy = { ...notebookosPolicy, ...parts } as Policy;
     const options = { hosts: 9, minHosts: 3, bufferHosts: 2, scaleInHoldMs: 0 };
     return stateAt(engineOf(ONE_CELL, policy, options), seconds).up;
   };
@@ -95,7 +95,7 @@ test('a timer of an earlier release can copy its view, and rests while nothing r
     copies.push({ ...view });
     return [];
   };
-  stateAt(engineOf(ONE_CELL, { ...notebookos, everyMs: 600, onTimer }), 900);
+  stateAt(engineOf(ONE_CELL, { ...notebookosPolicy, everyMs: 600, onTimer }), 900);
   assert.equal(
     copies.map(({ running }) => running.length),
     [1, 1, 0],
@@ -104,7 +104,7 @@ test('a timer of an earlier release can copy its view, and rests while nothing r
 
 test('what a policy does wrong is told as its own fault', () => {
   const fails = (parts: object, words: RegExp): void => {
-    const value = { ...notebookos, name: 'wrong', ...parts };
+    const value = { ...notebookosPolicy, name: 'wrong', ...parts };
     const run = () => stateAt(engineOf(ONE_CELL, guardPolicy(checkPolicy(value, 'f'), 'f')), 900);
     assert.throws(run, words);
   };
@@ -118,24 +118,28 @@ test('what a policy does wrong is told as its own fault', () => {
   fails(acts({ kind: 'drain', host: 77 }), /host 77, which is not there/);
   fails({ whileIdle: true }, /whileIdle/);
   const misspelt = { policyOptions: { targetDelay: 1 } };
-  assert.throws(() => configFor(ahead, misspelt), /has no option "targetDelay"/);
+  assert.throws(() => buildRunConfig(aheadPolicy, misspelt), /has no option "targetDelay"/);
 });
 
 test('ahead needs fewer GPU-hours than notebookos, and more for a shorter target', async () => {
   const trace = synthesizeDemo({ seed: 1, capacityGpus: 240 });
   const hours = async (policy: Policy, options: PartialConfig = {}): Promise<number> => {
-    const { summary } = await simulate({ trace, policy, config: configFor(policy, options) });
+    const { summary } = await simulateToFolder({
+      trace,
+      policy,
+      config: buildRunConfig(policy, options),
+    });
     assert.is(summary['knows_future'], 0);
     return Number(summary['paid_gpu_hours']);
   };
-  const usual = await hours(ahead);
-  assert.ok(usual < 0.9 * (await hours(notebookos)));
-  assert.ok(usual < (await hours(ahead, { policyOptions: { targetDelayMs: 500 } })));
+  const usual = await hours(aheadPolicy);
+  assert.ok(usual < 0.9 * (await hours(notebookosPolicy)));
+  assert.ok(usual < (await hours(aheadPolicy, { policyOptions: { targetDelayMs: 500 } })));
 });
 
 test('ahead keeps no more hosts for cells that were late because their model had to move', () => {
   const learntFrom = (reason: 'migrated' | 'scaled-out', delayMs: number) => {
-    const state = ahead.state();
+    const state = aheadPolicy.state();
     const cell = {
       session: 0,
       cell: 1,
@@ -145,7 +149,7 @@ test('ahead keeps no more hosts for cells that were late because their model had
       idleMs: 0,
       isFirst: false,
     };
-    ahead.onCell({ ...cell, reason, delayMs }, state, { targetDelayMs: 5_000 });
+    aheadPolicy.onCell({ ...cell, reason, delayMs }, state, { targetDelayMs: 5_000 });
     return state;
   };
   assert.equal(learntFrom('migrated', 30_000), learntFrom('migrated', 0));

@@ -2,15 +2,21 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { GpuOffer, HostView, PolicyParts } from '../../core/policies/policy.ts';
-import { shared } from '../../core/policies/shared.ts';
-import { adoptPolicy, configFor } from '../../sim/policy-file.ts';
-import { assumedModelsOf } from '../../sim/scenarios.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
+import { buildRunConfig, validateAndGuardPolicy } from '../../sim/policy-file.ts';
+import { assumedModelSizeOptions } from '../../sim/scenarios.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { type Trace, UNKNOWN_MB } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Cell, notebooks } from '../sim/run-cells.ts';
 
-const SERVER = { hosts: 1, fixed: true, gpusPerHost: 2, gpuSizeMb: 24_000, ...assumedModelsOf(6) };
+const SERVER = {
+  hosts: 1,
+  fixed: true,
+  gpusPerHost: 2,
+  gpuSizeMb: 24_000,
+  ...assumedModelSizeOptions(6),
+};
 const STEADY = {
   growthCells: 1,
   peakShare: 0,
@@ -23,11 +29,11 @@ const JOBS = notebooks(9000, [at(100, 1000)], [at(200, 1000)], [at(300, 1000)]);
 const TRAININGS = { ...JOBS, sessions: { ...JOBS.sessions, gpuMemoryMb: [6_500, 6_500, 6_500] } };
 
 function run(parts: Partial<PolicyParts>, options: PartialConfig = {}, trace: Trace = TRAININGS) {
-  const policy = adoptPolicy({ ...shared, name: 'mine', ...parts });
-  return simulate({
+  const policy = validateAndGuardPolicy({ ...sharedPolicy, name: 'mine', ...parts });
+  return simulateToFolder({
     trace,
     policy,
-    config: configFor(policy, SERVER, STEADY, options),
+    config: buildRunConfig(policy, SERVER, STEADY, options),
     check: true,
   });
 }
@@ -100,7 +106,10 @@ test('a file that calls the two functions of shared decides as shared does', asy
   const options = { stayingShare: 0.3, peakShare: 0.3 };
   const { summary } = await run({}, options, trace);
   const copy = await run(
-    { gpu: (offers, cell) => shared.gpu(offers, cell), giveWay: (a, b) => shared.giveWay(a, b) },
+    {
+      gpu: (offers, cell) => sharedPolicy.gpu(offers, cell),
+      giveWay: (a, b) => sharedPolicy.giveWay(a, b),
+    },
     options,
     trace,
   );

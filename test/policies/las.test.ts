@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 
@@ -20,7 +20,11 @@ const FILE = join(PROJECT_ROOT, 'test', 'policies', 'las.policy.ts');
 //  70  d ends; a goes on.                80  a ends.
 test('two-queue LAS from a file meets the schedule computed by hand', async () => {
   const { policy } = await resolvePolicy(FILE);
-  const config = configFor(policy, IDEAL, { hosts: 1, gpusPerHost: 2, fixed: true });
+  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, {
+    hosts: 1,
+    gpusPerHost: 2,
+    fixed: true,
+  });
   const trace = jobs(
     ['a', 0, 40_000, 2],
     ['b', 5_000, 15_000, 1],

@@ -2,15 +2,15 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import type { Place, Policy } from '../../core/policies/policy.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import bestFit from '../../experiments/examples/policies/best-fit.ts';
 import fgd from '../../experiments/examples/policies/fgd.ts';
 import tiresias from '../../experiments/examples/policies/tiresias.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import type { Summary } from '../../sim/record/summary.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import { parseConfig } from '../../traces/files/config.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { PROJECT_ROOT } from '../skip.ts';
@@ -19,19 +19,22 @@ import { refuses } from '../traces/scratch.ts';
 const HOUR_MS = 3_600_000;
 
 /** Runs jobs of two hours, which arrive together, on one host of each type. */
-async function run(policy: Policy, gpuMillis: number[], ...types: object[]): Promise<Summary> {
+async function run(policy: Policy, gpuMillis: number[], ...types: object[]): Promise<RunSummary> {
   const builder = new TraceBuilder();
   for (const [at, shape] of gpuMillis.map(vectorForGpus).entries()) {
     const session = builder.addSession({ id: `j${at}`, startMs: 0, endMs: 2 * HOUR_MS });
     builder.addCell({ session, submitMs: 0, durationMs: 2 * HOUR_MS, shape });
   }
   const hostTypes = types.map((type, at) => ({ name: `t${at}`, gpus: 2, maxHosts: 1, ...type }));
-  const config = { ...IDEAL, ...parseConfig({ hostTypes, fixed: true }, 'the test') };
+  const config = {
+    ...ZERO_OVERHEAD_OPTIONS,
+    ...parseConfig({ hostTypes, fixed: true }, 'the test'),
+  };
   const trace = builder.build({ name: 'jobs', source: 'the test' });
   return (await simulate({ trace, policy, config, check: true })).summary;
 }
 
-const placing = (place: Required<Policy>['place']): Policy => ({ ...batchFcfs, place });
+const placing = (place: Required<Policy>['place']): Policy => ({ ...batchFcfsPolicy, place });
 const onlyOn = (name: string): Policy =>
   placing((hosts) => {
     const host = hosts.find(({ type }) => type.name === name);
@@ -67,7 +70,11 @@ test('each type of host has its own power and rate of loss', async () => {
     { idleWatts: 50, busyWatts: 900 },
   ];
   assert.is((await run(onlyOn('t0'), [1000], ...power))['energy_kwh'], (2 * (300 + 50)) / 1000);
-  await refuses(() => run(batchFcfs, [1000], power[0]!, {}), 'config-bad-value', /"t1" needs/);
+  await refuses(
+    () => run(batchFcfsPolicy, [1000], power[0]!, {}),
+    'config-bad-value',
+    /"t1" needs/,
+  );
   const safe = await run(onlyOn('t0'), [1000], {}, { lossPerDay: 100 });
   assert.equal([safe['lost_gpu_hours'], safe['energy_kwh']], [0, '']);
   assert.ok(Number(safe['hosts_lost']) > 0);

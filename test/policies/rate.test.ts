@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { randomRun } from '../random-run.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
 
@@ -20,19 +20,23 @@ function host(name: string, speed: number): HostType {
 }
 
 test('shortest job first is one line', () => {
-  const sjf = { ...batchFcfs, name: 'sjf', defaults: { queueOrder: 'sjf' } } satisfies Policy;
-  const config = configFor(sjf, IDEAL, { hosts: 1, gpusPerHost: 1, fixed: true });
+  const sjf = { ...batchFcfsPolicy, name: 'sjf', defaults: { queueOrder: 'sjf' } } satisfies Policy;
+  const config = buildRunConfig(sjf, ZERO_OVERHEAD_OPTIONS, {
+    hosts: 1,
+    gpusPerHost: 1,
+    fixed: true,
+  });
   const trace = jobs(['a', 0, 10_000, 1], ['long', 1_000, 9_000, 1], ['short', 2_000, 3_000, 1]);
   assert.equal([...runCells(trace, sjf, config).keys()], ['a/0', 'short/0', 'long/0']);
 });
 
 test('a host of twice the speed halves the run', () => {
-  const config = configFor(batchFcfs, IDEAL, {
+  const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, {
     hosts: 1,
     fixed: true,
     hostTypes: [host('fast', 2)],
   });
-  const answers = runCells(jobs(['a', 0, 10_001, 1]), batchFcfs, config);
+  const answers = runCells(jobs(['a', 0, 10_001, 1]), batchFcfsPolicy, config);
   assert.is(answers.get('a/0')!.tctMs, 5_001); // 5,000.5, rounded
 });
 
@@ -40,7 +44,7 @@ test('a host of twice the speed halves the run', () => {
 // The fast host is free from 60 s: the other 50 s of x take 25 s there.
 test('suspended at half-time and resumed at twice the speed: 0.75 of the duration', () => {
   const shift: Policy = {
-    ...batchFcfs,
+    ...batchFcfsPolicy,
     name: 'shift',
     defaults: { placement: 'least-loaded', queueOrder: 'policy' },
     order: (a, b) => a.servedMs - b.servedMs,
@@ -53,7 +57,7 @@ test('suspended at half-time and resumed at twice the speed: 0.75 of the duratio
             .filter(({ session }) => session === 0)
             .map(({ id }) => ({ kind: 'suspend', execution: id })),
   };
-  const config = configFor(shift, IDEAL, {
+  const config = buildRunConfig(shift, ZERO_OVERHEAD_OPTIONS, {
     hosts: 2,
     fixed: true,
     hostTypes: [host('slow', 1), host('fast', 2)],
@@ -69,11 +73,15 @@ test('suspended at half-time and resumed at twice the speed: 0.75 of the duratio
 // b shares the host with a from 10 s to 20 s, at half speed for both: each loses 5 s.
 test('the rate changes with the co-runners, and the ends with it', () => {
   const shared: Policy = {
-    ...batchFcfs,
+    ...batchFcfsPolicy,
     name: 'shared',
     rate: ({ coRunners }) => 1 / (1 + coRunners),
   };
-  const config = configFor(shared, IDEAL, { hosts: 1, gpusPerHost: 2, fixed: true });
+  const config = buildRunConfig(shared, ZERO_OVERHEAD_OPTIONS, {
+    hosts: 1,
+    gpusPerHost: 2,
+    fixed: true,
+  });
   const answers = runCells(jobs(['a', 0, 20_000, 1], ['b', 10_000, 5_000, 1]), shared, config);
   assert.is(answers.get('b/0')!.tctMs, 10_000);
   assert.is(answers.get('a/0')!.tctMs, 25_000);
@@ -84,8 +92,8 @@ async function reports(policy: Policy, seed: number): Promise<Record<string, str
   const folder = mkdtempSync(join(tmpdir(), 'nbos-rate-'));
   try {
     const names = Object.keys(REPORTS) as ReportName[];
-    const config = configFor(policy, { hosts: 8, seed });
-    await simulate({ ...run, policy, config, out: join(folder, 'run'), reports: names });
+    const config = buildRunConfig(policy, { hosts: 8, seed });
+    await simulateToFolder({ ...run, policy, config, out: join(folder, 'run'), reports: names });
     const texts = names.map((name) => [name, readFileSync(join(folder, 'run', name), 'utf8')]);
     return Object.fromEntries(texts);
   } finally {

@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy, PolicyParts } from '../../core/policies/policy.ts';
-import { reservation } from '../../core/policies/reservation.ts';
-import { shared } from '../../core/policies/shared.ts';
+import { reservationPolicy } from '../../core/policies/reservation.ts';
+import { sharedPolicy } from '../../core/policies/shared.ts';
 import { policyChecks, runPolicyCheck, runPolicySuite } from '../../sim/policy-suite.ts';
 
 for (const policy of Object.values(POLICIES))
@@ -30,13 +30,13 @@ for (const replicas of [1, 5])
 
 /** Names of the checks that a changed policy fails. */
 async function failedChecks(change: Partial<PolicyParts>): Promise<string[]> {
-  const policy: Policy = { ...batchFcfs, name: 'broken', ...change };
+  const policy: Policy = { ...batchFcfsPolicy, name: 'broken', ...change };
   const outcomes = await runPolicySuite(policy);
   return outcomes.filter(({ fault }) => fault !== '').map(({ check }) => check);
 }
 
 test('the compiler refuses traits that do not go together', () => {
-  const { name, summary, defaults, ...traits } = reservation;
+  const { name, summary, defaults, ...traits } = reservationPolicy;
   assert.is(traits.migrates, false);
   // @ts-expect-error: a kernel that reserves its GPUs stays where it is
   const moving: Policy = { ...traits, name, summary, defaults, migrates: true };
@@ -70,7 +70,7 @@ test('the suite finds defaults under which nothing can run', async () => {
 test('the suite finds thresholds that a heavy cell can never meet', async () => {
   const check = policyChecks().find((name) => name.includes('starves'))!;
   const faultOf = async (gpu: NonNullable<Policy['gpu']>) =>
-    (await runPolicyCheck({ ...shared, gpu }, check)).fault;
+    (await runPolicyCheck({ ...sharedPolicy, gpu }, check)).fault;
   assert.match(
     await faultOf((offers, cell) => offers.find(({ load }) => load + cell.load <= 0.8) ?? 'wait'),
     /100 % load.* 20 of 25 cells are unfinished/,

@@ -1,9 +1,9 @@
 // Uses each function and action that kernels with replicas can have, in ways that a test can see.
-import { notebookos } from '../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { Policy, PolicyAction } from '../../core/policies/policy.ts';
 
 export default {
-  ...notebookos,
+  ...notebookosPolicy,
   name: 'thrifty',
   summary: 'prefers the last host; after a cell it moves a standby to the first, and hibernates',
   options: { idleMs: { default: 60_000, meaning: 'idle time before a kernel hibernates' } },

@@ -1,27 +1,27 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
-import { ahead } from '../../core/policies/ahead.ts';
-import { fair } from '../../core/policies/fair.ts';
-import { lcp } from '../../core/policies/lcp.ts';
+import { aheadPolicy } from '../../core/policies/ahead.ts';
+import { fairPolicy } from '../../core/policies/fair.ts';
+import { lcpPolicy } from '../../core/policies/lcp.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { Core } from '../../core/scheduler.ts';
-import { shareOf, shareToChange } from '../../core/state/share.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import { currentUserShare, refreshUserShare } from '../../core/state/user-share.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
-import type { Summary } from '../../sim/record/summary.ts';
-import { simulate } from '../../sim/simulate.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { clusterFor, dayOf } from '../sim/sized-day.ts';
 
 const NOTEBOOKS = 30;
 const trace = dayOf(NOTEBOOKS);
 
-async function summaryOf(policy: Policy): Promise<Summary> {
+async function summaryOf(policy: Policy): Promise<RunSummary> {
   const options = { ...clusterFor(policy.name, NOTEBOOKS), untilMs: 2 * 3_600_000 };
   const config = resolveConfig(policy.defaults, options);
-  return (await simulate({ trace, policy, config })).summary;
+  return (await simulateToFolder({ trace, policy, config })).summary;
 }
 
-for (const policy of [ahead, fair])
+for (const policy of [aheadPolicy, fairPolicy])
   test(`${policy.name} decides the same on copies as on windows`, async () => {
     assert.equal(await summaryOf(guardPolicy(policy, 'a file')), await summaryOf(policy));
   });
@@ -29,11 +29,11 @@ for (const policy of [ahead, fair])
 test('a function that replaces a built-in one may spread and keep its views', async () => {
   const kept: [view: object, text: string][] = [];
   await summaryOf({
-    ...ahead,
+    ...aheadPolicy,
     onTimer: (view, state) => {
       for (const list of [view.hosts, view.notebooks])
         kept.push([list, JSON.stringify(list.map((each) => ({ ...each })))]);
-      return ahead.onTimer(view, state);
+      return aheadPolicy.onTimer(view, state);
     },
   });
   assert.match(kept.at(-2)![1], 'idleGpuMillis');
@@ -43,30 +43,30 @@ test('a function that replaces a built-in one may spread and keep its views', as
 
 test('a policy may spread or wrap the view of the cluster', async () => {
   const wrapped = await summaryOf({
-    ...ahead,
-    onTimer: (view, state) => ahead.onTimer({ ...view }, state),
-    hosts: (view, state) => ahead.hosts(Object.create(new Proxy(view, {})), state),
+    ...aheadPolicy,
+    onTimer: (view, state) => aheadPolicy.onTimer({ ...view }, state),
+    hosts: (view, state) => aheadPolicy.hosts(Object.create(new Proxy(view, {})), state),
   });
-  assert.equal(wrapped, await summaryOf(ahead));
+  assert.equal(wrapped, await summaryOf(aheadPolicy));
 });
 
 test('changing a view changes nothing', async () => {
   const changed = await summaryOf({
-    ...ahead,
+    ...aheadPolicy,
     onTimer: (view, state) => {
-      const actions = ahead.onTimer(view, state);
+      const actions = aheadPolicy.onTimer(view, state);
       for (const each of [...view.hosts, ...view.notebooks]) Object.assign(each, { gpuMillis: 0 });
       Object.assign(view.notebooks, { length: 0 });
       return actions;
     },
   });
-  assert.equal(changed, await summaryOf(ahead));
+  assert.equal(changed, await summaryOf(aheadPolicy));
 });
 
 test('a policy that has only place() sees the notebooks', async () => {
   const seen = new Set<boolean>();
   await summaryOf({
-    ...lcp,
+    ...lcpPolicy,
     place: (_hosts, cell, { notebooks }) => {
       seen.add(notebooks.some(({ session }) => session === cell.session));
       return undefined;
@@ -76,12 +76,12 @@ test('a policy that has only place() sees the notebooks', async () => {
 });
 
 test('reading a share neither changes nor creates it', () => {
-  const core = Core.create(resolveConfig(fair.defaults), fair);
-  shareToChange(core.state, 0).charged = 1000;
+  const core = SchedulerCore.create(resolveConfig(fairPolicy.defaults), fairPolicy);
+  refreshUserShare(core.state, 0).charged = 1000;
   core.state.now = 60_000;
   const before = JSON.stringify(core.snapshot());
-  assert.ok(shareOf(core.state, 0).lately > 0);
-  assert.is(shareOf(core.state, 1).lately, 0);
+  assert.ok(currentUserShare(core.state, 0).lately > 0);
+  assert.is(currentUserShare(core.state, 1).lately, 0);
   assert.is(JSON.stringify(core.snapshot()), before);
 });
 

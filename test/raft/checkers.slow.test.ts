@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Entry } from '../../core/raft/index.ts';
+import type { RaftEntry } from '../../core/raft/index.ts';
 import { FIRST_SEED } from '../seeds.ts';
 import { contradiction, type Operation } from './simulation/linearizability.ts';
 import { planOf } from './simulation/plan.ts';
@@ -23,7 +23,7 @@ function member(
   return { id, role, term, first: 1, last: terms.length, committed, termAt };
 }
 
-function entry(index: number, term: number, data: string): Entry {
+function entry(index: number, term: number, data: string): RaftEntry {
   return { v: 1, index, term, kind: 'data', data };
 }
 

@@ -2,15 +2,15 @@ import * as assert from 'uvu/assert';
 import {
   type Configuration,
   configurationOf,
-  type Entry,
   LOG_FORMAT,
   type MemberId,
   MemoryStorage,
-  type Message,
   type MessageOf,
   type MessageType,
-  NOBODY,
+  NO_MEMBER,
+  type RaftEntry,
   type RaftLimits,
+  type RaftMessage,
   RaftNode,
   type Ready,
 } from '../../core/raft/index.ts';
@@ -35,7 +35,7 @@ export class Group {
   readonly #stopped = new Map<MemberId, MemoryStorage>();
   readonly #cut = new Set<string>();
   /** messages on their way, oldest first */
-  inFlight: Message[] = [];
+  inFlight: RaftMessage[] = [];
   /** what happened since it was last taken, in words */
   told: string[] = [];
 
@@ -136,7 +136,7 @@ export class Group {
     machine.appliedIndex = snapshot.index;
   }
 
-  #send(messages: readonly Message[]): void {
+  #send(messages: readonly RaftMessage[]): void {
     for (const message of messages) {
       const lost = this.#cut.has(`${message.from}>${message.to}`);
       this.told.push(`  ${messageLine(message)}${lost ? '  lost' : ''}`);
@@ -147,7 +147,7 @@ export class Group {
   #notify(id: MemberId, ready: Ready): void {
     const { status, hardState, snapshot, entries, committed, reads, lostReads } = ready;
     if (status !== undefined) {
-      const leader = status.leader === NOBODY ? '' : ` of ${status.leader}`;
+      const leader = status.leader === NO_MEMBER ? '' : ` of ${status.leader}`;
       const whose = status.role === 'leader' ? '' : leader;
       this.told.push(`${id} is ${status.role}${whose} in term ${status.term}`);
     }
@@ -165,7 +165,7 @@ export class Group {
   }
 
   /** Delivers what is on its way and accepted by `which`; the rest stays. */
-  deliver(which: (message: Message) => boolean = () => true): void {
+  deliver(which: (message: RaftMessage) => boolean = () => true): void {
     const arriving = this.inFlight.filter(which);
     this.inFlight = this.inFlight.filter((message) => !which(message));
     for (const message of arriving) {
@@ -235,7 +235,7 @@ export function storageWith(
   const storage = MemoryStorage.forGroup(config);
   storage.append(
     terms.map(
-      (of, at): Entry => ({
+      (of, at): RaftEntry => ({
         v: LOG_FORMAT,
         term: of,
         index: at + 1,
@@ -244,6 +244,6 @@ export function storageWith(
       }),
     ),
   );
-  storage.setHardState({ term, vote: NOBODY, commit });
+  storage.setHardState({ term, vote: NO_MEMBER, commit });
   return storage;
 }

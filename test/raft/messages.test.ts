@@ -7,7 +7,7 @@ import {
   DEFAULT_LIMITS,
   isMessage,
   MemoryStorage,
-  type Message,
+  type RaftMessage,
   RaftNode,
   type RaftOptions,
 } from '../../core/raft/index.ts';
@@ -17,7 +17,7 @@ import { Group, storageWith } from './group.ts';
 const CONFIG = configurationOf([1, 2, 3]);
 
 /** One of each type, as a group sends them. */
-function samples(): Message[] {
+function samples(): RaftMessage[] {
   const entry = { v: 1, index: 2, term: 1, kind: 'data', data: 'x' } as const;
   const change = { v: 1, index: 3, term: 1, kind: 'config', data: '', config: CONFIG } as const;
   const snapshot = { v: 1, index: 5, term: 1, config: CONFIG, data: new Uint8Array([1]) };
@@ -50,7 +50,7 @@ test('a message with any field missing or of another kind does not pass', () => 
 });
 
 test('entries with holes, falling terms or terms of the future do not pass', () => {
-  const [append] = samples() as [Extract<Message, { type: 'append' }>];
+  const [append] = samples() as [Extract<RaftMessage, { type: 'append' }>];
   const [entry, change] = append.entries;
   for (const entries of [
     [change],

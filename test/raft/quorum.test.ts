@@ -2,20 +2,20 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
+  allMemberIds,
+  applyConfigChange,
   type ConfigChange,
-  changed,
   configurationOf,
   isConfiguration,
-  membersOf,
 } from '../../core/raft/log/configuration.ts';
-import { majority, reachedByQuorum, tally } from '../../core/raft/quorum.ts';
+import { majoritySize, reachedByQuorum, tallyVotes } from '../../core/raft/quorum.ts';
 
 const SEED = 20_140_619;
 
 test('any two majorities meet', () => {
   for (let voters = 1; voters <= 9; voters++) {
-    assert.ok(2 * majority(voters) > voters);
-    assert.ok(2 * (majority(voters) - 1) <= voters);
+    assert.ok(2 * majoritySize(voters) > voters);
+    assert.ok(2 * (majoritySize(voters) - 1) <= voters);
   }
 });
 
@@ -26,8 +26,8 @@ test('what a quorum reached is the largest number that a majority has', () => {
       const config = configurationOf(reached.map((_, at) => at + 1));
       const found = reachedByQuorum(config, (id) => reached[id - 1]!);
       const have = (min: number): number => reached.filter((number) => number >= min).length;
-      assert.ok(have(found) >= majority(reached.length));
-      assert.ok(have(found + 1) < majority(reached.length));
+      assert.ok(have(found) >= majoritySize(reached.length));
+      assert.ok(have(found + 1) < majoritySize(reached.length));
     }),
     { seed: SEED },
   );
@@ -46,9 +46,9 @@ test('an election is decided exactly when open votes cannot change it', () => {
       for (const [at, vote] of given.entries()) if (vote !== undefined) cast.set(at + 1, vote);
       const granted = given.filter((vote) => vote === true).length;
       const open = given.filter((vote) => vote === undefined).length;
-      const best = granted + open >= majority(given.length);
-      const worst = granted >= majority(given.length);
-      assert.is(tally(config, cast), worst ? 'won' : best ? 'open' : 'lost');
+      const best = granted + open >= majoritySize(given.length);
+      const worst = granted >= majoritySize(given.length);
+      assert.is(tallyVotes(config, cast), worst ? 'won' : best ? 'open' : 'lost');
     }),
     { seed: SEED },
   );
@@ -60,7 +60,7 @@ test('votes of strangers and learners do not count', () => {
     [4, true],
     [9, true],
   ]);
-  assert.is(tally(configurationOf([1, 2, 3], [4]), votes), 'open');
+  assert.is(tallyVotes(configurationOf([1, 2, 3], [4]), votes), 'open');
 });
 
 const CHANGES = fc.array(
@@ -76,10 +76,10 @@ test('each change leaves a sound configuration whose majorities meet those befor
     fc.property(CHANGES, (changes) => {
       let config = configurationOf([1, 2, 3]);
       for (const change of changes) {
-        const next = changed(config, change, 5);
+        const next = applyConfigChange(config, change, 5);
         if (typeof next === 'string') continue;
         assert.ok(isConfiguration(next));
-        assert.ok(next.voters.length >= 1 && membersOf(next).length <= 5);
+        assert.ok(next.voters.length >= 1 && allMemberIds(next).length <= 5);
         const both = config.voters.filter((id) => next.voters.includes(id)).length;
         const either = new Set([...config.voters, ...next.voters]).size;
         assert.ok(either - both <= 1, 'one voter at most comes or goes');
@@ -102,7 +102,7 @@ test('a change that makes no sense is named', () => {
     ['remove', 7, 9, 'not-a-member'],
   ];
   for (const [type, member, max, mistake] of cases)
-    assert.is(changed(config, { type, member }, max), mistake);
+    assert.is(applyConfigChange(config, { type, member }, max), mistake);
 });
 
 test.run();

@@ -1,4 +1,4 @@
-import type { Answer, ConfigChange, MemberId, Message } from '../../core/raft/index.ts';
+import type { ConfigChange, MemberId, ProposalResult, RaftMessage } from '../../core/raft/index.ts';
 import { configurationOf, DEFAULT_LIMITS, MemoryStorage } from '../../core/raft/index.ts';
 import { Group, storageWith } from './group.ts';
 import { configWord } from './words.ts';
@@ -118,7 +118,7 @@ export class Scenario {
     this.#group.start(id, storageWith(config, terms, term));
   }
 
-  #answer(answer: Answer): void {
+  #answer(answer: ProposalResult): void {
     if (!answer.ok) this.#group.told.push(`refused: ${answer.reason}`);
   }
 
@@ -147,7 +147,7 @@ export class Scenario {
 }
 
 /** `from=1 to=2 type=append`: what matches all of it. */
-function filter(words: readonly string[]): (message: Message) => boolean {
+function filter(words: readonly string[]): (message: RaftMessage) => boolean {
   const wanted = words.map((word) => word.split('='));
   return (message) =>
     wanted.every(([name, value]) => String(message[name as 'type' | 'from' | 'to']) === value);

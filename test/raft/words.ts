@@ -1,8 +1,8 @@
-import type { Configuration, Entry, Message } from '../../core/raft/index.ts';
+import type { Configuration, RaftEntry, RaftMessage } from '../../core/raft/index.ts';
 
 /** Messages and entries in short words, for scenarios and failures. */
 
-export function entryWord(entry: Entry): string {
+export function entryWord(entry: RaftEntry): string {
   const place = `${entry.index}/${entry.term}`;
   if (entry.kind === 'empty') return place;
   if (entry.kind === 'config') return `${place}:${configWord(entry.config!)}`;
@@ -13,11 +13,11 @@ export function configWord({ voters, learners }: Configuration): string {
   return `{${voters.join(' ')}${learners.length > 0 ? ` | ${learners.join(' ')}` : ''}}`;
 }
 
-export function messageLine(message: Message): string {
+export function messageLine(message: RaftMessage): string {
   return `${message.from}>${message.to} ${message.type} t${message.term}${details(message)}`;
 }
 
-function details(message: Message): string {
+function details(message: RaftMessage): string {
   switch (message.type) {
     case 'append': {
       const { prevIndex, prevTerm, entries, commit } = message;

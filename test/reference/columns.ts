@@ -1,4 +1,4 @@
-import { REASONS, REFUSALS } from '../../core/reasons.ts';
+import { DELAY_REASONS, HOST_REFUSALS } from '../../core/reasons.ts';
 import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
 import { code, joinEqualRows, page, table } from './markdown.ts';
 
@@ -13,10 +13,10 @@ export function columnsPage(): string {
     ]),
     '## Reason codes',
     'Why a cell started when it did, or never ran.',
-    codeTable(REASONS),
+    codeTable(DELAY_REASONS),
     '## Refusal codes',
     'Why a host did not take a cell, as `nbos explain` and `events.csv` report it.',
-    codeTable(REFUSALS),
+    codeTable(HOST_REFUSALS),
   ]);
 }
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Options } from 'yargs';
 import { addAllCommands, GLOBAL_FLAGS } from '../../cli/all-commands.ts';
-import type { OptionTable, Program } from '../../cli/arguments.ts';
+import type { CommandParser, FlagTable } from '../../cli/arguments.ts';
 import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../cli/live/settings/flags.ts';
 import { RUN_FLAGS } from '../../cli/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../../cli/trace/flags.ts';
@@ -9,7 +9,7 @@ import { code, page, table } from './markdown.ts';
 import { settingRows } from './site-file.ts';
 
 /** Flags that several commands share. The page lists them once. */
-const SHARED: Readonly<Record<string, OptionTable>> = {
+const SHARED: Readonly<Record<string, FlagTable>> = {
   Simulation: RUN_FLAGS,
   Window: WINDOW_FLAGS,
   Import: TRACE_FLAGS,
@@ -39,7 +39,7 @@ class Declared {
     return this;
   }
 
-  options(flags: OptionTable): this {
+  options(flags: FlagTable): this {
     Object.assign(this.flags, flags);
     return this;
   }
@@ -75,7 +75,7 @@ const REQUIRED = ' (required)';
 
 export function commandsPage(): string {
   const program = new Declared('nbos', '');
-  addAllCommands(program as unknown as Program);
+  addAllCommands(program as unknown as CommandParser);
   const commands = program.demandCommand().runnable();
   const sources = settingSources();
   const tableOf = (rows: readonly Row[], head: string, reference: string): string => {
@@ -136,7 +136,7 @@ function withoutRepeats(
   return { own, references: [[names, best.reference], ...references] };
 }
 
-function groupsOf({ flags }: Declared): [string, OptionTable][] {
+function groupsOf({ flags }: Declared): [string, FlagTable][] {
   return Object.entries(SHARED).filter(([, group]) =>
     Object.entries(group).every(([name, flag]) => flags[name]?.describe === flag.describe),
   );

@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
-import { FOR_OPERATORS } from '../../cli/live/options/operator-options.ts';
+import { OPERATOR_OPTIONS } from '../../cli/live/options/operator-options.ts';
 import { SIMULATOR_OPTIONS } from '../../cli/live/options/simulator-options.ts';
-import { defaultsOfUp } from '../../cli/live/options/up-defaults.ts';
-import type { Option, OptionGroup } from '../../core/config/option.ts';
+import { upCommandDefaults } from '../../cli/live/options/up-defaults.ts';
+import type { OptionDefinition, OptionGroup } from '../../core/config/option.ts';
 import { OPTIONS } from '../../core/config/options.ts';
 import { LIVE_OPTIONS } from '../../live/options.ts';
-import { formOf } from '../../traces/files/config-schema.ts';
+import { legalValuesText } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
 const HEADINGS: Readonly<Record<OptionGroup, string>> = {
@@ -31,11 +31,11 @@ const HEADINGS: Readonly<Record<OptionGroup, string>> = {
   kernel: 'Live system: kernels',
 };
 
-const UP_DEFAULTS = await defaultsOfUp();
+const UP_DEFAULTS = await upCommandDefaults();
 
 export function optionsPage(): string {
-  const all: Record<string, Option> = { ...OPTIONS, ...LIVE_OPTIONS };
-  const leading = Object.values(FOR_OPERATORS).flat();
+  const all: Record<string, OptionDefinition> = { ...OPTIONS, ...LIVE_OPTIONS };
+  const leading = Object.values(OPERATOR_OPTIONS).flat();
   const others = Object.keys(all).filter(
     (name) => !leading.includes(name) && !INTERNAL_OPTIONS.has(name),
   );
@@ -62,7 +62,7 @@ export function optionsPage(): string {
     '## For operators',
     'Most sites need no other options than these. Time slices, weights and priorities apply ' +
       'under `shared`, the default on a GPU server, and under `fair`.',
-    ...Object.entries(FOR_OPERATORS).flatMap(([heading, names]) => section(heading, names)),
+    ...Object.entries(OPERATOR_OPTIONS).flatMap(([heading, names]) => section(heading, names)),
     '## For tuning',
     '`nbos config --all` also lists a few timeouts for very slow machines.',
     ...byGroup(others.filter((name) => !SIMULATOR_OPTIONS.has(name))),
@@ -72,7 +72,7 @@ export function optionsPage(): string {
   ]);
 }
 
-function withDefaults(name: string, option: Option): string {
+function withDefaults(name: string, option: OptionDefinition): string {
   const general = code(`${name}=${shown(option.default)}`);
   const live = UP_DEFAULTS[name] ?? option.default;
   if (isDeepStrictEqual(live, option.default)) return general;
@@ -84,7 +84,7 @@ function shown(value: unknown): string {
   return typeof value === 'object' ? '{…}' : String(value);
 }
 
-function meaningOf(option: Option): string {
+function meaningOf(option: OptionDefinition): string {
   const hasOwnForm = ['choice', 'host-types', 'faults'].includes(option.type);
-  return hasOwnForm ? `${option.meaning} (${formOf(option)})` : option.meaning;
+  return hasOwnForm ? `${option.meaning} (${legalValuesText(option)})` : option.meaning;
 }

@@ -1,23 +1,27 @@
 import { z } from 'zod';
 import * as admin from '../../live/gateway/api/admin-routes.ts';
-import { CLASS_LIST } from '../../live/gateway/api/class-list-route.ts';
+import { CLASS_LIST_BODY } from '../../live/gateway/api/class-list-route.ts';
 import * as kernels from '../../live/gateway/api/kernel-routes.ts';
-import { SECRET } from '../../live/gateway/api/secret-routes.ts';
+import { SET_SECRET_BODY } from '../../live/gateway/api/secret-routes.ts';
 import * as sessions from '../../live/gateway/api/sessions.ts';
-import { RELEASE, renewRequest, tokenRequest } from '../../live/gateway/api/token-routes.ts';
+import {
+  RELEASE_NAME_BODY,
+  renewRequest,
+  tokenRequest,
+} from '../../live/gateway/api/token-routes.ts';
 import * as usage from '../../live/gateway/api/usage-routes.ts';
 import * as contents from '../../live/gateway/contents/routes.ts';
 import { LAB_PAGE_ROUTES } from '../../live/gateway/http/lab-paths.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
-import { JOB_REQUEST } from '../../live/gateway/jobs/record.ts';
-import { JOB_INPUT } from '../../live/gateway/jobs/routes.ts';
-import { FORK } from '../../live/gateway/kernel-control/notebook-requests.ts';
-import { WORKSPACE } from '../../live/gateway/lab/preferences.ts';
-import { SETTING } from '../../live/gateway/lab/routes.ts';
-import { NEW_TERMINAL } from '../../live/gateway/lab/terminals.ts';
+import { JOB_REQUEST_SCHEMA } from '../../live/gateway/jobs/record.ts';
+import { JOB_INPUT_BODY } from '../../live/gateway/jobs/routes.ts';
+import { FORK_REQUEST_SCHEMA } from '../../live/gateway/kernel-control/notebook-requests.ts';
+import { LAB_WORKSPACE_SCHEMA } from '../../live/gateway/lab/preferences.ts';
+import { SAVE_SETTING_BODY } from '../../live/gateway/lab/routes.ts';
+import { NEW_TERMINAL_BODY } from '../../live/gateway/lab/terminals.ts';
 import * as workloads from '../../live/gateway/workloads/routes.ts';
-import { LOGIN_REQUEST } from '../../live/grants/login-proof.ts';
-import { JOIN_REQUEST } from '../../live/keys/invitation.ts';
+import { LOGIN_REQUEST_SCHEMA } from '../../live/grants/login-proof.ts';
+import { JOIN_REQUEST_SCHEMA } from '../../live/keys/invitation.ts';
 
 export interface RouteDescription {
   readonly summary: string;
@@ -51,7 +55,7 @@ const JUPYTER: Descriptions = {
   'POST /api/kernels': {
     summary: "Start a kernel, or reclaim the notebook's",
     status: 201,
-    body: kernels.CREATE,
+    body: kernels.CREATE_KERNEL_BODY,
   },
   'GET /api/kernels/{id}': { summary: 'One kernel' },
   'DELETE /api/kernels/{id}': {
@@ -67,13 +71,13 @@ const JUPYTER: Descriptions = {
   },
   'POST /nbos/kernels/{id}/forward': {
     summary: 'One step of a connection to a port of your own kernel',
-    body: admin.FORWARD,
+    body: admin.PORT_FORWARD_BODY,
   },
   'POST /nbos/kernels/join': {
     summary:
       "The notebook's kernel, even if another client uses it; reopened or started if need be",
     status: 201,
-    body: kernels.CREATE,
+    body: kernels.CREATE_KERNEL_BODY,
   },
   'POST /nbos/kernels/{id}/cells/{message}/interrupt': {
     summary: 'Interrupt this cell, or withdraw it if it waits behind another',
@@ -82,7 +86,7 @@ const JUPYTER: Descriptions = {
   'POST /nbos/kernels/{id}/rename': {
     summary: "Set the path of the kernel's notebook",
     status: 204,
-    body: kernels.RENAME,
+    body: kernels.RENAME_NOTEBOOK_BODY,
   },
   'POST /api/kernels/{id}/restart': {
     summary: 'Restart without variables; the state `restarting` means that it is still pending',
@@ -95,15 +99,22 @@ const JUPYTER: Descriptions = {
     query: ['session_id', 'reconnect'],
   },
   'GET /api/sessions': { summary: 'List your sessions' },
-  'POST /api/sessions': { summary: 'Open a session', status: 201, body: sessions.CREATE },
+  'POST /api/sessions': {
+    summary: 'Open a session',
+    status: 201,
+    body: sessions.CREATE_SESSION_BODY,
+  },
   'GET /api/sessions/{session}': { summary: 'One session' },
-  'PATCH /api/sessions/{session}': { summary: 'Change path or kernel', body: sessions.PATCH },
+  'PATCH /api/sessions/{session}': {
+    summary: 'Change path or kernel',
+    body: sessions.PATCH_SESSION_BODY,
+  },
   'DELETE /api/sessions/{session}': { summary: 'Close, and shut the kernel down', status: 204 },
   'GET /api/contents': { summary: "List the workspace's root", query: READ_QUERY },
   'POST /api/contents': {
     summary: 'Create or copy into the root',
     status: 201,
-    body: contents.NEW,
+    body: contents.NEW_FILE_BODY,
   },
   'PUT /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
   'PATCH /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
@@ -116,14 +127,14 @@ const JUPYTER: Descriptions = {
   'POST /api/contents/{path}': {
     summary: 'Create or copy into a directory; `FILE/checkpoints[/ID]`, `FILE/trust`',
     status: 201,
-    body: contents.NEW,
+    body: contents.NEW_FILE_BODY,
   },
   'PUT /api/contents/{path}': {
     summary: 'Save, whole or in chunks; 201 if new',
     query: ['whole'],
-    body: contents.SAVE.extend({ content: z.unknown().optional() }),
+    body: contents.SAVE_FILE_BODY.extend({ content: z.unknown().optional() }),
   },
-  'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME },
+  'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME_FILE_BODY },
   'DELETE /api/contents/{path}': {
     summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
     status: 204,
@@ -143,7 +154,10 @@ const SYSTEM: Descriptions = {
     returns: 'EffectiveSettings',
   },
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
-  'POST /nbos/join': { summary: 'Keys and site file for an invited host', body: JOIN_REQUEST },
+  'POST /nbos/join': {
+    summary: 'Keys and site file for an invited host',
+    body: JOIN_REQUEST_SCHEMA,
+  },
   'POST /nbos/hosts/{id}/drain': {
     summary: 'Take out of service; kernels that a move would harm stay',
     returns: 'HostStatus',
@@ -153,12 +167,12 @@ const SYSTEM: Descriptions = {
   'POST /nbos/faults': {
     summary: 'Inject a fault; needs `--enable-faults`',
     status: 204,
-    body: admin.FAULT,
+    body: admin.INJECT_FAULT_BODY,
   },
   'POST /nbos/workspace': {
     summary: 'Ask which hosts see a marker file',
     returns: 'HostSight[]',
-    body: admin.MARK,
+    body: admin.WORKSPACE_MARKER_BODY,
   },
   'POST /nbos/hosts/{id}/remove': {
     summary: 'Revoke a host that no kernel needs, and take it off the list',
@@ -189,17 +203,17 @@ const KERNELS: Descriptions = {
   'POST /nbos/kernels/{id}/migrate': {
     summary: 'Move a replica; 409 if refused',
     returns: 'MigrateAnswer',
-    body: admin.MIGRATE,
+    body: admin.MIGRATE_BODY,
   },
   'POST /nbos/kernels/{id}/fork': {
     summary: 'Give a copy of the notebook a kernel with the same variables',
     status: 201,
-    body: FORK,
+    body: FORK_REQUEST_SCHEMA,
   },
   'POST /nbos/kernels/{id}/sleep': {
     summary: 'Hibernate; 409 if refused',
     status: 204,
-    body: admin.SLEEP,
+    body: admin.HIBERNATE_BODY,
   },
   'POST /nbos/kernels/{id}/stop-waiting': {
     summary: 'Continue a kernel that waits for its host from the older copy in the store',
@@ -208,14 +222,14 @@ const KERNELS: Descriptions = {
   'POST /nbos/kernels/{id}/recover': {
     summary: 'Recover from a replica or from `store`',
     returns: 'RecoverAnswer',
-    body: admin.RECOVER,
+    body: admin.RECOVER_BODY,
   },
 };
 
 const USERS: Descriptions = {
   'POST /nbos/class-list': {
     summary: 'Read the user names of a class list, without adding them',
-    body: CLASS_LIST,
+    body: CLASS_LIST_BODY,
   },
   'GET /nbos/tokens': { summary: 'List tokens', returns: 'TokenRecord[]' },
   'POST /nbos/tokens': {
@@ -241,7 +255,7 @@ const USERS: Descriptions = {
   'POST /nbos/tokens/{name}/release': {
     summary: 'Remove a user and free the name',
     status: 204,
-    body: RELEASE,
+    body: RELEASE_NAME_BODY,
   },
   'POST /': {
     summary: 'Log a browser in with the field `token`',
@@ -258,7 +272,7 @@ const USERS: Descriptions = {
   'PUT /nbos/users/{name}': {
     summary: 'Set quotas; null restores the default',
     returns: 'UserUsage',
-    body: usage.CHANGE,
+    body: usage.CHANGE_QUOTA_BODY,
   },
   'GET /nbos/machine': {
     summary: "An `id` of the gateway's machine, by which `nbos run` knows that it runs there",
@@ -270,7 +284,7 @@ const USERS: Descriptions = {
     query: ['folder'],
     status: 201,
     returns: 'JobStatus',
-    body: JOB_REQUEST,
+    body: JOB_REQUEST_SCHEMA,
   },
   'GET /nbos/jobs/{id}': { summary: 'One job', returns: 'JobStatus' },
   'GET /nbos/jobs/{id}/log': {
@@ -284,13 +298,20 @@ const USERS: Descriptions = {
   'POST /nbos/jobs/{id}/release': { summary: 'Let a job from a backup run', returns: 'JobStatus' },
   'POST /nbos/jobs/{id}/input': {
     summary: 'Send input to your job; repeat it until the answer has `taken: true`',
-    body: JOB_INPUT,
+    body: JOB_INPUT_BODY,
   },
   'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },
-  'PUT /nbos/secrets/{name}': { summary: 'Set a secret', returns: 'SecretRecord', body: SECRET },
+  'PUT /nbos/secrets/{name}': {
+    summary: 'Set a secret',
+    returns: 'SecretRecord',
+    body: SET_SECRET_BODY,
+  },
   'DELETE /nbos/secrets/{name}': { summary: 'Remove a secret', status: 204 },
   'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
-  'POST /nbos/login': { summary: 'A sign-in link for a proved Unix account', body: LOGIN_REQUEST },
+  'POST /nbos/login': {
+    summary: 'A sign-in link for a proved Unix account',
+    body: LOGIN_REQUEST_SCHEMA,
+  },
   'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
   'GET /nbos/account': { summary: 'Token form for OpenID users' },
   'POST /nbos/account': { summary: 'Submit that form', body: 'application/x-www-form-urlencoded' },
@@ -302,7 +323,7 @@ const REPLAYS: Descriptions = {
     summary: 'Start a replay',
     status: 201,
     returns: 'Workload',
-    body: workloads.START,
+    body: workloads.START_WORKLOAD_BODY,
   },
   'GET /nbos/workloads/{name}': { summary: 'One replay, with its rows', returns: 'Workload' },
   'GET /nbos/workloads/{name}/files/{file}': {
@@ -311,13 +332,13 @@ const REPLAYS: Descriptions = {
   'PATCH /nbos/workloads/{name}': {
     summary: 'Pause, stop or change speed',
     returns: 'Workload',
-    body: workloads.CHANGE,
+    body: workloads.CHANGE_WORKLOAD_BODY,
   },
   'DELETE /nbos/workloads/{name}': { summary: 'Delete a finished replay', status: 204 },
   'POST /nbos/workloads/{name}/report': {
     summary: 'Progress report of the replaying process',
     returns: 'PlayerOrders',
-    body: workloads.REPORT,
+    body: workloads.PLAYER_REPORT_BODY,
   },
   'GET /nbos/traces': { summary: 'List traces', returns: 'TraceFile[]' },
   'GET /nbos/traces/{name}/check': { summary: 'Check a trace', returns: 'TraceCheck' },
@@ -332,7 +353,7 @@ const REPLAYS: Descriptions = {
     summary: 'Synthesise a trace',
     status: 201,
     returns: 'TraceCheck',
-    body: workloads.SYNTHETIC,
+    body: workloads.SYNTHETIC_TRACE_BODY,
   },
 };
 
@@ -358,10 +379,14 @@ const LAB: Descriptions = {
   'GET /lab/api/themes/{file}': { summary: 'The files of themes' },
   'GET /lab/api/settings': { summary: 'All schemas, with your settings', query: ['ids_only'] },
   'GET /lab/api/settings/{id}': { summary: 'The same for one plugin' },
-  'PUT /lab/api/settings/{id}': { summary: 'Save your settings', status: 204, body: SETTING },
+  'PUT /lab/api/settings/{id}': {
+    summary: 'Save your settings',
+    status: 204,
+    body: SAVE_SETTING_BODY,
+  },
   'GET /lab/api/workspaces': { summary: 'Your workspaces' },
   'GET /lab/api/workspaces/{id}': { summary: 'One workspace' },
-  'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: WORKSPACE },
+  'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: LAB_WORKSPACE_SCHEMA },
   'DELETE /lab/api/workspaces/{id}': { summary: 'Delete it', status: 204 },
   'GET /lab/api/translations': { summary: 'Only English' },
   'GET /lab/api/translations/{locale}': { summary: 'Empty' },
@@ -393,17 +418,17 @@ const LAB: Descriptions = {
   'GET /api/terminals': { summary: 'Your terminals' },
   'POST /api/terminals': {
     summary: 'Open a terminal; connect to `/terminals/websocket/NAME`',
-    body: NEW_TERMINAL,
+    body: NEW_TERMINAL_BODY,
   },
   'GET /api/terminals/{name}': { summary: 'One terminal' },
   'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
   'GET /nbos/trash': { summary: 'Your deleted files and directories' },
   'POST /nbos/trust': {
     summary: 'Trust the notebook with the SHA-256 `to`, unless `from` names an untrusted version',
-    body: contents.TRUST,
+    body: contents.TRUST_NOTEBOOK_BODY,
     status: 204,
   },
-  'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME },
+  'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME_FILE_BODY },
   'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
 };
 

@@ -1,7 +1,11 @@
-import { type AppParts, guardedRoutes, httpApp } from '../../live/gateway/api/app.ts';
-import { Streams } from '../../live/gateway/api/stream.ts';
+import {
+  authenticatedRoutes,
+  type HttpAppDependencies,
+  httpApp,
+} from '../../live/gateway/api/app.ts';
+import { JournalStreams } from '../../live/gateway/api/journal-streams.ts';
 import { HTTP_LIMITS } from '../../live/gateway/http/limits.ts';
-import { SignIn } from '../../live/gateway/openid/sign-in.ts';
+import { OpenIdSignIn } from '../../live/gateway/openid/sign-in.ts';
 import { assertAllDescribed } from './markdown.ts';
 import { ROUTE_SECTIONS, type RouteDescription } from './route-descriptions.ts';
 
@@ -19,7 +23,7 @@ export interface DescribedRoute extends RouteDescription {
 export function registeredRoutes(): Map<string, Access> {
   // Routes use their services only when a request comes, so empty ones are enough.
   const unused = {} as never;
-  const parts: AppParts = {
+  const parts: HttpAppDependencies = {
     service: unused,
     admin: unused,
     users: unused,
@@ -30,7 +34,12 @@ export function registeredRoutes(): Map<string, Access> {
     apps: unused,
     admission: unused,
     receiving: unused,
-    signIn: new SignIn({ settings: unused, users: unused, admission: unused, limits: HTTP_LIMITS }),
+    signIn: new OpenIdSignIn({
+      settings: unused,
+      users: unused,
+      admission: unused,
+      limits: HTTP_LIMITS,
+    }),
     limits: HTTP_LIMITS,
     registry: unused,
     metrics: unused,
@@ -39,13 +48,13 @@ export function registeredRoutes(): Map<string, Access> {
     enableFaults: true,
     workloads: unused,
     version: '',
-    streams: new Streams(unused, HTTP_LIMITS),
+    streams: new JournalStreams(unused, HTTP_LIMITS),
     dropBrowsers: unused,
     dropUser: unused,
     checkHost: false,
     whenReady: unused,
   };
-  const guarded = new Map(guardedRoutes(parts).map((route) => [keyOf(route), route]));
+  const guarded = new Map(authenticatedRoutes(parts).map((route) => [keyOf(route), route]));
   // Middleware and the answers for wrong methods are registered for ALL.
   const keys = httpApp(parts)
     .routes.filter(({ method }) => method !== 'ALL' && method !== 'OPTIONS')

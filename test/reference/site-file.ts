@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { siteSchema } from '../../cli/live/settings/schema.ts';
-import { ALL_OPTIONS, membersAt } from '../../cli/live/settings/site-file.ts';
-import { schemaOf } from '../../traces/files/config-schema.ts';
+import { ALL_OPTIONS, sectionSchemasAt } from '../../cli/live/settings/site-file.ts';
+import { optionSchemaOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
 function jsonSchemaOf(schema: z.ZodType): Record<string, unknown> {
@@ -11,7 +11,7 @@ function jsonSchemaOf(schema: z.ZodType): Record<string, unknown> {
 
 /** The settings below `path` that have a description. */
 export function settingRows(path: readonly string[] = []): { path: string[]; meaning: string }[] {
-  return Object.entries(membersAt(siteSchema(''), path)).flatMap(([name, member]) => {
+  return Object.entries(sectionSchemasAt(siteSchema(''), path)).flatMap(([name, member]) => {
     const meaning = jsonSchemaOf(member)['description'];
     const own = meaning === undefined ? [] : [{ path: [...path, name], meaning: String(meaning) }];
     const isByName = jsonSchemaOf(member)['propertyNames'] !== undefined;
@@ -37,7 +37,10 @@ export function siteJsonSchema(): string {
   const options = Object.entries(ALL_OPTIONS).map(([name, option]) => {
     // Times may be written like "30s".
     const duration = option.unit === 'ms' && { type: ['number', 'string'] };
-    return [name, { ...jsonSchemaOf(schemaOf(option)), ...duration, description: option.meaning }];
+    return [
+      name,
+      { ...jsonSchemaOf(optionSchemaOf(option)), ...duration, description: option.meaning },
+    ];
   });
   const settings = Object.entries(jsonSchemaOf(siteSchema(''))['properties'] as object);
   const members = [...settings, ...options].map(

@@ -25,7 +25,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     ],
     'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
     'experiments/store/store.ts': ['`result.json`', 'the measures of one run of an experiment'],
-    'experiments/store/mark.ts': ['`experiment.json`', 'the experiment last begun in a directory'],
+    'experiments/store/manifest.ts': [
+      '`experiment.json`',
+      'the experiment last begun in a directory',
+    ],
     'experiments/report/report-index.ts': ['`report.json`', 'index of tables and figures'],
     'experiments/report/comparison-index.ts': [
       '`compare.json`',
@@ -51,7 +54,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
     'live/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
     'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next six'],
-    'live/gateway/kernel-control/homes.ts': [
+    'live/gateway/kernel-control/last-known-hosts.ts': [
       '`gateway/kernel-hosts.json`',
       'the hosts of each kernel that has variables',
     ],
@@ -60,11 +63,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'rented machines, and whether renting has stopped',
     ],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
-    'live/gateway/kernel-control/archived.ts': [
+    'live/gateway/kernel-control/archived-kernels.ts': [
       '`gateway/stored-kernels.json`',
       'archived kernels',
     ],
-    'live/gateway/delivery/interventions.ts': [
+    'live/gateway/delivery/admin-interventions.ts': [
       '`gateway/interventions.json`',
       "the last 1,000 actions of administrators on other users' work",
     ],
@@ -89,28 +92,37 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'cells whose outputs no notebook may have yet',
     ],
     'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
-    'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
+    'live/gateway/kernels/deleted-kernels.ts': [
+      '`gateway/removed-kernels`',
+      'ids of deleted kernels',
+    ],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
     'live/maintenance/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
     'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
-    'live/client/running.ts': ['`PID.json`', 'how commands find a local system'],
+    'live/client/running-systems.ts': ['`PID.json`', 'how commands find a local system'],
   },
   'Hosts and store': {
     'live/agent/host-files.ts': ['`agent.json`', 'addresses of this host and its peers'],
     'live/agent/trial/verdicts.ts': ['`parking-trials.json`', 'whether parking works on this host'],
-    'cli/live/site/joined.ts': ['`joined/joined.json`', 'id, gateway and flags of an invited host'],
-    'live/agent/links/following.ts': ['`gateway-state.json`', "a voter's copy of gateway state"],
+    'cli/live/site/joined-host.ts': [
+      '`joined/joined.json`',
+      'id, gateway and flags of an invited host',
+    ],
+    'live/agent/links/gateway-voter.ts': [
+      '`gateway-state.json`',
+      "a voter's copy of gateway state",
+    ],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
-    'live/agent/raft/overflow.ts': ['`log/overflow`', 'writes that found the disk full'],
+    'live/agent/raft/overflow-file.ts': ['`log/overflow`', 'writes that found the disk full'],
     'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
     'live/log/entries.ts': ['kernel log entry', 'cells and state changes'],
     'live/log/history-format.ts': ['undo history', 'earlier states, inside the kernel state'],
     'live/log/log-state.ts': ['kernel state', 'the table of variables, in snapshots and the store'],
-    'live/agent/kernel/state/records.ts': [
+    'live/agent/kernel/state/change-reports.ts': [
       'helper record',
       "[one cell's changes](helper-protocol.md)",
     ],
-    'live/stores/seal.ts': ['`kernels/ID/tables/`', 'encrypted kernel state in the store'],
+    'live/stores/encryption.ts': ['`kernels/ID/tables/`', 'encrypted kernel state in the store'],
     'live/stores/redis-store.ts': ['Redis object', 'the head of an object stored in chunks'],
     'live/wire/messages.ts': ['wire protocol', 'messages between gateway and agents; not stored'],
   },

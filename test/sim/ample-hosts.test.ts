@@ -2,12 +2,12 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { HostType } from '../../core/config/options.ts';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { type ResourceVector, vector } from '../../core/state/resources.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { withAmpleHosts } from '../../sim/ample-hosts.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/run-config.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/run-config.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { runCells } from './run-cells.ts';
@@ -24,11 +24,11 @@ function jobs(...shapes: ResourceVector[]): Trace {
 }
 
 const job = (gpus: number, cores: number, ramGb: number): ResourceVector =>
-  vector(1000 * cores, 1000 * ramGb, 1000 * gpus, 0);
+  resourceVector(1000 * cores, 1000 * ramGb, 1000 * gpus, 0);
 
 test('simulate lets no job wait for cores or RAM on hosts that the user has not described', async () => {
   const trace = jobs(job(0, 200, 900), job(0, 200, 900), job(4, 64, 10), job(4, 64, 800));
-  const config = { ...IDEAL, hosts: 1, fixed: true };
+  const config = { ...ZERO_OVERHEAD_OPTIONS, hosts: 1, fixed: true };
   const { summary } = await simulate({ trace, policy: 'batch-fcfs', config });
   assert.equal([summary['completed'], summary['delay_max_ms']], [4, 0]);
 });
@@ -43,8 +43,12 @@ test('withAmpleHosts changes neither described hosts nor hosts that are large en
 test('the reason of a wait names the resource that was short', () => {
   const type: HostType = { ...hostTypesOf(resolveConfig())[0]!, memoryMb: 100_000 };
   const reasonOf = (hosts: number, first: ResourceVector, second: ResourceVector): string => {
-    const config = configFor(batchFcfs, IDEAL, { hosts, fixed: true, hostTypes: [type] });
-    return runCells(jobs(first, second), batchFcfs, config).get('1/0')!.reason;
+    const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, {
+      hosts,
+      fixed: true,
+      hostTypes: [type],
+    });
+    return runCells(jobs(first, second), batchFcfsPolicy, config).get('1/0')!.reason;
   };
   assert.is(reasonOf(1, job(8, 64, 100), job(1, 1, 1)), 'waited-for-gpus');
   assert.is(reasonOf(1, job(4, 64, 10), job(4, 1, 10)), 'waited-for-cores');

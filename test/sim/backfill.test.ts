@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { batchEasy } from '../../core/policies/batch-easy.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
+import { batchEasyPolicy } from '../../core/policies/batch-easy.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { knowsFuture } from '../../sim/foresight.ts';
-import { configFor } from '../../sim/run-config.ts';
+import { buildRunConfig } from '../../sim/run-config.ts';
 import { readPaiPhilly } from '../data/pai-philly.ts';
 import { run } from '../random-play.ts';
 import { randomGangRun } from '../random-run.ts';
@@ -16,15 +16,20 @@ import { runCells } from './run-cells.ts';
 /** Each job's wait in seconds. A job is given as its submission, GPUs and run time. */
 function waitsS(jobs: readonly (readonly [number, number, number])[], cluster: PartialConfig) {
   const log = jobs.map(([submitS, gpus, runS]): Job => ({ user: '', submitS, gpus, runS }));
-  const config = configFor(batchEasy, IDEAL, { fixed: true }, cluster);
-  const answers = runCells(traceOfJobs(log), batchEasy, config);
+  const config = buildRunConfig(batchEasyPolicy, ZERO_OVERHEAD_OPTIONS, { fixed: true }, cluster);
+  const answers = runCells(traceOfJobs(log), batchEasyPolicy, config);
   return jobs.map((_, id) => answers.get(`${jobId(id)}/0`)!.delayMs / 1000);
 }
 
 const ONE_HOST = { hosts: 1, gpusPerHost: 8 };
 
 test('batch-easy is marked as knowing the future', () => {
-  assert.ok(knowsFuture(batchEasy, configFor(batchEasy, IDEAL, {}, ONE_HOST)));
+  assert.ok(
+    knowsFuture(
+      batchEasyPolicy,
+      buildRunConfig(batchEasyPolicy, ZERO_OVERHEAD_OPTIONS, {}, ONE_HOST),
+    ),
+  );
 });
 
 test('batch-easy lets a job overtake only if it ends before the first job can start', () => {

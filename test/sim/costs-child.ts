@@ -2,7 +2,7 @@
 import { GCProfiler, getHeapSpaceStatistics, type HeapSpaceStatistics } from 'node:v8';
 import { resolveConfig } from '../../core/config/config.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { clusterFor, dayOf } from './sized-day.ts';
 
 const SIZES = [30, 300];
@@ -47,7 +47,7 @@ for (const policy of Object.values(POLICIES)) {
     collectYoung();
     profiler.start();
     const before = youngBytesNow();
-    const { events, summary } = await simulate({ trace: traces[at]!, policy, config });
+    const { events, summary } = await simulateToFolder({ trace: traces[at]!, policy, config });
     collectYoung();
     let bytes = youngBytesNow() - before;
     for (const { beforeGC, afterGC } of profiler.stop().statistics)

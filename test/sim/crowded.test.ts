@@ -1,17 +1,17 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { assertCountsHold } from '../support/counts.ts';
 import { drawJobs, traceOfJobs } from './job-log.ts';
 
-function crowdedEngine(name: string, jobs: number, forgetsSessions = false): Engine {
+function crowdedEngine(name: string, jobs: number, forgetsSessions = false): SimulationEngine {
   const policy = POLICIES[name]!;
-  const config = configFor(policy, { hosts: 4, fixed: true });
+  const config = buildRunConfig(policy, { hosts: 4, fixed: true });
   const observer = { before() {}, after() {} };
   const options = { endsWithUsers: true, forgetsSessions };
-  return new Engine(traceOfJobs(drawJobs(jobs, 20)), policy, config, observer, options);
+  return new SimulationEngine(traceOfJobs(drawJobs(jobs, 20)), policy, config, observer, options);
 }
 
 /** How often the scheduler looks at a waiting cell, a waiting kernel or a host's runs, per job. */

@@ -2,16 +2,16 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { culling } from '../../core/policies/culling.ts';
-import { cullingSaved } from '../../core/policies/culling-saved.ts';
-import { fair } from '../../core/policies/fair.ts';
+import { cullingPolicy } from '../../core/policies/culling.ts';
+import { cullingSavedPolicy } from '../../core/policies/culling-saved.ts';
+import { fairPolicy } from '../../core/policies/fair.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { reservation } from '../../core/policies/reservation.ts';
+import { reservationPolicy } from '../../core/policies/reservation.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { adoptPolicy, checkPolicy, configFor } from '../../sim/policy-file.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig, checkPolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 
 const MINUTE = 60_000;
@@ -32,7 +32,13 @@ async function summaryOf(policy: Policy, options: PartialConfig, ...notebooks: N
       });
   }
   const trace = builder.build({ name: 't', source: 't' });
-  return (await simulate({ trace, policy, config: configFor(policy, IDEAL, options) })).summary;
+  return (
+    await simulateToFolder({
+      trace,
+      policy,
+      config: buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, options),
+    })
+  ).summary;
 }
 
 test('culling counts the returns to a stopped kernel, and the short cells that would run again', async () => {
@@ -45,11 +51,11 @@ test('culling counts the returns to a stopped kernel, and the short cells that w
     [400, 6],
   ];
   const notebook: Notebook = ['ann', 600, cells];
-  const culled = await summaryOf(culling, {}, notebook);
+  const culled = await summaryOf(cullingPolicy, {}, notebook);
   assert.equal([culled['state_losses'], culled['rerun_gpu_hours']], [2, 2]);
   for (const [policy, options] of [
-    [reservation, {}],
-    [culling, { reclaimKeepsState: true }],
+    [reservationPolicy, {}],
+    [cullingPolicy, { reclaimKeepsState: true }],
   ] as const)
     assert.is((await summaryOf(policy, options, notebook))['state_losses'], 0);
 });
@@ -57,7 +63,7 @@ test('culling counts the returns to a stopped kernel, and the short cells that w
 test('a user who is locked out shows in the hours waited, though not in p95', async () => {
   const busy = Array.from({ length: 98 }, (_, at) => [at, 0.5]);
   const summary = await summaryOf(
-    reservation,
+    reservationPolicy,
     { hosts: 1, fixed: true },
     ['ann', 120, busy],
     ['ben', 60, [[0, 60]]],
@@ -86,22 +92,31 @@ test('culling-saved holds its GPUs while it writes its state, and its next cell 
       [200, 5],
     ],
   ];
-  const lost = await summaryOf(culling, options, notebook);
-  const saved = await summaryOf(cullingSaved, options, notebook);
+  const lost = await summaryOf(cullingPolicy, options, notebook);
+  const saved = await summaryOf(cullingSavedPolicy, options, notebook);
   const more = (name: string): string => (Number(saved[name]) - Number(lost[name])).toFixed(3);
   assert.equal([more('allocated_gpu_hours'), more('waited_hours')], ['2.800', '0.100']);
 });
 
 test("a user's file may be named culling-saved, and a script's policy is checked like a file", () => {
-  checkPolicy({ ...reservation, name: 'culling-saved' }, 'mine.ts');
-  adoptPolicy({ ...reservation });
-  assert.throws(() => adoptPolicy({ ...reservation, summary: undefined }), /summary/);
-  assert.throws(() => adoptPolicy({ ...reservation, ontimer: () => [] }), /member "ontimer"/);
+  checkPolicy({ ...reservationPolicy, name: 'culling-saved' }, 'mine.ts');
+  validateAndGuardPolicy({ ...reservationPolicy });
+  assert.throws(
+    () => validateAndGuardPolicy({ ...reservationPolicy, summary: undefined }),
+    /summary/,
+  );
+  assert.throws(
+    () => validateAndGuardPolicy({ ...reservationPolicy, ontimer: () => [] }),
+    /member "ontimer"/,
+  );
 });
 
-test('adoptPolicy refuses a policy whose traits do not fit together', () => {
-  const misfit = { ...reservation, migrates: true };
-  assert.throws(() => adoptPolicy(misfit), /policy reservation: migrates: true cannot work/);
+test('validateAndGuardPolicy refuses a policy whose traits do not fit together', () => {
+  const misfit = { ...reservationPolicy, migrates: true };
+  assert.throws(
+    () => validateAndGuardPolicy(misfit),
+    /policy reservation: migrates: true cannot work/,
+  );
 });
 
 test('hours waited include suspension, also in a run that is cut', async () => {
@@ -111,7 +126,7 @@ test('hours waited include suspension, also in a run that is cut', async () => {
   ] as const) {
     const options = { hosts: 1, fixed: true, replicas: 1, untilMs };
     const summary = await summaryOf(
-      fair,
+      fairPolicy,
       options,
       ['ann', 240, [[0, 240]]],
       ['bob', 240, [[0, 240]]],
@@ -127,8 +142,12 @@ test('hours waited include suspension, also in a run that is cut', async () => {
 
 test('the lower bound and the busy hours follow the speed of hosts, and the work does not', async () => {
   for (const speed of [3, 0.5]) {
-    const host = { ...hostTypesOf(configFor(reservation))[0]!, speed };
-    const summary = await summaryOf(reservation, { hostTypes: [host] }, ['ann', 180, [[0, 180]]]);
+    const host = { ...hostTypesOf(buildRunConfig(reservationPolicy))[0]!, speed };
+    const summary = await summaryOf(reservationPolicy, { hostTypes: [host] }, [
+      'ann',
+      180,
+      [[0, 180]],
+    ]);
     const hours = ['oracle_host', 'busy', 'work'].map((part) => summary[`${part}_gpu_hours`]);
     assert.equal(hours, [24 / speed, 24 / speed, 24]);
   }
@@ -139,7 +158,7 @@ test('the hours that are paid for are split by what the GPUs did', async () => {
   const notebook: Notebook = ['ann', 60, [[0, 15]]];
   const cluster = { ...options, gpusPerHost: 12, emptyHostHoldMs: 60 * MINUTE };
   // Three hosts boot for 6 minutes. Then two have a notebook each for an hour, and one is spare.
-  const summary = await summaryOf(reservation, cluster, notebook, notebook);
+  const summary = await summaryOf(reservationPolicy, cluster, notebook, notebook);
   const parts = ['bound', 'allocated', 'fragment', 'buffer', 'standby', 'booting', 'paid'];
   const hours = parts.map((part) => Number(Number(summary[`${part}_gpu_hours`]).toFixed(6)));
   assert.equal(hours, [4, 16, 8, 12, 0, 3.6, 39.6]);
@@ -147,11 +166,11 @@ test('the hours that are paid for are split by what the GPUs did', async () => {
 
 test('a policy that reads how long a cell will run is marked', async () => {
   const ordered = (order: NonNullable<Policy['order']>) =>
-    guardPolicy({ ...reservation, order }, 'mine.ts');
+    guardPolicy({ ...reservationPolicy, order }, 'mine.ts');
   for (const [policy, queueOrder, marked] of [
     [ordered((a, b) => a.expectedMs - b.expectedMs), 'policy', 1],
     [ordered((a, b) => a.servedMs - b.servedMs), 'policy', 0],
-    [reservation, 'sjf', 1],
+    [reservationPolicy, 'sjf', 1],
   ] as const) {
     const summary = await summaryOf(policy, { queueOrder }, ['ann', 1, [[0, 1]]]);
     assert.is(summary['knows_future'], marked);

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -22,8 +22,8 @@ async function eachCut(
   for (const policy of Object.values(POLICIES)) {
     const folder = mkdtempSync(join(tmpdir(), 'nbos-cut-'));
     try {
-      const config = configFor(policy, { hosts: 20, untilMs });
-      const { summary } = await simulate({ trace, policy, config, out: folder });
+      const config = buildRunConfig(policy, { hosts: 20, untilMs });
+      const { summary } = await simulateToFolder({ trace, policy, config, out: folder });
       await check(folder, summary, policy.name);
     } finally {
       rmSync(folder, { recursive: true });
@@ -67,8 +67,8 @@ test("work before the trace's end counts there, although its cell is suspended l
   }
   const rivals = builder.build({ name: 'three trainings', source: 'a test' });
   const policy = POLICIES['fair']!;
-  const config = configFor(policy, { hosts: 1, gpusPerHost: 1, replicas: 1, fixed: true });
-  const { summary } = await simulate({ trace: rivals, policy, config });
+  const config = buildRunConfig(policy, { hosts: 1, gpusPerHost: 1, replicas: 1, fixed: true });
+  const { summary } = await simulateToFolder({ trace: rivals, policy, config });
   const hours = Number(summary['trace_end_busy_gpu_hours']);
   assert.ok(hours > 0.9 && hours <= 1, `one GPU worked for ${hours} of the first hour`);
 });

@@ -6,13 +6,13 @@ import { dirname, extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { REPORTS } from '../../core/record/columns.ts';
-import { Core } from '../../core/scheduler.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import las from '../policies/las.policy.ts';
 import { type RandomRun, randomRun } from '../random-run.ts';
 import { FIRST_SEED, seedCount } from '../seeds.ts';
@@ -44,7 +44,7 @@ test('the same seed writes the same bytes in two processes', async () => {
 });
 
 interface Entry {
-  readonly event: Event;
+  readonly event: SchedulerEvent;
   /** whether another event of its batch followed */
   readonly more: boolean;
   readonly effects: string;
@@ -53,13 +53,13 @@ interface Entry {
 /** Every event of a run with its effects, as text. */
 function journalOf({ trace, policy, config }: RandomRun): Entry[] {
   const entries: Entry[] = [];
-  let engine: Engine | undefined;
-  const after = (event: Event, effects: readonly Effect[]): void => {
+  let engine: SimulationEngine | undefined;
+  const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     const more = engine?.core.state.inBatch ?? false;
     entries.push({ event: { ...event }, more, effects: JSON.stringify(effects) });
   };
   const observer = { before: () => undefined, after };
-  engine = new Engine(trace, policy, config, observer, { facts: true });
+  engine = new SimulationEngine(trace, policy, config, observer, { facts: true });
   while (engine.advance(1_000, Number.POSITIVE_INFINITY))
     assert.ok(entries.length < MAX_EVENTS, `a run of ${policy.name} does not end`);
   return entries;
@@ -72,7 +72,7 @@ function runs(): RandomRun[] {
     const { hostTypes } = config;
     const options = { hostTypes, hosts: 2, minHosts: 1, seed };
     const policy: Policy = las;
-    return { trace, policy, config: configFor(policy, options) };
+    return { trace, policy, config: buildRunConfig(policy, options) };
   });
   return [...drawn, ...suspending];
 }
@@ -81,14 +81,14 @@ test('a journal replayed gives the same effects, also through a snapshot at any 
   for (const [index, run] of runs().entries()) {
     const journal = journalOf(run);
     const { config, policy } = run;
-    let core = Core.create(config, policy, { facts: true });
+    let core = SchedulerCore.create(config, policy, { facts: true });
     const every = Math.max(1, Math.floor(journal.length / 7));
     for (const [at, { event, more, effects }] of journal.entries()) {
       const place = `run ${index} (${policy.name}), event ${at} ${event.kind}`;
       assert.is(JSON.stringify(core.step(event, more)), effects, place);
       if (at % every !== 0) continue;
       const snapshot = core.snapshot();
-      core = Core.restore(snapshot, config, policy, { facts: true });
+      core = SchedulerCore.restore(snapshot, config, policy, { facts: true });
       assert.equal(core.snapshot(), snapshot, place);
       core.check();
     }

@@ -1,22 +1,22 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { normal } from '../../sim/chance/normal.ts';
 import {
   exponential,
   logNormal,
-  pick,
+  pickIndex,
   QuantileTable,
-  STREAMS,
-  type Stream,
+  RANDOM_STREAMS,
+  type RandomStream,
   uniform,
   uniformBetween,
-} from '../../sim/chance/draws.ts';
-import { normal } from '../../sim/chance/normal.ts';
+} from '../../sim/chance/random-draws.ts';
 
 const SAMPLES = 200_000;
-const ALL_STREAMS = Object.values(STREAMS);
+const ALL_STREAMS = Object.values(RANDOM_STREAMS);
 
 /** Draws of consecutive keys: `cells` of each session, as a replay asks for them. */
-function sample(seed: number, stream: Stream, draw: (u: number) => number): Float64Array {
+function sample(seed: number, stream: RandomStream, draw: (u: number) => number): Float64Array {
   return Float64Array.from({ length: SAMPLES }, (_, i) =>
     draw(uniform(seed, stream, i >> 7, i & 127, 0)),
   );
@@ -35,10 +35,13 @@ function near(value: number, expected: number, standardError: number, what: stri
 }
 
 test('pinned: a change of any of these changes every result ever published', () => {
-  assert.is(uniform(1, STREAMS.gatewayHop, 0, 0, 0), 0.10387850075494498);
-  assert.is(uniform(1, STREAMS.coldStart, 12, 3, 1), 0.916358825401403);
-  assert.is(uniform(2147483647, STREAMS.yield, -1, 2147483647, 5), 0.9225935387657955);
-  assert.is(logNormal(uniform(42, STREAMS.stateBytes, 7, 0, 0), 100, 0.99), 36.40783793405495);
+  assert.is(uniform(1, RANDOM_STREAMS.gatewayHop, 0, 0, 0), 0.10387850075494498);
+  assert.is(uniform(1, RANDOM_STREAMS.coldStart, 12, 3, 1), 0.916358825401403);
+  assert.is(uniform(2147483647, RANDOM_STREAMS.yield, -1, 2147483647, 5), 0.9225935387657955);
+  assert.is(
+    logNormal(uniform(42, RANDOM_STREAMS.stateBytes, 7, 0, 0), 100, 0.99),
+    36.40783793405495,
+  );
 });
 
 test('stream numbers are distinct', () => {
@@ -46,20 +49,20 @@ test('stream numbers are distinct', () => {
 });
 
 test('a draw does not depend on what was drawn before it', () => {
-  const draw = (i: number) => uniform(9, STREAMS.stateRead, i, i * 3, i & 1);
+  const draw = (i: number) => uniform(9, RANDOM_STREAMS.stateRead, i, i * 3, i & 1);
   const forward = Array.from({ length: 1000 }, (_, i) => draw(i));
   const backward = Array.from({ length: 1000 }, (_, i) => draw(999 - i)).reverse();
   assert.equal(forward, backward);
 });
 
 test('each of the five words of a key matters', () => {
-  const base = [5, STREAMS.yield, 6, 7, 8] as const;
+  const base = [5, RANDOM_STREAMS.yield, 6, 7, 8] as const;
   const seen = new Set([uniform(...base)]);
-  seen.add(uniform(6, STREAMS.yield, 6, 7, 8));
-  seen.add(uniform(5, STREAMS.arrival, 6, 7, 8));
-  seen.add(uniform(5, STREAMS.yield, 7, 7, 8));
-  seen.add(uniform(5, STREAMS.yield, 6, 8, 8));
-  seen.add(uniform(5, STREAMS.yield, 6, 7, 9));
+  seen.add(uniform(6, RANDOM_STREAMS.yield, 6, 7, 8));
+  seen.add(uniform(5, RANDOM_STREAMS.arrival, 6, 7, 8));
+  seen.add(uniform(5, RANDOM_STREAMS.yield, 7, 7, 8));
+  seen.add(uniform(5, RANDOM_STREAMS.yield, 6, 8, 8));
+  seen.add(uniform(5, RANDOM_STREAMS.yield, 6, 7, 9));
   assert.is(seen.size, 6);
 });
 
@@ -85,33 +88,35 @@ test('uniform: no correlation between neighbouring keys, streams and seeds', () 
     let sum = 0;
     for (let i = 0; i < SAMPLES; i++) {
       const [a, b] = [i >> 7, i & 127];
-      sum += (uniform(1, STREAMS.stateRead, a, b, 0) - 0.5) * (other(a, b, 0) - 0.5);
+      sum += (uniform(1, RANDOM_STREAMS.stateRead, a, b, 0) - 0.5) * (other(a, b, 0) - 0.5);
     }
     near(sum / SAMPLES, 0, 1 / 12 / Math.sqrt(SAMPLES), what);
   };
-  bound('session', (a, b, c) => uniform(1, STREAMS.stateRead, a + 1, b, c));
-  bound('cell', (a, b, c) => uniform(1, STREAMS.stateRead, a, b + 1, c));
-  bound('attempt', (a, b, c) => uniform(1, STREAMS.stateRead, a, b, c + 1));
-  bound('stream', (a, b, c) => uniform(1, STREAMS.stateWrite, a, b, c));
-  bound('next stream', (a, b, c) => uniform(1, STREAMS.stateReadFailure, a, b, c));
-  bound('seed', (a, b, c) => uniform(2, STREAMS.stateRead, a, b, c));
+  bound('session', (a, b, c) => uniform(1, RANDOM_STREAMS.stateRead, a + 1, b, c));
+  bound('cell', (a, b, c) => uniform(1, RANDOM_STREAMS.stateRead, a, b + 1, c));
+  bound('attempt', (a, b, c) => uniform(1, RANDOM_STREAMS.stateRead, a, b, c + 1));
+  bound('stream', (a, b, c) => uniform(1, RANDOM_STREAMS.stateWrite, a, b, c));
+  bound('next stream', (a, b, c) => uniform(1, RANDOM_STREAMS.stateReadFailure, a, b, c));
+  bound('seed', (a, b, c) => uniform(2, RANDOM_STREAMS.stateRead, a, b, c));
 });
 
 test('uniformBetween and pick stay in their ranges, ends included', () => {
   assert.is(uniformBetween(0.25, 2, 6), 3);
   assert.is(uniformBetween(0.5, 7, 7), 7);
   const counts = [0, 0, 0];
-  for (const i of sample(4, STREAMS.model, (u) => pick(u, 3))) counts[i]!++;
+  for (const i of sample(4, RANDOM_STREAMS.model, (u) => pickIndex(u, 3))) counts[i]!++;
   for (const count of counts) {
     near(count / SAMPLES, 1 / 3, Math.sqrt(2 / 9 / SAMPLES), 'share of a pick');
   }
 });
 
 test('exponential and log-normal: moments and quantiles', () => {
-  const gaps = moments(sample(1, STREAMS.arrival, (u) => exponential(u, 20)));
+  const gaps = moments(sample(1, RANDOM_STREAMS.arrival, (u) => exponential(u, 20)));
   near(gaps.mean, 20, 20 / Math.sqrt(SAMPLES), 'exponential mean');
   near(gaps.sd, 20, (20 * Math.sqrt(2)) / Math.sqrt(SAMPLES), 'exponential deviation');
-  const logs = moments(sample(1, STREAMS.coldStart, (u) => Math.log(logNormal(u, 15_000, 0.25))));
+  const logs = moments(
+    sample(1, RANDOM_STREAMS.coldStart, (u) => Math.log(logNormal(u, 15_000, 0.25))),
+  );
   near(logs.mean, Math.log(15_000), 0.25 / Math.sqrt(SAMPLES), 'log-normal median');
   near(logs.sd, 0.25, 0.25 / Math.sqrt(2 * SAMPLES), 'log-normal sigma');
   assert.is(logNormal(0.5, 15_000, 0.25), 15_000);

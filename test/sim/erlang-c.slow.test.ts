@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { exponential, STREAMS, uniform } from '../../sim/chance/draws.ts';
+import { exponential, RANDOM_STREAMS, uniform } from '../../sim/chance/random-draws.ts';
 import { EventHeap } from '../../sim/heap.ts';
 
 const ARRIVAL = 0;
@@ -62,8 +62,9 @@ function erlangC(servers: number, load: number): number {
 /** One replication on the event heap: the mean wait of the jobs after the warm-up. */
 function meanWait({ servers, load, warmupJobs, jobs }: Case, seed: number): number {
   const meanGap = 1 / (servers * load);
-  const gap = (job: number) => exponential(uniform(seed, STREAMS.arrival, job, 0, 0), meanGap);
-  const service = (job: number) => exponential(uniform(seed, STREAMS.service, job, 0, 0), 1);
+  const gap = (job: number) =>
+    exponential(uniform(seed, RANDOM_STREAMS.arrival, job, 0, 0), meanGap);
+  const service = (job: number) => exponential(uniform(seed, RANDOM_STREAMS.service, job, 0, 0), 1);
   const heap = new EventHeap();
   const arrivedAt = new Float64Array(jobs);
   let idle = servers;

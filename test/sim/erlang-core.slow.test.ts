@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Effect } from '../../core/effects.ts';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { STEP } from '../../core/state/execution.ts';
-import { exponential, STREAMS, uniform } from '../../sim/chance/draws.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
+import { exponential, RANDOM_STREAMS, uniform } from '../../sim/chance/random-draws.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { jobs } from './run-cells.ts';
 
 const SERVERS = 8;
@@ -23,22 +23,26 @@ const SERVICE_MS = 100_000;
 function meanWait(seed: number): number {
   let at = 0;
   const list = Array.from({ length: JOBS }, (_, job) => {
-    const gap = uniform(seed, STREAMS.arrival, job, 0, 0);
+    const gap = uniform(seed, RANDOM_STREAMS.arrival, job, 0, 0);
     at += Math.round(exponential(gap, SERVICE_MS / SERVERS / LOAD));
-    const service = uniform(seed, STREAMS.service, job, 0, 0);
+    const service = uniform(seed, RANDOM_STREAMS.service, job, 0, 0);
     const durationMs = Math.round(exponential(service, SERVICE_MS));
     return [String(job).padStart(6, '0'), at, durationMs, 1] as const;
   });
-  const config = configFor(batchFcfs, IDEAL, { hosts: 1, gpusPerHost: SERVERS, fixed: true });
+  const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, {
+    hosts: 1,
+    gpusPerHost: SERVERS,
+    fixed: true,
+  });
   let waited = 0;
-  const after = (_event: unknown, effects: readonly Effect[]): void => {
+  const after = (_event: unknown, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects) {
       if (effect.kind !== 'reply' || effect.session < WARMUP_JOBS) continue;
-      waited += effect.execution.steps[STEP.queue]!;
+      waited += effect.execution.steps[CELL_STEP_INDEX.queue]!;
     }
   };
   const observer = { before: () => undefined, after };
-  const engine = new Engine(jobs(...list), batchFcfs, config, observer);
+  const engine = new SimulationEngine(jobs(...list), batchFcfsPolicy, config, observer);
   while (engine.advance(10_000, Number.POSITIVE_INFINITY));
   return waited / (JOBS - WARMUP_JOBS) / SERVICE_MS;
 }

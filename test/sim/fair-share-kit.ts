@@ -1,11 +1,11 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { delayOf, STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 
@@ -37,22 +37,26 @@ interface Play {
   /** sessions whose cells are background ones */
   background?: readonly number[];
   /** is told of every event */
-  onEvent?: (event: Event, effects: readonly Effect[], engine: Engine) => void;
+  onEvent?: (
+    event: SchedulerEvent,
+    effects: readonly SchedulerEffect[],
+    engine: SimulationEngine,
+  ) => void;
 }
 
 /** Simulates on fixed hosts, and keeps what tests of turns look at. */
 export function play(trace: Trace, options: PartialConfig, how: Play = {}): Played {
   const { policy: name = 'fair', untilMs = Infinity, check = true, background = [] } = how;
   const policy = POLICIES[name]!;
-  const config = configFor(policy, { fixed: true, ...options });
+  const config = buildRunConfig(policy, { fixed: true, ...options });
   const played: Played = { cells: [], held: new Map() };
   const hold = (session: number, gpuMillis: number, at: number): void => {
     const user = trace.users[trace.sessions.user[session]!]!;
     const hours = (gpuMillis / 1000) * (((Number.isFinite(untilMs) ? untilMs : 0) - at) / HOUR_MS);
     played.held.set(user, (played.held.get(user) ?? 0) + hours);
   };
-  let engine: Engine | undefined;
-  const after = (event: Event, effects: readonly Effect[]): void => {
+  let engine: SimulationEngine | undefined;
+  const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects)
       if (effect.kind === 'fact' && (effect.fact === 'bind' || effect.fact === 'unbind'))
         hold(effect.session, (effect.fact === 'bind' ? 1 : -1) * effect.gpuMillis, event.at);
@@ -64,21 +68,30 @@ export function play(trace: Trace, options: PartialConfig, how: Play = {}): Play
           suspensions,
           attempts,
           at: event.at,
-          delayMs: delayOf(effect.execution),
-          runMs: steps[STEP.run]!,
-          suspendedMs: steps[STEP.suspended]!,
+          delayMs: startDelayMs(effect.execution),
+          runMs: steps[CELL_STEP_INDEX.run]!,
+          suspendedMs: steps[CELL_STEP_INDEX.suspended]!,
         });
       }
     if (engine !== undefined) how.onEvent?.(event, effects, engine);
   };
-  engine = new Engine(trace, policy, config, { before() {}, after }, { check, facts: true });
+  engine = new SimulationEngine(
+    trace,
+    policy,
+    config,
+    { before() {}, after },
+    { check, facts: true },
+  );
   markBackground(engine, (session) => background.includes(session));
   while (engine.advance(100_000, untilMs));
   return played;
 }
 
 /** Traces have no background cells, so tests mark them on their way to the scheduler. */
-export function markBackground(engine: Engine, is: (session: number, cell: number) => boolean) {
+export function markBackground(
+  engine: SimulationEngine,
+  is: (session: number, cell: number) => boolean,
+) {
   const dispatch = engine.dispatch.bind(engine);
   engine.dispatch = (event) =>
     dispatch(

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { checkConfig } from '../../core/config/check.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { Core } from '../../core/scheduler.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import {
   DAY_MS,
@@ -184,7 +184,7 @@ test('a weight for a user whom the trace lacks, or one of 0, is refused', () => 
 });
 
 test('a snapshot taken while a cell is suspended goes on with the same effects', () => {
-  let twin: Core | undefined;
+  let twin: SchedulerCore | undefined;
   let compared = 0;
   play(traceOf([TRAINING, quickAt(HOUR_MS, 2 * HOUR_MS)]), ONE_HOST, {
     onEvent: (event, effects, { core }) => {
@@ -192,7 +192,9 @@ test('a snapshot taken while a cell is suspended goes on with the same effects',
         assert.is(JSON.stringify(twin.step(event, core.state.inBatch)), JSON.stringify(effects));
         compared++;
       } else if (event.kind === 'execution-parked')
-        twin = Core.restore(core.snapshot(), core.state.config, core.state.policy, { facts: true });
+        twin = SchedulerCore.restore(core.snapshot(), core.state.config, core.state.policy, {
+          facts: true,
+        });
     },
   });
   assert.ok(compared > 10);
@@ -204,7 +206,7 @@ test('a cell that calls CUDA late gets its first turn like a new cell', () => {
     onEvent: ({ at }, effects, { core }) => {
       const run = effects.find((each) => each.kind === 'execute' && each.session === 1);
       if (run?.kind !== 'execute') return;
-      const twin = Core.restore(core.snapshot(), core.state.config, core.state.policy);
+      const twin = SchedulerCore.restore(core.snapshot(), core.state.config, core.state.policy);
       const { execution, ticket, session, cell } = run;
       // Make bob the heavier user, so that only the right to a first turn can suspend ann.
       const { user } = twin.state.sessions[session]!;

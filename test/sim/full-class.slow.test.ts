@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
-import { serverConfig, USUAL_SERVER } from '../../experiments/builtin/one-server.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { DEFAULT_SERVER, serverConfig } from '../../experiments/builtin/one-server.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
 const SEEDS = [901, 902, 903];
@@ -13,8 +13,8 @@ async function meanOf(name: string): Promise<{ lost: number; restarts: number }>
   const mean = { lost: 0, restarts: 0 };
   for (const seed of SEEDS) {
     const trace = synthesize({ profile: 'class', sessions: 20, hours: 24, seed });
-    const config = configFor(policy, serverConfig(USUAL_SERVER), { parking: false, seed });
-    const { summary } = await simulate({ trace, policy, config });
+    const config = buildRunConfig(policy, serverConfig(DEFAULT_SERVER), { parking: false, seed });
+    const { summary } = await simulateToFolder({ trace, policy, config });
     assert.is(summary['completed'], summary['cells']);
     mean.lost += Number(summary['daily_lost_minutes']) / SEEDS.length;
     mean.restarts += Number(summary['restarts']) / SEEDS.length;

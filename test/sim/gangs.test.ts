@@ -1,13 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { Policy, RateView } from '../../core/policies/policy.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { refuses } from '../traces/scratch.ts';
 import { jobs, runCells } from './run-cells.ts';
@@ -22,8 +22,12 @@ function run(trace: ReturnType<typeof jobs>, options: PartialConfig = {}) {
     hosts.set(trace.sessions.ids[view.session]!, view.hosts);
     return 1;
   };
-  const policy: Policy = { ...batchFcfs, rate };
-  const answers = runCells(trace, policy, configFor(policy, IDEAL, CLUSTER, options));
+  const policy: Policy = { ...batchFcfsPolicy, rate };
+  const answers = runCells(
+    trace,
+    policy,
+    buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, CLUSTER, options),
+  );
   return (id: string) => [answers.get(`${id}/0`)!.delayMs / MINUTE, hosts.get(id)];
 }
 
@@ -72,8 +76,8 @@ test('hosts that come one by one stay until the job has them all', () => {
 
 test('a lost host ends the job on all its hosts, and it runs again', () => {
   const faults = [{ kind: 'host-loss', atMs: MINUTE, target: 1 }] as const;
-  const config = configFor(batchFcfs, IDEAL, CLUSTER, { faults });
-  const answer = runCells(jobs(['a', 0, 2 * MINUTE, 8]), batchFcfs, config).get('a/0')!;
+  const config = buildRunConfig(batchFcfsPolicy, ZERO_OVERHEAD_OPTIONS, CLUSTER, { faults });
+  const answer = runCells(jobs(['a', 0, 2 * MINUTE, 8]), batchFcfsPolicy, config).get('a/0')!;
   assert.equal(
     [answer.status, answer.reason, answer.tctMs],
     ['completed', 'restarted', 3 * MINUTE],
@@ -102,14 +106,17 @@ test('a policy sees model, user, priority and deadline, and says what spreading 
   }
   const seen = new Set<string>();
   const policy: Policy = {
-    ...batchFcfs,
+    ...batchFcfsPolicy,
     order: (a, b) => b.priority - a.priority,
     rate: ({ hosts, model, user, deadlineMs }) => {
       seen.add(`${model} ${user} ${deadlineMs}`);
       return 1 / hosts;
     },
   };
-  const config = configFor(policy, IDEAL, CLUSTER, { queueOrder: 'policy', starvationMs: 0 });
+  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, CLUSTER, {
+    queueOrder: 'policy',
+    starvationMs: 0,
+  });
   const answers = runCells(builder.build({ name: 't', source: 't' }), policy, config);
   assert.equal([...answers.keys()], ['first/0', 'high/0', 'low/0']);
   assert.is(answers.get('first/0')!.tctMs, 4 * MINUTE);
@@ -119,11 +126,11 @@ test('a policy sees model, user, priority and deadline, and says what spreading 
 test('kernels stay on one host and say so; a job larger than the cluster is refused or dropped', async () => {
   const trace = jobs(['wide', 0, MINUTE, 8], ['huge', 0, MINUTE, 24]);
   const under = (policy: Policy, options: PartialConfig = {}) =>
-    simulate({ trace, policy, config: configFor(policy, CLUSTER, options) });
-  const { hint } = await refuses(() => under(notebookos), 'trace-oversize', /2 such cells/);
+    simulateToFolder({ trace, policy, config: buildRunConfig(policy, CLUSTER, options) });
+  const { hint } = await refuses(() => under(notebookosPolicy), 'trace-oversize', /2 such cells/);
   assert.match(hint, 'A kernel stays on one host');
-  await refuses(() => under(batchFcfs), 'trace-oversize', /"huge" needs 24 GPUs/);
-  const { summary, notes } = await under(batchFcfs, { oversize: 'spread' });
+  await refuses(() => under(batchFcfsPolicy), 'trace-oversize', /"huge" needs 24 GPUs/);
+  const { summary, notes } = await under(batchFcfsPolicy, { oversize: 'spread' });
   assert.equal([summary['completed'], notes[0]!.share, notes.at(-1)!.code], [1, 0.75, 'spread']);
 });
 

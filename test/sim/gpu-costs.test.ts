@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { notebookosPolicy } from '../../core/policies/notebookos.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type Cell, notebooks, runCells } from './run-cells.ts';
 
@@ -13,16 +13,16 @@ function configOf(options: PartialConfig) {
   const cluster = { hosts: 1, gpusPerHost: 2, fixed: true, replicas: 1, loop: 'open' } as const;
   const speeds = { unparkMs: 2_000, hostToDeviceGbPerS: 6, deviceToHostGbPerS: 12 };
   const model = { gpuMemory: 'kept', modelSizesMb: { large: 6_000 } } as const;
-  return configFor(notebookos, IDEAL, cluster, speeds, model, options);
+  return buildRunConfig(notebookosPolicy, ZERO_OVERHEAD_OPTIONS, cluster, speeds, model, options);
 }
 
 function run(trace: Trace, options: PartialConfig = {}) {
-  return runCells(trace, notebookos, configOf(options));
+  return runCells(trace, notebookosPolicy, configOf(options));
 }
 
 async function summaryOf(trace: Trace, options: PartialConfig = {}) {
   const config = configOf(options);
-  return (await simulate({ trace, policy: notebookos, config, check: true })).summary;
+  return (await simulateToFolder({ trace, policy: notebookosPolicy, config, check: true })).summary;
 }
 
 const at = (...seconds: number[]): Cell[] => seconds.map((submitS) => [submitS, 10, 1]);

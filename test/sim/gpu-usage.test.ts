@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ParkingWatch } from '../../core/gpus/parking-watch.ts';
+import { ParkingChangeDetector } from '../../core/gpus/parking-watch.ts';
 import { clusterUsage } from '../../core/gpus/usage.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { writeReport } from '../../experiments/report/report.ts';
-import { Engine } from '../../sim/engine.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { rowsIn } from '../compat/csv.ts';
@@ -42,7 +42,12 @@ async function withRun(name: string, check: (out: string) => Promise<void>): Pro
   const out = mkdtempSync(join(tmpdir(), 'nbos-usage-'));
   const policy = POLICIES[name]!;
   try {
-    await simulate({ trace: TRACE, policy, config: configFor(policy, SERVER, STEADY), out });
+    await simulateToFolder({
+      trace: TRACE,
+      policy,
+      config: buildRunConfig(policy, SERVER, STEADY),
+      out,
+    });
     await check(out);
   } finally {
     rmSync(out, { recursive: true });
@@ -73,15 +78,15 @@ test('a GPU that is lent whole has no free memory, and others queue', () =>
 test('parking and returning are noticed once each', () => {
   const policy = POLICIES['shared']!;
   const changes: string[] = [];
-  let watch: ParkingWatch | undefined;
-  const engine = new Engine(TRACE, policy, configFor(policy, SERVER, STEADY), {
+  let watch: ParkingChangeDetector | undefined;
+  const engine = new SimulationEngine(TRACE, policy, buildRunConfig(policy, SERVER, STEADY), {
     before: () => undefined,
     after: (event, effects) => {
       for (const { kind, session } of watch?.after(event, effects) ?? [])
         changes.push(`${kind} ${session}`);
     },
   });
-  watch = new ParkingWatch(engine.core.state);
+  watch = new ParkingChangeDetector(engine.core.state);
   engine.advance(Number.POSITIVE_INFINITY, 3_000_000);
   assert.equal(
     changes.filter((each) => each.endsWith('0')),
@@ -92,24 +97,29 @@ test('parking and returning are noticed once each', () => {
 test("a host's report that lags behind a parking or a return adds no change", () => {
   const policy = POLICIES['shared']!;
   const changes: string[] = [];
-  let watch: ParkingWatch | undefined;
-  const engine: Engine = new Engine(TRACE, policy, configFor(policy, SERVER, STEADY), {
-    before: () => undefined,
-    after: (event, effects) => {
-      for (const { kind, session } of watch?.after(event, effects) ?? []) {
-        changes.push(`${kind} ${session}`);
-        const proc = engine.core.state.hosts[0]!.processes.find(
-          (each) => each.session === session,
-        )!;
-        const report = { kind: 'cards-kept', at: event.at, container: proc.container } as const;
-        for (const state of [kind === 'park' ? 'resident' : 'parked', proc.state] as const) {
-          proc.state = state;
-          assert.equal(watch!.after(report, []), []);
+  let watch: ParkingChangeDetector | undefined;
+  const engine: SimulationEngine = new SimulationEngine(
+    TRACE,
+    policy,
+    buildRunConfig(policy, SERVER, STEADY),
+    {
+      before: () => undefined,
+      after: (event, effects) => {
+        for (const { kind, session } of watch?.after(event, effects) ?? []) {
+          changes.push(`${kind} ${session}`);
+          const proc = engine.core.state.hosts[0]!.processes.find(
+            (each) => each.session === session,
+          )!;
+          const report = { kind: 'cards-kept', at: event.at, container: proc.container } as const;
+          for (const state of [kind === 'park' ? 'resident' : 'parked', proc.state] as const) {
+            proc.state = state;
+            assert.equal(watch!.after(report, []), []);
+          }
         }
-      }
+      },
     },
-  });
-  watch = new ParkingWatch(engine.core.state);
+  );
+  watch = new ParkingChangeDetector(engine.core.state);
   engine.advance(Number.POSITIVE_INFINITY, 3_000_000);
   assert.ok(changes.includes('park 0') && changes.includes('return 0'));
 });
@@ -117,8 +127,8 @@ test("a host's report that lags behind a parking or a return adds no change", ()
 test('a cell that waits inside an allocation holds memory, and lacks that allocation', () => {
   const policy = POLICIES['shared']!;
   const trace = sized(notebooks(3_000, [[60, 2_000, 1]], [[200, 500, 1]]), 10_000, 9_000);
-  const config = configFor(policy, SERVER, STEADY, { parking: false });
-  const engine = new Engine(trace, policy, config, { before: () => {}, after: () => {} });
+  const config = buildRunConfig(policy, SERVER, STEADY, { parking: false });
+  const engine = new SimulationEngine(trace, policy, config, { before: () => {}, after: () => {} });
   engine.advance(Number.POSITIVE_INFINITY, 205_000);
   const { gpus, waiting } = clusterUsage(engine.core.state, 205_000);
   assert.equal(
@@ -134,8 +144,8 @@ test('a cell that waits inside an allocation holds memory, and lacks that alloca
 test('in a crowded lesson, the usage has each process and each waiting cell once', () => {
   const policy = POLICIES['shared']!;
   const trace = synthesize({ profile: 'class-lesson', sessions: 8, hours: 24, seed: 1 });
-  const config = configFor(policy, SERVER, { modelSizesMb: { model: 5_000 } });
-  const engine = new Engine(trace, policy, config, { before: () => {}, after: () => {} });
+  const config = buildRunConfig(policy, SERVER, { modelSizesMb: { model: 5_000 } });
+  const engine = new SimulationEngine(trace, policy, config, { before: () => {}, after: () => {} });
   const { state } = engine.core;
   const seen = new Set<string>();
   for (let at = 0; at < 7_200_000; at += 5_000) {

@@ -3,9 +3,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
@@ -16,8 +16,8 @@ test('without latencies every cell starts when it is submitted, under every poli
   // What a trace tells of models and state must cost nothing either.
   trace.cells.stateBytes.fill(5e9);
   for (const policy of Object.values(POLICIES)) {
-    const config = configFor(policy, IDEAL, { hosts: 40 });
-    const { summary } = await simulate({ trace, policy, config });
+    const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, { hosts: 40 });
+    const { summary } = await simulateToFolder({ trace, policy, config });
     assert.is(summary['completed'], trace.cells.count, policy.name);
     assert.is(summary['delay_mean_ms'], 0, policy.name);
     assert.is(summary['slowdown_p99'], 1, policy.name);

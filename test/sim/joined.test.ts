@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { copyWindow } from '../../traces/native/sample.ts';
 import { readReport, readRun } from '../../traces/runs/run-folder.ts';
@@ -23,8 +23,8 @@ test("results name the trace's own jobs and users, and its own times can be had 
       whole.sessions.ids.map((_, s) => s),
     );
     const out = join(folder, sessions);
-    const config = configFor(batchFcfs, { hosts: 4 });
-    await simulate({ trace, policy: batchFcfs, config, out });
+    const config = buildRunConfig(batchFcfsPolicy, { hosts: 4 });
+    await simulateToFolder({ trace, policy: batchFcfsPolicy, config, out });
     const cells = await readReport(out, 'cells.csv');
     const { originMs } = readRun(out)['trace'] as { originMs: number };
     const found = cells.texts('job_id').map((job, row) => {

@@ -2,14 +2,14 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { Latencies, POOL } from '../../sim/chance/latency.ts';
+import { LatencyModel, POOL_SESSION_NUMBER } from '../../sim/chance/latency.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 
 const SAMPLES = 100_000;
 const GB = 1e9;
 
-function latencies(options: PartialConfig = {}): Latencies {
-  return new Latencies(resolveConfig(options));
+function latencies(options: PartialConfig = {}): LatencyModel {
+  return new LatencyModel(resolveConfig(options));
 }
 
 /** Sorted draws for the keys of a replay: 64 cells of each session. */
@@ -82,7 +82,7 @@ test('cold starts are log-normal with the given median and sigma, prewarmed ones
   assert.is(warm[0], 100);
   assert.is(warm[SAMPLES - 1], 500);
   within(quantileSorted(warm, 0.25), 200, 0.02, 'prewarmed p25');
-  assert.is.not(l.coldStartMs(POOL, 1, 0), l.coldStartMs(POOL, 2, 0));
+  assert.is.not(l.coldStartMs(POOL_SESSION_NUMBER, 1, 0), l.coldStartMs(POOL_SESSION_NUMBER, 2, 0));
 });
 
 test('slow starts multiply their share of the starts', () => {
@@ -185,7 +185,7 @@ test('device load is CUDA’s start and the parameters; data sets come at the st
 
 test('every time is a whole number of ms, and two instances agree', () => {
   const [l, other] = [latencies(), latencies()];
-  const all = (x: Latencies, i: number) => [
+  const all = (x: LatencyModel, i: number) => [
     x.gatewayHopMs(i, 1, 0),
     x.replyHopMs(i, 1, 0),
     x.raftCommitMs(3, i, 1, 0),

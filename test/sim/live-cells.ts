@@ -1,10 +1,10 @@
 import type { CellSubmitted } from '../../core/events.ts';
-import { ZERO } from '../../core/state/resources.ts';
-import type { Engine } from '../../sim/engine.ts';
+import { ZERO_RESOURCES } from '../../core/state/resources.ts';
+import type { SimulationEngine } from '../../sim/engine.ts';
 
 /** Adds to simulated cells what only a live gateway says of them. */
 export function markCells(
-  engine: Engine,
+  engine: SimulationEngine,
   fieldsOf: (cell: CellSubmitted) => Partial<CellSubmitted>,
 ): void {
   const dispatch = engine.dispatch.bind(engine);
@@ -13,12 +13,12 @@ export function markCells(
 }
 
 /** As under `--take-gpus auto`: a cell starts without GPUs, and its host hands it back for some. */
-export function takeGpusOnDemand(engine: Engine): void {
+export function takeGpusOnDemand(engine: SimulationEngine): void {
   const needs = new Map<string, CellSubmitted['need']>();
   markCells(engine, ({ session, cell, need, wholeGpus }) => {
     if (wholeGpus || need.gpuMillis !== 1000) return {};
     needs.set(`${session}/${cell}`, need);
-    return { need: ZERO };
+    return { need: ZERO_RESOURCES };
   });
   const { cluster, core } = engine;
   const perform = cluster.perform.bind(cluster);

@@ -1,18 +1,18 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
-import type { PartialConfig, Quantiles } from '../../core/config/options.ts';
+import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
-import { Latencies, POOL } from '../../sim/chance/latency.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { LatencyModel, POOL_SESSION_NUMBER } from '../../sim/chance/latency.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { runCells } from './run-cells.ts';
 
-const always = (ms: number): Quantiles => [[50, ms]];
+const always = (ms: number): LatencyQuantiles => [[50, ms]];
 
 test('a measured table takes the place of the distribution of its step', () => {
-  const steps: [keyof PartialConfig, (l: Latencies) => number][] = [
+  const steps: [keyof PartialConfig, (l: LatencyModel) => number][] = [
     ['requestHopMs', (l) => l.gatewayHopMs(1, 2, 1)],
     ['replyHopMs', (l) => l.replyHopMs(1, 2, 1)],
     ['executorChangeMs', (l) => l.electionMs(3, 1, 2, 1, true)],
@@ -23,26 +23,26 @@ test('a measured table takes the place of the distribution of its step', () => {
     ['stateReadMs', (l) => l.stateReadMs(1, 1, 2, 1)],
     ['stateWriteMs', (l) => l.stateWriteMs(1e12, 1, 2, 1)],
     ['coldStartMs', (l) => l.coldStartMs(1, 2, 1)],
-    ['poolStartMs', (l) => l.coldStartMs(POOL, 2, 0)],
+    ['poolStartMs', (l) => l.coldStartMs(POOL_SESSION_NUMBER, 2, 0)],
     ['prewarmedStartMs', (l) => l.prewarmedStartMs(1, 2, 1)],
     ['renewalMs', (l) => l.renewalMs(1, 2, 1)],
     ['openingStartMs', (l) => l.openingStartMs('cold', 1, -1, 1)],
     ['openingStartMs', (l) => l.openingStartMs('prewarmed', 1, -1, 1)],
   ];
-  const usual = new Latencies(resolveConfig());
+  const usual = new LatencyModel(resolveConfig());
   for (const [name, draw] of steps) {
-    const measured = new Latencies(resolveConfig({ [name]: always(12_345) }));
+    const measured = new LatencyModel(resolveConfig({ [name]: always(12_345) }));
     assert.is(draw(measured), 12_345, name);
     assert.is.not(draw(usual), 12_345, name);
     assert.throws(
-      () => new Latencies(resolveConfig({ [name]: [[150, 1]] })),
+      () => new LatencyModel(resolveConfig({ [name]: [[150, 1]] })),
       (error: Error) => error.message.includes(name),
     );
   }
 });
 
 test('without tables replies, other executors and openings are as requests, elections and starts', () => {
-  const l = new Latencies(resolveConfig({ requestHopMs: always(7) }));
+  const l = new LatencyModel(resolveConfig({ requestHopMs: always(7) }));
   assert.is(l.replyHopMs(1, 2, 1), 7);
   assert.is(l.electionMs(3, 1, 2, 1, true), l.electionMs(3, 1, 2, 1, false));
   assert.is(l.electionMs(1, 1, 2, 1, true), 0);
@@ -52,7 +52,7 @@ test('without tables replies, other executors and openings are as requests, elec
 
 test('latencies can have a seed of their own', () => {
   const start = (options: PartialConfig) =>
-    new Latencies(resolveConfig(options)).coldStartMs(1, 2, 1);
+    new LatencyModel(resolveConfig(options)).coldStartMs(1, 2, 1);
   assert.is(start({ seed: 1, latencySeed: 9 }), start({ seed: 9 }));
   assert.is(start({ seed: 1, latencySeed: 0 }), start({ seed: 0 }));
   assert.is.not(start({ seed: 1, latencySeed: 9 }), start({ seed: 1 }));
@@ -75,7 +75,7 @@ const THREE: PartialConfig = { hosts: 3, gpusPerHost: 1, fixed: true, replicas: 
 test('an executor that changes is slower than one that goes on', () => {
   const options = { executorChangeMs: always(50), raftCommitMs: always(5), migrationCommits: 0 };
   const policy = POLICIES['notebookos']!;
-  const config = configFor(policy, IDEAL, THREE, options);
+  const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, THREE, options);
   const answers = runCells(contended(), policy, config);
   for (const user of ['u0', 'u1']) {
     assert.is(answers.get(`${user}/0`)!.steps['election'], 50);
@@ -87,7 +87,11 @@ test('GPUs that are held until the commit come to the next cell later', () => {
   const policy = POLICIES['notebookos']!;
   const waits = (options: PartialConfig) => {
     const all = { ...THREE, hosts: 1, replicas: 1, soloCommitMs: always(200) };
-    const answers = runCells(contended(), policy, configFor(policy, IDEAL, all, options));
+    const answers = runCells(
+      contended(),
+      policy,
+      buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, all, options),
+    );
     const { steps } = answers.get('u0/0')!;
     assert.is(steps['state_commit'], 200);
     return answers.get('u1/0')!.delayMs;

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { jobs } from './run-cells.ts';
 
@@ -13,8 +13,8 @@ const TRACE = jobs(['a', 0, 10_000, 1], ['b', 5_000, 10_000, 8]);
 for (const policy of Object.values(POLICIES)) {
   for (const loop of ['closed', 'open'] as const) {
     test(`${policy.name}, ${loop} loop: a run whose hosts never come up ends and says so`, async () => {
-      const config = configFor(policy, { hosts: 6, scaleOutFailureShare: 1, loop });
-      const { summary, warnings } = await simulate({ trace: TRACE, policy, config });
+      const config = buildRunConfig(policy, { hosts: 6, scaleOutFailureShare: 1, loop });
+      const { summary, warnings } = await simulateToFolder({ trace: TRACE, policy, config });
       assert.is(summary['unfinished'], 2);
       assert.match(warnings.join(), /cannot drain: 2 cells wait/);
     });
@@ -32,8 +32,8 @@ test('host types that allow fewer hosts than the minimum do not keep a run going
     pricePerHour: 1,
   };
   for (const policy of Object.values(POLICIES)) {
-    const config = configFor(policy, { hosts: 12, hostTypes: [type] });
-    const { summary } = await simulate({ trace: TRACE, policy, config, check: true });
+    const config = buildRunConfig(policy, { hosts: 12, hostTypes: [type] });
+    const { summary } = await simulateToFolder({ trace: TRACE, policy, config, check: true });
     assert.is(summary['completed'], 2);
     assert.is(summary['hosts_peak'], 3);
   }
@@ -45,8 +45,8 @@ test('sessions that name GPUs which no host has are warned of, and refused', asy
   builder.addCell({ session, submitMs: 60_000, durationMs: 1_000, shape: vectorForGpus(1_000) });
   const trace = builder.build({ name: 'typed', source: 'test' });
   for (const policy of Object.values(POLICIES)) {
-    const config = configFor(policy, { hosts: 6 });
-    const { summary, warnings } = await simulate({ trace, policy, config, check: true });
+    const config = buildRunConfig(policy, { hosts: 6 });
+    const { summary, warnings } = await simulateToFolder({ trace, policy, config, check: true });
     assert.match(warnings.join(), /cells ask for GPUs of a type/);
     assert.is(summary['rejected'], 1);
   }

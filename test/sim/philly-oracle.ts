@@ -1,6 +1,6 @@
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
-import { vector } from '../../core/state/resources.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
+import { resourceVector } from '../../core/state/resources.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { readPaiPhilly } from '../data/pai-philly.ts';
@@ -20,7 +20,7 @@ export const POOL: HostType = {
 
 export function oneHost(host: HostType): PartialConfig {
   const cluster = { hosts: 1, fixed: true, hostTypes: [host], deviceIds: false, starvationMs: 0 };
-  return { ...IDEAL, ...cluster };
+  return { ...ZERO_OVERHEAD_OPTIONS, ...cluster };
 }
 
 /** One session per job, open from the start, named so that they are in the order of their ids. */
@@ -35,7 +35,7 @@ export async function philly(): Promise<Trace> {
       startMs: 0,
       endMs: submitMs + durationMs,
     });
-    const shape = vector(10 * jobs.cpuCenti[job]!, 0, 10 * jobs.gpuCenti[job]!, 0);
+    const shape = resourceVector(10 * jobs.cpuCenti[job]!, 0, 10 * jobs.gpuCenti[job]!, 0);
     builder.addCell({ session, submitMs, durationMs, shape });
   }
   return builder.build({ name: 'pai-philly-20000', source: 'Microsoft philly-traces' });

@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 
 const TRAITS = `
   container: 'session', commit: 'execution', replicated: false, stateRead: 'never',
@@ -132,15 +132,15 @@ test('a file that is no policy is refused with file and member', async () => {
 
 test('a configuration layers defaults, policy, file and settings, and is checked as a whole', async () => {
   const { policy } = await resolvePolicy('notebookos');
-  assert.is(configFor(policy).replicas, 3);
-  assert.is(configFor(policy, { replicas: 5 }, { hosts: 9 }).replicas, 5);
-  assert.is(configFor(policy, { hosts: 9 }, { hosts: 8 }).hosts, 8);
+  assert.is(buildRunConfig(policy).replicas, 3);
+  assert.is(buildRunConfig(policy, { replicas: 5 }, { hosts: 9 }).replicas, 5);
+  assert.is(buildRunConfig(policy, { hosts: 9 }, { hosts: 8 }).hosts, 8);
   assert.match(
-    await fault(() => configFor(policy, { placement: 'randon' })),
+    await fault(() => buildRunConfig(policy, { placement: 'randon' })),
     'policy-unknown no placement is named "randon" Did you mean random?',
   );
   const { policy: plain } = await resolvePolicy('reservation');
-  assert.match(await fault(() => configFor(plain, { replicas: 3 })), 'does not replicate');
+  assert.match(await fault(() => buildRunConfig(plain, { replicas: 3 })), 'does not replicate');
 });
 
 test('an exception in an inherited function has its line, its callers and a cause', async () => {
@@ -163,7 +163,7 @@ test('kernels have one replica on a small cluster, unless more are asked for', a
   const { policy } = await resolvePolicy('notebookos');
   const clusters = [{ hosts: 1 }, { hosts: 2 }, { hosts: 3 }, { hosts: 1, replicas: 3 }];
   assert.equal(
-    clusters.map((cluster) => configFor(policy, cluster).replicas),
+    clusters.map((cluster) => buildRunConfig(policy, cluster).replicas),
     [1, 1, 3, 3],
   );
 });

@@ -5,8 +5,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import { randomRun } from '../random-run.ts';
 
 type Row = Record<string, string>;
@@ -44,10 +44,10 @@ async function eachRun(check: (folder: string, summary: Row, place: string) => v
       const options = { hostLossPerDay, deviceExcludedPerDay, containerCrashPerDay, faults, seed };
       const folder = mkdtempSync(join(tmpdir(), 'nbos-recount-'));
       try {
-        await simulate({
+        await simulateToFolder({
           trace,
           policy,
-          config: configFor(policy, { hosts: 12, ...options }),
+          config: buildRunConfig(policy, { hosts: 12, ...options }),
           out: join(folder, 'run'),
           reports: ['cells.csv', 'events.csv', 'summary.csv'],
         });

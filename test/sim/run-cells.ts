@@ -1,11 +1,11 @@
 import type { Config } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { tctOf } from '../../core/record/cell-row.ts';
-import { delayOf, type Execution, STEPS } from '../../core/state/execution.ts';
+import { taskCompletionMs } from '../../core/record/cell-row.ts';
+import { CELL_STEPS, type Execution, startDelayMs } from '../../core/state/execution.ts';
 import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
-import { Engine } from '../../sim/engine.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 
@@ -24,16 +24,16 @@ function answerOf(execution: Readonly<Execution>, status: string): Answer {
     status,
     reason: execution.reason,
     host: execution.ranOn,
-    delayMs: delayOf(execution),
-    tctMs: tctOf(execution),
-    steps: Object.fromEntries(STEPS.map((step, index) => [step, execution.steps[index]!])),
+    delayMs: startDelayMs(execution),
+    tctMs: taskCompletionMs(execution),
+    steps: Object.fromEntries(CELL_STEPS.map((step, index) => [step, execution.steps[index]!])),
   };
 }
 
 /** Replays a trace with checked state; the answers by `session id/cell`. */
 export function runCells(trace: Trace, policy: Policy, config: Config): Map<string, Answer> {
   const answers = new Map<string, Answer>();
-  const after = (_event: Event, effects: readonly Effect[]): void => {
+  const after = (_event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects) {
       if (effect.kind !== 'reply') continue;
       const name = `${trace.sessions.ids[effect.session]}/${effect.cell}`;
@@ -41,7 +41,7 @@ export function runCells(trace: Trace, policy: Policy, config: Config): Map<stri
     }
   };
   const observer = { before: () => undefined, after };
-  const engine = new Engine(trace, policy, config, observer, { check: true });
+  const engine = new SimulationEngine(trace, policy, config, observer, { check: true });
   while (engine.advance(1_000, Number.POSITIVE_INFINITY));
   return answers;
 }

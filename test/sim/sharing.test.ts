@@ -2,18 +2,18 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { Effect } from '../../core/effects.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { Core } from '../../core/scheduler.ts';
-import { STEP } from '../../core/state/execution.ts';
-import { isMet, parseTarget } from '../../experiments/capacity/target.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
+import { isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
 import leastServed from '../../experiments/examples/policies/least-served.ts';
-import { Engine } from '../../sim/engine.ts';
+import { SimulationEngine } from '../../sim/engine.ts';
 import { HostDisk } from '../../sim/host-disk.ts';
-import { configFor } from '../../sim/policy-file.ts';
-import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
-import { simulate } from '../../sim/simulate.ts';
+import { buildRunConfig } from '../../sim/policy-file.ts';
+import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
+import { simulateToFolder } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Cell, jobs, notebooks, runCells } from './run-cells.ts';
@@ -34,8 +34,13 @@ const SERVER = {
 
 async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, name = 'shared') {
   const policy = POLICIES[name]!;
-  const config = configFor(policy, SERVER, modelsOf(modelGb), options);
-  const { summary, warnings, notes } = await simulate({ trace, policy, config, check: true });
+  const config = buildRunConfig(policy, SERVER, modelSizeOptions(modelGb), options);
+  const { summary, warnings, notes } = await simulateToFolder({
+    trace,
+    policy,
+    config,
+    check: true,
+  });
   assert.is(summary['completed'], trace.cells.count);
   const cells = runCells(trace, policy, config);
   return {
@@ -43,7 +48,7 @@ async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, n
     warnings,
     notes,
     explain: async (session: number, cell: number) =>
-      (await simulate({ trace, policy, config, explain: { session, cell } })).explanation
+      (await simulateToFolder({ trace, policy, config, explain: { session, cell } })).explanation
         .map(({ fact, detail }) => `${fact} ${detail}`)
         .join('\n'),
     of: (column: string) => Number(summary[column]),
@@ -151,8 +156,13 @@ test('without parking, a process that has waited and failed can be ended for a n
 
 async function lesson(seed: number, policy: Policy, options: PartialConfig = {}) {
   const trace = synthesize({ profile: 'class-lesson', sessions: 24, hours: 24, seed });
-  const config = configFor(policy, SCENARIOS.fixed, { hosts: 1, gpusPerHost: 4, seed }, options);
-  return { trace, config, ...(await simulate({ trace, policy, config })) };
+  const config = buildRunConfig(
+    policy,
+    SCENARIOS.fixed,
+    { hosts: 1, gpusPerHost: 4, seed },
+    options,
+  );
+  return { trace, config, ...(await simulateToFolder({ trace, policy, config })) };
 }
 
 test('another order changes who goes next, and allocations still wait for memory', async () => {
@@ -179,9 +189,9 @@ test('waiting cells do not move to the GPU on which most cells take turns', asyn
   const policy = POLICIES['shared']!;
   const { trace, config } = await lesson(12_013, policy);
   const trainings = [0, 0, 0, 0];
-  const after = (_event: unknown, effects: readonly Effect[]): void => {
+  const after = (_event: unknown, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects)
-      if (effect.kind === 'reply' && effect.execution.steps[STEP.run]! > 300_000)
+      if (effect.kind === 'reply' && effect.execution.steps[CELL_STEP_INDEX.run]! > 300_000)
         trainings[gpuOf.get(effect.session)!]!++;
       else if (effect.kind === 'execute')
         gpuOf.set(
@@ -190,7 +200,13 @@ test('waiting cells do not move to the GPU on which most cells take turns', asyn
         );
   };
   const gpuOf = new Map<number, number>();
-  const engine: Engine = new Engine(trace, policy, config, { before: () => undefined, after }, {});
+  const engine: SimulationEngine = new SimulationEngine(
+    trace,
+    policy,
+    config,
+    { before: () => undefined, after },
+    {},
+  );
   while (engine.advance(1_000, Number.POSITIVE_INFINITY));
   assert.is(
     trainings.reduce((sum, each) => sum + each),
@@ -314,13 +330,13 @@ test('a model that is larger than every GPU gets a warning', async () => {
 test('a plan counts slowdown, although no cell waits', async () => {
   const { of, summary } = await run(notebooks(9000, cells(90, 1, 100, 3000), cells(100, 3000)), 1);
   assert.ok(of('daily_wait_minutes') < 1);
-  assert.not.ok(isMet({ ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 }, summary));
+  assert.not.ok(isTargetMet({ ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 }, summary));
 });
 
 test('users are charged their part of a shared GPU', () => {
   const policy = POLICIES['shared']!;
-  const config = configFor(policy, SERVER, modelsOf(5));
-  const engine = new Engine(BESIDE_TRAINING, policy, config, { before() {}, after() {} });
+  const config = buildRunConfig(policy, SERVER, modelSizeOptions(5));
+  const engine = new SimulationEngine(BESIDE_TRAINING, policy, config, { before() {}, after() {} });
   const chargesAt = (ms: number) => {
     engine.advance(Infinity, ms);
     return [...engine.core.state.shares.values()].map(({ charged }) => charged);
@@ -334,10 +350,13 @@ test('users are charged their part of a shared GPU', () => {
 
 test('a scheduler restored from a snapshot of crowded GPUs decides the same', () => {
   const policy = POLICIES['shared']!;
-  const config = configFor(policy, SERVER, modelsOf(7), { gpusPerHost: 2, peakShare: 0.3 });
+  const config = buildRunConfig(policy, SERVER, modelSizeOptions(7), {
+    gpusPerHost: 2,
+    peakShare: 0.3,
+  });
   const trace = synthesize({ profile: 'class', sessions: 10, hours: 2, seed: 1 });
-  let copy: Core | undefined;
-  const engine = new Engine(trace, policy, config, {
+  let copy: SchedulerCore | undefined;
+  const engine = new SimulationEngine(trace, policy, config, {
     before() {},
     after(event, effects) {
       if (copy === undefined) return;
@@ -345,7 +364,8 @@ test('a scheduler restored from a snapshot of crowded GPUs decides the same', ()
       assert.equal(JSON.parse(JSON.stringify(repeated)), JSON.parse(JSON.stringify(effects)));
     },
   });
-  while (engine.advance(100, Infinity)) copy = Core.restore(engine.core.snapshot(), config, policy);
+  while (engine.advance(100, Infinity))
+    copy = SchedulerCore.restore(engine.core.snapshot(), config, policy);
   assert.ok(engine.core.state.totals.suspensions > 0);
 });
 
@@ -388,8 +408,8 @@ test('a note counts the loads that are drawn beside recorded ones', async () => 
 
 test('a run with starved cells says how many more were never submitted', async () => {
   const policy = { ...POLICIES['shared']!, gpu: () => 'wait' as const };
-  const config = configFor(policy, SERVER);
-  const { warnings } = await simulate({ trace: BESIDE_TRAINING, policy, config });
+  const config = buildRunConfig(policy, SERVER);
+  const { warnings } = await simulateToFolder({ trace: BESIDE_TRAINING, policy, config });
   assert.match(warnings.join(), "never submitted 2 of the trace's 4 cells");
 });
 

@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { planHosts } from '../../experiments/capacity/plan.ts';
-import { isMet, parseTarget } from '../../experiments/capacity/target.ts';
+import { isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { IDEAL } from '../../sim/chance/ideal.ts';
+import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { type Cell, notebooks } from './run-cells.ts';
 
-const CONFIG = { ...IDEAL, gpusPerHost: 1, replicas: 1 };
+const CONFIG = { ...ZERO_OVERHEAD_OPTIONS, gpusPerHost: 1, replicas: 1 };
 // b waits six hours for the training of a, and runs 200 cells without waiting on the next day.
 const NEXT_DAY = Array.from({ length: 200 }, (_, at): Cell => [90_000 + 10 * at, 1, 1]);
 const trace = notebooks(100_000, [[0, 21_700, 1]], [[100, 600, 1], ...NEXT_DAY]);
@@ -34,7 +34,7 @@ test('a plan locks nobody out, unless its target accepts such waits', async () =
   assert.equal(await hostsFor('delay.p99<7h'), ['notebookos 1', 'shared 1']);
   assert.equal(await hostsFor('daily_wait_minutes<2'), ['notebookos 2', 'shared 2']);
   const both = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
-  assert.not.ok(isMet(both, { delay_p99_ms: 1, daily_wait_minutes: 6 }));
+  assert.not.ok(isTargetMet(both, { delay_p99_ms: 1, daily_wait_minutes: 6 }));
 });
 
 test.run();

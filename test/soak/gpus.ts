@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import seedrandom from 'seedrandom';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
-import { DEATH_LOGGED } from '../../live/exit-diagnosis.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../live/exit-diagnosis.ts';
 import { missingMachine, onPretendMachine, setMachine } from '../gpu/pretend-machine.ts';
 import { type Message, NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -152,7 +152,7 @@ async function readRecords(system: System): Promise<void> {
   const logs = join(system.data, 'logs');
   for (const name of readdirSync(logs).filter((each) => each.endsWith('.ndjson')))
     for (const line of readFileSync(join(logs, name), 'utf8').split('\n')) {
-      if (line.includes(DEATH_LOGGED)) faults.add(line);
+      if (line.includes(KERNEL_DEATH_LOG_MESSAGE)) faults.add(line);
       if (!/"level":("warn"|"error"|40|50)/.test(line)) continue;
       const { msg, reason = '', task = '' } = JSON.parse(line);
       count(`warning: ${msg} ${reason}${task}`);

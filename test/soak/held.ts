@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { runtimePath } from '../../cli/live/options/runtime-folder.ts';
+import { socketFolderPath } from '../../cli/live/options/runtime-folder.ts';
 import type { System } from '../live/e2e/system.ts';
 import type { Probe } from './probe.ts';
 
@@ -43,7 +43,7 @@ export function probeInto(folder: string): void {
 /** Linux only. */
 export async function held(system: System): Promise<Held> {
   const { gateway, hosts, kernels } = await system.status();
-  const runtime = runtimePath(system.data);
+  const runtime = socketFolderPath(system.data);
   const things = new Map([
     ['kernels', kernels.map(({ id }) => id)],
     ['processes of kernels', processesThatName(runtime)],

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { percentile } from '../bench/live-peers.ts';
 import { missingMachine, onPretendMachine, setMachine } from '../gpu/pretend-machine.ts';
@@ -215,7 +215,7 @@ try {
   await Promise.all(work);
   wrong.push(...(await close(system, notebooks)), ...needless(notebooks, jobs, damages, site));
   console.log(
-    `${minutes} minutes, ${counted(hosts, 'host')}, ${count} notebooks, ${Math.min(count, USERS.length)} users`,
+    `${minutes} minutes, ${pluralize(hosts, 'host')}, ${count} notebooks, ${Math.min(count, USERS.length)} users`,
   );
   console.log(`${damages.length} damages: ${tally(damages.map(({ kind }) => kind))}`);
   reportCells(notebooks);

@@ -1,4 +1,4 @@
-import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../live/jupyter/message.ts';
 
 /** What a kernel sends when the user's code prints, under the request with the header `parent`. */
@@ -8,5 +8,5 @@ export function streamOutput(
   session: string,
   name: 'stdout' | 'stderr' = 'stderr',
 ): JupyterMessage {
-  return messageOf({ header: newHeader('stream', session), parent, content: { name, text } });
+  return buildMessage({ header: newHeader('stream', session), parent, content: { name, text } });
 }

@@ -1,13 +1,13 @@
 import * as assert from 'uvu/assert';
-import type { Effect } from '../../core/effects.ts';
-import type { Event } from '../../core/events.ts';
+import type { SchedulerEffect } from '../../core/effects.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
 import { SHORT_CELL_MS } from '../../core/gpus/booking.ts';
 import { type Execution, isUnderWay } from '../../core/state/execution.ts';
-import { isOnGpu, processIn } from '../../core/state/gpu.ts';
+import { isOnGpu, processInContainer } from '../../core/state/gpu.ts';
 import { devicesOf } from '../../core/state/host.ts';
 import type { Nomination } from '../../core/state/plan.ts';
-import { isAvailable, isUsable } from '../../core/state/session.ts';
-import type { State } from '../../core/state/state.ts';
+import { canKernelRunCell, isReplicaAvailable } from '../../core/state/session.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 import { Excuses } from './excuses.ts';
 
 interface Suspension {
@@ -34,7 +34,8 @@ const EXCUSES = {
   'its kernel or quota no longer lets it run there': ({ sessions }, { claimant, nomination }) => {
     const session = sessions[claimant.session]!;
     const isIntact =
-      isUsable(session) && session.replicas.every((_, at) => isAvailable(session, at));
+      canKernelRunCell(session) &&
+      session.replicas.every((_, at) => isReplicaAvailable(session, at));
     return (
       claimant.isOverQuota === true ||
       !isIntact ||
@@ -47,7 +48,7 @@ const EXCUSES = {
   'a long cell without GPUs keeps its process there': ({ now, hosts, runs }, { nomination }) =>
     runs!.on(nomination.plan.host).some(({ need, container, executedAt, ranOn }) => {
       // Not `held`: a victim that resumes in the same step leases these GPUs and clears it.
-      const proc = processIn(hosts[ranOn]!, container);
+      const proc = processInContainer(hosts[ranOn]!, container);
       const isThere = proc !== undefined && isOnGpu(proc) && (proc.devices & nomination.gpus) !== 0;
       const isLong = now - executedAt >= SHORT_CELL_MS;
       return need.gpuMillis === 0 && isThere && isLong;
@@ -59,7 +60,7 @@ const EXCUSES = {
         keptMb > (sizesMb.get(container) ?? 0) &&
         ((devices & nomination.gpus) !== 0 || state === 'parked'),
     ),
-} satisfies Record<string, (state: State, suspension: Suspension) => boolean>;
+} satisfies Record<string, (state: SchedulerState, suspension: Suspension) => boolean>;
 
 /** How often each excuse may apply in 100 suspensions, over all runs of this process. */
 const excuses = new Excuses<keyof typeof EXCUSES>({
@@ -84,7 +85,7 @@ export class SuspensionsServe {
   #open: Suspension[] = [];
 
   /** Call after each step of the scheduler. Throws if the property is violated. */
-  after(state: State, event: Event, effects: readonly Effect[]): void {
+  after(state: SchedulerState, event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     if (event.kind === 'execution-parked' || event.kind === 'suspension-refused')
       for (const { nomination, parked, refused } of this.#open)
         if (nomination.victims.includes(event.ticket))
@@ -131,7 +132,7 @@ export class SuspensionsServe {
 }
 
 /** False once the claimant has started or gone. Throws if it lost its plan without an excuse. */
-function isOpen(state: State, suspension: Suspension): boolean {
+function isOpen(state: SchedulerState, suspension: Suspension): boolean {
   const { claimant, id, since, nomination, at } = suspension;
   if (claimant.id !== id || claimant.waitingSince !== since) return false;
   if (claimant.nomination === nomination) return true;

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector, vectorForGpus } from '../../core/state/resources.ts';
+import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { FIRST_SEED } from '../seeds.ts';
 import { refuses } from './scratch.ts';
@@ -51,14 +51,19 @@ test('sessions are ordered by (start, id), cells grouped and in time order', () 
 test('a session claims the maximum of its cells in each dimension, and what it says itself', () => {
   const builder = new TraceBuilder();
   const plain = builder.addSession({ id: 'p', startMs: 0, endMs: 9 });
-  const more = builder.addSession({ id: 'q', startMs: 0, endMs: 9, shape: vector(5, 5, 5, 500) });
+  const more = builder.addSession({
+    id: 'q',
+    startMs: 0,
+    endMs: 9,
+    shape: resourceVector(5, 5, 5, 500),
+  });
   for (const session of [plain, more]) {
-    builder.addCell({ session, submitMs: 0, durationMs: 1, shape: vector(10, 1, 3, 4) });
-    builder.addCell({ session, submitMs: 1, durationMs: 1, shape: vector(1, 20, 2, 4) });
+    builder.addCell({ session, submitMs: 0, durationMs: 1, shape: resourceVector(10, 1, 3, 4) });
+    builder.addCell({ session, submitMs: 1, durationMs: 1, shape: resourceVector(1, 20, 2, 4) });
   }
   const { sessions, shapes } = builder.build(META);
-  assert.equal(shapes[sessions.shape[0]!], vector(10, 20, 3, 4));
-  assert.equal(shapes[sessions.shape[1]!], vector(10, 20, 5, 500));
+  assert.equal(shapes[sessions.shape[0]!], resourceVector(10, 20, 3, 4));
+  assert.equal(shapes[sessions.shape[1]!], resourceVector(10, 20, 5, 500));
 });
 
 test('equal content has an equal hash, whatever the order in which it was added', () => {

@@ -11,7 +11,7 @@ import { NbosError } from '../../core/errors.ts';
 import {
   configTable,
   parseConfig,
-  parseSettings,
+  parseSetArguments,
   readConfigFile,
 } from '../../traces/files/config.ts';
 
@@ -53,7 +53,7 @@ test('the table shows every option once, with source and meaning', () => {
 
 test('reads settings by the type of their option', () => {
   assert.equal(
-    parseSettings([
+    parseSetArguments([
       'replicas=3',
       'scaleInHoldMs=5min',
       'starvationMs=250ms',
@@ -105,13 +105,13 @@ test('settings that are wrong name the option and what was expected', () => {
   ];
   for (const [word, expected] of cases)
     assert.match(
-      fault(() => parseSettings([word])),
+      fault(() => parseSetArguments([word])),
       expected,
     );
 });
 
 test('members of host types and faults have defaults and take durations', () => {
-  const { hostTypes, faults } = parseSettings([
+  const { hostTypes, faults } = parseSetArguments([
     'hostTypes=[{"name":"a100","gpus":4,"speed":2}]',
     'faults=[{"atMs":"2h","kind":"host-loss","target":3}]',
   ]);

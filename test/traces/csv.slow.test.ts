@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CsvWriter, unescapeFor } from '../../traces/files/csv.ts';
+import { CsvWriter, formulaUnescaperFor } from '../../traces/files/csv.ts';
 import { parseDecimal } from '../../traces/tables/numbers.ts';
 import { readTable } from '../../traces/tables/table.ts';
 import { FIRST_SEED } from '../seeds.ts';
@@ -42,7 +42,7 @@ test('any text comes back as it was written', async () => {
       const csv = CsvWriter.open(path, columns);
       for (const row of written) csv.row(row);
       csv.close();
-      const plain = unescapeFor({ escapes_formulas: csv.hasEscapedFormula });
+      const plain = formulaUnescaperFor({ escapes_formulas: csv.hasEscapedFormula });
       const read = (await textsOf(path, columns)).map((row) => row.map(plain));
       assert.equal(read, written);
     }),

@@ -1,8 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { descriptionText } from '../../cli/text/describe.ts';
+import { traceDescriptionText } from '../../cli/text/describe.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { DESCRIBED_QUANTILES, type Description, describe } from '../../traces/inspect/describe.ts';
+import {
+  DESCRIBED_QUANTILES,
+  describeTrace,
+  type TraceDescription,
+} from '../../traces/inspect/describe.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -12,13 +16,13 @@ import { testOnTrace } from '../skip.ts';
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 
-function distribution(d: Description, measure: string) {
+function distribution(d: TraceDescription, measure: string) {
   const found = d.distributions.find((row) => row.measure === measure);
   assert.ok(found, `no measure "${measure}"`);
   return found!;
 }
 
-function codes(d: Description): string[] {
+function codes(d: TraceDescription): string[] {
   return d.warnings.map((warning) => warning.code);
 }
 
@@ -38,7 +42,7 @@ function small(): Trace {
 }
 
 test('a small trace, counted by hand', () => {
-  const d = describe(small(), { hosts: 2, gpusPerHost: 8 });
+  const d = describeTrace(small(), { hosts: 2, gpusPerHost: 8 });
   assert.equal([d.sessions, d.sessionsWithoutCells, d.cells, d.hours], [3, 1, 4, 2]);
   assert.is(distribution(d, 'cell duration').quantiles[2], 5);
   assert.is(distribution(d, 'cell duration').max, 30);
@@ -66,9 +70,11 @@ test('a small trace, counted by hand', () => {
 
 test('warns of a cluster that is too small', () => {
   const trace = synthesize({ profile: 'adobe-15s', sessions: 100, hours: 720, seed: 1 });
-  assert.equal(codes(describe(trace, { hosts: 1_000, gpusPerHost: 8 })), []);
-  assert.equal(codes(describe(trace, { hosts: 20, gpusPerHost: 8 })), ['reservation-overload']);
-  const tiny = codes(describe(trace, { hosts: 2, gpusPerHost: 4 }));
+  assert.equal(codes(describeTrace(trace, { hosts: 1_000, gpusPerHost: 8 })), []);
+  assert.equal(codes(describeTrace(trace, { hosts: 20, gpusPerHost: 8 })), [
+    'reservation-overload',
+  ]);
+  const tiny = codes(describeTrace(trace, { hosts: 2, gpusPerHost: 4 }));
   assert.equal(tiny, ['oversize', 'overload', 'reservation-overload']);
 });
 
@@ -84,33 +90,33 @@ test('warns of sources that submit like clockwork, not of people', () => {
     });
     builder.addCell({ session, submitMs: startMs, durationMs: 1_000, shape: vectorForGpus(1_000) });
   }
-  const d = describe(builder.build({ name: 'cron', source: 'test' }));
+  const d = describeTrace(builder.build({ name: 'cron', source: 'test' }));
   assert.equal(codes(d), ['cron-like']);
   assert.match(d.warnings[0]!.message, 'user "cron" every 600 s');
 });
 
 test('warns of duplicates and of overlaps', () => {
   const trace = synthesize({ profile: 'adobe-60s', sessions: 50, hours: 720, seed: 1 });
-  assert.equal(codes(describe(trace)), []);
-  assert.equal(codes(describe(resample(trace, 1))), ['duplicate-sessions']);
+  assert.equal(codes(describeTrace(trace)), []);
+  assert.equal(codes(describeTrace(resample(trace, 1))), ['duplicate-sessions']);
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 'a', startMs: 0, endMs: HOUR_MS });
   for (const submitMs of [0, 0, 5]) {
     builder.addCell({ session, submitMs, durationMs: 10, shape: vectorForGpus(1_000) });
   }
-  const d = describe(builder.build({ name: 'twice', source: 'test' }));
+  const d = describeTrace(builder.build({ name: 'twice', source: 'test' }));
   assert.equal(codes(d), ['overlap', 'duplicate-cells']);
 });
 
 test('warns of time running backwards in a trace that was not built with checks', () => {
   const trace = small();
   trace.cells.submitMs[1] = 50 * MINUTE_MS;
-  assert.ok(codes(describe(trace)).includes('time-backwards'));
+  assert.ok(codes(describeTrace(trace)).includes('time-backwards'));
 });
 
 test('the text names every measure, percentile and warning', () => {
-  const d = describe(small(), { hosts: 1, gpusPerHost: 4 });
-  const text = descriptionText(d);
+  const d = describeTrace(small(), { hosts: 1, gpusPerHost: 4 });
+  const text = traceDescriptionText(d);
   for (const row of d.distributions) assert.match(text, row.measure);
   for (const p of DESCRIBED_QUANTILES) assert.match(text, `p${p * 100}`);
   for (const warning of d.warnings) assert.match(text, `warning: ${warning.code}`);
@@ -121,7 +127,7 @@ test('the text names every measure, percentile and warning', () => {
 test('a trace without any cell can be described', () => {
   const builder = new TraceBuilder();
   builder.addSession({ id: 'idle', startMs: 0, endMs: HOUR_MS });
-  const text = descriptionText(describe(builder.build({ name: 'idle', source: 'test' })));
+  const text = traceDescriptionText(describeTrace(builder.build({ name: 'idle', source: 'test' })));
   assert.match(text, '1 sessions (1 without cells), 0 cells');
   assert.not.match(text, 'NaN');
 });
@@ -129,7 +135,7 @@ test('a trace without any cell can be described', () => {
 testOnTrace(test, 'tiresias.csv.gz', 'the real file gives the published table', async (path) => {
   const { loadTrace } = await import('../../traces/formats/load.ts');
   const { trace } = await loadTrace(path);
-  const d = describe(trace, { hosts: 80, gpusPerHost: 8 });
+  const d = describeTrace(trace, { hosts: 80, gpusPerHost: 8 });
   assert.equal([d.sessions, d.cells], [344, 100_131]);
   const at = (measure: string) =>
     distribution(d, measure).quantiles.map((value) => +value.toFixed(2));
@@ -153,7 +159,7 @@ testOnTrace(test, 'tiresias.csv.gz', 'the real file gives the published table', 
 
 testOnTrace(test, 'philly.csv.gz', 'finds the cron job among the batch jobs', async (path) => {
   const { loadTrace } = await import('../../traces/formats/load.ts');
-  const d = describe((await loadTrace(path)).trace);
+  const d = describeTrace((await loadTrace(path)).trace);
   const cron = d.warnings.find((warning) => warning.code === 'cron-like');
   assert.match(cron?.message ?? '', 'user "11cb48" every 600 s');
 });

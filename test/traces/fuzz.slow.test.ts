@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { readConfigFile } from '../../traces/files/config.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
-import { validate } from '../../traces/native/validate.ts';
+import { validateTrace } from '../../traces/native/validate.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { Dice } from '../random-run.ts';
 import { FIRST_SEED, seedCount } from '../seeds.ts';
@@ -80,7 +80,7 @@ const METRICS = JSON.stringify({
 /** Damages one input of one of the parsers; returns how to read it. */
 function damaged(dice: Dice, native: string): () => Promise<unknown> {
   const load = (path: string, options: LoadOptions) => async () =>
-    validate((await loadTrace(path, options)).trace);
+    validateTrace((await loadTrace(path, options)).trace);
   const options: LoadOptions = { badRows: dice.of(['error', 'drop'] as const), gpuTres: '1002' };
   const path = join(folder, 'input');
   if (dice.chance(5))

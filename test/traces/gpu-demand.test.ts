@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { readBytes } from '../../traces/files/input.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
-import { workOf } from '../../traces/native/notes.ts';
+import { totalCellWork } from '../../traces/native/import-notes.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 // An import keeps the GPU time of its source, or fails until a flag accepts the difference.
@@ -19,7 +19,7 @@ const file = (content: readonly string[] | Buffer): string =>
   );
 
 async function gpuHours(lines: readonly string[], options: LoadOptions = {}): Promise<number> {
-  return workOf((await loadTrace(file(lines), options)).trace) / 3.6e9;
+  return totalCellWork((await loadTrace(file(lines), options)).trace) / 3.6e9;
 }
 
 const ONE_HOUR = '2024-03-04T09:00:00|2024-03-04T09:00:00|2024-03-04T10:00:00|01:00:00';

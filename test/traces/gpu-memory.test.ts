@@ -7,10 +7,10 @@ import { vectorForGpus } from '../../core/state/resources.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
-import { NoteList } from '../../traces/native/notes.ts';
+import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import { fitToHosts } from '../../traces/native/oversize.ts';
 import { withMoreUsers } from '../../traces/native/population.ts';
-import { resample, splitSessions, windowOf } from '../../traces/native/sample.ts';
+import { cutTraceWindow, resample, splitSessions } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { withoutGpuMemory } from './rows.ts';
@@ -60,11 +60,11 @@ test('every copy of a session keeps its GPU memory', () => {
   const trace = traceOf(SIZES);
   const small = hostTypesOf(resolveConfig({ gpusPerHost: 1 }));
   const copies = [
-    windowOf(trace, HOUR_MS, 6 * HOUR_MS),
+    cutTraceWindow(trace, HOUR_MS, 6 * HOUR_MS),
     resample(trace, 1),
     splitSessions(trace, { gapMs: HOUR_MS }),
     withMoreUsers(trace, 3, 1),
-    fitToHosts(trace, small, 'clip', new NoteList()),
+    fitToHosts(trace, small, 'clip', new ImportNoteList()),
   ];
   for (const { sessions } of copies) {
     const originals = sessions.ids.map((id) => /\b[abc]\b/.exec(id)![0] as keyof typeof SIZES);

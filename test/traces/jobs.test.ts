@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { detectFormat } from '../../traces/formats/detect.ts';
 import { parseColumns } from '../../traces/formats/jobs/columns.ts';
-import { JOB_FORMATS, type JobFormatName } from '../../traces/formats/jobs/known.ts';
+import { JOB_FORMATS, type JobFormatName } from '../../traces/formats/jobs/known-formats.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { jobNames } from '../../traces/native/trace.ts';

@@ -6,7 +6,7 @@ import { vectorForGpus } from '../../core/state/resources.ts';
 import { ownerFinder } from '../../traces/formats/dcgm.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { workOf } from '../../traces/native/notes.ts';
+import { totalCellWork } from '../../traces/native/import-notes.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
@@ -25,7 +25,12 @@ async function read(lines: string[], options: LoadOptions = {}) {
   const noted = (code: string) => notes.filter((note) => note.code === code);
   const named = (code: string) =>
     noted(code).map(({ message, count }) => `${message.split('"')[1]} ${count}`);
-  return { noted, named, gpuHours: workOf(trace) / 1_000 / HOUR_MS, hours: trace.endMs / HOUR_MS };
+  return {
+    noted,
+    named,
+    gpuHours: totalCellWork(trace) / 1_000 / HOUR_MS,
+    hours: trace.endMs / HOUR_MS,
+  };
 }
 
 /** A Prometheus response with an hour of samples of one pod. */

@@ -14,7 +14,7 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vector } from '../../core/state/resources.ts';
+import { resourceVector } from '../../core/state/resources.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -34,7 +34,7 @@ const word = fc.oneof(
 );
 const shape = fc
   .tuple(fc.nat(9_000), fc.nat(9_000), fc.constantFrom(0, 460, 1000, 8000), fc.nat(9_000))
-  .map(([cpu, memory, gpu, vram]) => vector(cpu, memory, gpu, vram));
+  .map(([cpu, memory, gpu, vram]) => resourceVector(cpu, memory, gpu, vram));
 const cell = fc.record({
   submitMs: fc.integer({ min: 0, max: 300_000 }),
   durationMs: fc.integer({ min: 0, max: 5_000_000_000 }),
@@ -68,7 +68,12 @@ function small(): Trace {
   for (const id of ['s1', 's2']) {
     const handle = builder.addSession({ id, startMs: 0, endMs: 1_000 });
     for (const submitMs of [100, 500])
-      builder.addCell({ session: handle, submitMs, durationMs: 50, shape: vector(1, 2, 1000, 3) });
+      builder.addCell({
+        session: handle,
+        submitMs,
+        durationMs: 50,
+        shape: resourceVector(1, 2, 1000, 3),
+      });
   }
   return builder.build({ name: 'small', source: 'test' });
 }
@@ -224,8 +229,11 @@ test('a hand-written folder may leave out sums, claims and all dimensions but GP
   const { trace } = await loadTrace(path);
   assert.equal(trace.name, 'by-hand');
   assert.equal([...trace.cells.submitMs], [50, 60]);
-  assert.equal(trace.shapes[trace.cells.shape[0]!], vector(100, 16_000, 500, 8_000));
-  assert.equal(trace.shapes[trace.sessions.shape[0]!], vector(8_000, 32_000, 2_000, 32_000));
+  assert.equal(trace.shapes[trace.cells.shape[0]!], resourceVector(100, 16_000, 500, 8_000));
+  assert.equal(
+    trace.shapes[trace.sessions.shape[0]!],
+    resourceVector(8_000, 32_000, 2_000, 32_000),
+  );
   const replace = (row: number, text: string) =>
     put(join(path, 'cells.csv'), cells.with(row, text).join('\n'));
   const bad: [string, Parameters<typeof refuses>[1], RegExp][] = [

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { loadFile, traceIdentity } from '../../experiments/matrix/trace-source.ts';
+import { loadTraceFile, traceIdentity } from '../../experiments/matrix/trace-source.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { nbosHere, works } from '../cli/here.ts';
@@ -226,12 +226,12 @@ test('the trace and the plan say that only last runs are known, and keep no text
 test('a notebook that changes deep in the folder changes the keys of cached results', async () => {
   const path = folderOf({ 'a/b/c.ipynb': ONE_RUN });
   const before = await traceIdentity({ path });
-  assert.equal(sessionsOf(await loadFile({ path })), ['u1: 0+5']);
+  assert.equal(sessionsOf(await loadTraceFile({ path })), ['u1: 0+5']);
   put(join(path, 'a/b/notes.txt'), 'no input');
   assert.is(await traceIdentity({ path }), before);
   put(join(path, 'a/b/c.ipynb'), notebook([cell(lab(0, 5)), cell(lab(6, 7))]));
   assert.is.not(await traceIdentity({ path }), before);
-  assert.equal(sessionsOf(await loadFile({ path })), ['u1: 0+5 6+1']);
+  assert.equal(sessionsOf(await loadTraceFile({ path })), ['u1: 0+5 6+1']);
 });
 
 test.run();

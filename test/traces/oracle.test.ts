@@ -3,10 +3,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import {
+  idealGpuUsageOf,
   oracleAt,
   oracleGpuMs,
   oracleHostGpuMs,
-  oracleOf,
   oraclePeakGpuMillis,
 } from '../../traces/inspect/oracle.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -50,7 +50,7 @@ test('a hand-made step function', () => {
     { submitMs: 5, durationMs: 10, gpuMillis: 8_000 },
     { submitMs: 15, durationMs: 5, gpuMillis: 8_000 },
   ];
-  const oracle = oracleOf(traceOf(cells));
+  const oracle = idealGpuUsageOf(traceOf(cells));
   assert.equal([...oracle.timesMs], [0, 5, 10, 20], 'an end and a start that cancel are no step');
   assert.equal([...oracle.gpuMillis], [1_000, 9_000, 8_000, 0]);
   assert.is(oracleGpuMs(oracle, 1_000), 10 + 80 + 40);
@@ -60,7 +60,7 @@ test('a hand-made step function', () => {
 });
 
 test('cells without GPUs or duration, and no cells at all, give an empty oracle', () => {
-  const oracle = oracleOf(
+  const oracle = idealGpuUsageOf(
     traceOf([
       { submitMs: 3, durationMs: 0, gpuMillis: 8_000 },
       { submitMs: 4, durationMs: 9, gpuMillis: 0 },
@@ -74,7 +74,7 @@ test('cells without GPUs or duration, and no cells at all, give an empty oracle'
 test('equals a recount at every moment, and its integrals their sums', () => {
   fc.assert(
     fc.property(someCells, fc.nat(80), fc.constantFrom(1, 4, 8), (cells, untilMs, gpusPerHost) => {
-      const oracle = oracleOf(traceOf(cells));
+      const oracle = idealGpuUsageOf(traceOf(cells));
       let gpuMs = 0;
       let hostGpuMs = 0;
       for (let t = 0; t < untilMs; t++) {
@@ -93,7 +93,7 @@ test('equals a recount at every moment, and its integrals their sums', () => {
 test('steps ascend, differ, and end at 0', () => {
   fc.assert(
     fc.property(someCells, (cells) => {
-      const { timesMs, gpuMillis } = oracleOf(traceOf(cells));
+      const { timesMs, gpuMillis } = idealGpuUsageOf(traceOf(cells));
       for (let i = 1; i < timesMs.length; i++) {
         assert.ok(timesMs[i]! > timesMs[i - 1]!);
         assert.is.not(gpuMillis[i], gpuMillis[i - 1]);

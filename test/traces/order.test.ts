@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { streamOf } from '../../traces/draws.ts';
 import { sortByTime } from '../../traces/native/order.ts';
+import { seededGenerator } from '../../traces/random.ts';
 
 test('sorting by time agrees with a stable sort at every radix, and keeps its input', () => {
-  const uniform = streamOf(1, 'times');
+  const uniform = seededGenerator(1, 'times');
   for (const length of [0, 1, 2, 3, 5, 64, 65, 1_000, 70_000])
     for (const latest of [3, 65_537, Number.MAX_SAFE_INTEGER]) {
       const times = Float64Array.from({ length }, () => Math.floor(uniform() * latest));

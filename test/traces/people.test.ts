@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { gapsOf } from '../../traces/native/measures.ts';
+import { cellGapsOf } from '../../traces/native/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
+import { PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
 import { withoutGpuMemory } from './rows.ts';
 
 const LAB = { profile: 'lab', sessions: 40, hours: 72, seed: 1 } as const;
@@ -11,7 +11,7 @@ const sum = (values: Float64Array): number => values.reduce((a, b) => a + b, 0);
 test('a class has the busy time of JuNE, and most of its cells need no GPU', () => {
   const trace = synthesize({ profile: 'class', sessions: 200, hours: 2, seed: 1 });
   const { cells, shapes, sessions } = trace;
-  const busy = sum(cells.durationMs) / (sum(cells.durationMs) + sum(gapsOf(trace).thinkMs));
+  const busy = sum(cells.durationMs) / (sum(cells.durationMs) + sum(cellGapsOf(trace).thinkMs));
   assert.ok(busy > 0.1 && busy < 0.15, `${busy}`);
   const without = cells.durationMs.filter((_, at) => shapes[cells.shape[at]!]!.gpuMillis === 0);
   assert.ok(Math.abs(without.length / cells.count - 0.61) < 0.02);
@@ -23,7 +23,7 @@ test('a lab has absences, breaks and long trainings, and follows its seed', () =
   const trace = synthesize(LAB);
   assert.ok(Math.abs(trace.sessions.count - 0.6 * 120) < 15);
   assert.ok(trace.cells.durationMs.filter((ms) => ms > 7_200_000).length > 5);
-  assert.ok(gapsOf(trace).thinkMs.filter((ms) => ms > 1_200_000).length > 50);
+  assert.ok(cellGapsOf(trace).thinkMs.filter((ms) => ms > 1_200_000).length > 50);
   assert.is(synthesize(LAB).hash, trace.hash);
   assert.is.not(synthesize({ ...LAB, seed: 2 }).hash, trace.hash);
 });
@@ -32,7 +32,7 @@ test('with Run All, most pauses are under a second, and 35 % of the cells need n
   for (const profile of ['lab-run-all', 'class-run-all'] as const) {
     const trace = synthesize({ profile, sessions: 100, hours: 240, seed: 1 });
     const { cells, shapes, sessions } = trace;
-    const { thinkMs } = gapsOf(trace);
+    const { thinkMs } = cellGapsOf(trace);
     const queued = thinkMs.filter((ms) => ms < 1_000).length / thinkMs.length;
     assert.ok(Math.abs(queued - 0.63) < 0.03, `${queued}`);
     const without = cells.shape.filter((shape) => shapes[shape]!.gpuMillis === 0);
@@ -57,7 +57,7 @@ test('a mixed profile adds a size to each session, and changes nothing else', ()
 });
 
 test('no profile changes, because published results depend on them', () => {
-  const hashes = PEOPLE_NAMES.map((profile) => [
+  const hashes = PEOPLE_PROFILE_NAMES.map((profile) => [
     profile,
     synthesize({ profile, sessions: 20, hours: 120, seed: 1 }).hash.slice(0, 16),
   ]);

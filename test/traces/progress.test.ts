@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { progressLine, startProgress } from '../../cli/text/progress.ts';
+import { progressLine, startProgressBar } from '../../cli/text/progress.ts';
 
 /** A terminal that keeps what is written to it. */
 function terminal(isTTY: boolean) {
@@ -21,7 +21,7 @@ test('a line has share, rate and time left', () => {
 test('it appears after a second, is drawn at most ten times a second, and goes away', () => {
   const { written, stream } = terminal(true);
   let now = 0;
-  const bar = startProgress('runs', { unit: 'runs', stream, now: () => now });
+  const bar = startProgressBar('runs', { unit: 'runs', stream, now: () => now });
   for (now = 0; now <= 1_500; now += 10) bar.update(now, 3_000);
   bar.end();
   assert.is(written.length, 7);
@@ -37,7 +37,7 @@ test('what takes less than a second, is not a terminal, or is quiet, stays silen
   ] as const) {
     const { written, stream } = terminal(isTTY);
     let now = 0;
-    const bar = startProgress('runs', { unit: 'runs', quiet, stream, now: () => now });
+    const bar = startProgressBar('runs', { unit: 'runs', quiet, stream, now: () => now });
     for (now = 0; now <= until; now += 10) bar.update(now, 3_000);
     bar.end();
     assert.equal(written, []);

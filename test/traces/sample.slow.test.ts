@@ -4,15 +4,15 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { gapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
 import {
+  cutTraceWindow,
   padSessions,
   peakReservedGpus,
   resample,
   sample,
   scaleGaps,
   splitSessions,
-  windowOf,
 } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -130,10 +130,10 @@ test('a window keeps every session open in it, clipped, with the cells submitted
         });
       }
       if (expected.size === 0) {
-        assert.throws(() => windowOf(trace, a, b), refusal('trace-unreachable'));
+        assert.throws(() => cutTraceWindow(trace, a, b), refusal('trace-unreachable'));
         return;
       }
-      const window = windowOf(trace, a, b);
+      const window = cutTraceWindow(trace, a, b);
       assert.is(window.endMs, length);
       assert.equal(plain(window), expected);
     }),
@@ -150,7 +150,7 @@ test('a window outside the trace is refused', () => {
     [0, 11],
     [Number.NaN, 5],
   ] as const) {
-    assert.throws(() => windowOf(trace, a, b), refusal('trace-unreachable'));
+    assert.throws(() => cutTraceWindow(trace, a, b), refusal('trace-unreachable'));
   }
 });
 
@@ -219,8 +219,8 @@ test('scaled gaps: think times times the factor, the rest unchanged', () => {
     fc.property(plans, fc.constantFrom(0.5, 1, 2, 3.7), (sessions, factor) => {
       const trace = traceOf(sessions);
       const scaled = scaleGaps(trace, factor);
-      const thinks = [...gapsOf(trace).thinkMs].map((think) => Math.round(think * factor));
-      const found = [...gapsOf(sortedLike(scaled, trace)).thinkMs];
+      const thinks = [...cellGapsOf(trace).thinkMs].map((think) => Math.round(think * factor));
+      const found = [...cellGapsOf(sortedLike(scaled, trace)).thinkMs];
       assert.equal(found, thinks);
       for (const [id, s] of plain(scaled)) {
         const before = plain(trace).get(id)!;
@@ -256,7 +256,7 @@ test('split sessions: no part idles longer, no cell is lost or moved', () => {
     fc.property(plans, fc.nat(50), fc.boolean(), (sessions, gapMs, onGpuChange) => {
       const trace = traceOf(sessions);
       const cut = splitSessions(trace, { gapMs, onGpuChange });
-      for (const think of gapsOf(cut).thinkMs) assert.ok(think <= gapMs);
+      for (const think of cellGapsOf(cut).thinkMs) assert.ok(think <= gapMs);
       if (onGpuChange)
         for (const s of plain(cut).values()) {
           assert.ok(new Set(s.cells.map((c) => c.gpus)).size <= 1);

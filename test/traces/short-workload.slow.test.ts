@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { gapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { peakReservedGpus } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -54,7 +54,7 @@ test('a short trace has the durations and think times of its profile', () => {
             [5, 11],
             [3, 7],
           ];
-    const { thinkMs } = gapsOf(trace);
+    const { thinkMs } = cellGapsOf(trace);
     [0.5, 0.75].forEach((p, i) => {
       assert.ok(Math.abs(at(trace.cells.durationMs, p) - duration![i]!) <= 1, `duration ${p}`);
       assert.ok(Math.abs(at(thinkMs, p) - think![i]!) <= 1, `think ${p}`);

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import {
   busyShares,
+  cellGapsOf,
   dispersionOf,
-  gapsOf,
   gpuChangeShare,
   gpuTimeOf,
   meanGapBySize,
@@ -107,7 +107,7 @@ for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
 
   test(`${profile}: durations, gaps, think times and cells per session are the table's`, () => {
     const trace = monthOf(profile);
-    const { gapMs, thinkMs } = gapsOf(trace);
+    const { gapMs, thinkMs } = cellGapsOf(trace);
     matches(trace.cells.durationMs, MINUTE_MS, wanted.duration, 'duration');
     matches(gapMs, MINUTE_MS, wanted.gap, 'gap');
     matches(thinkMs, MINUTE_MS, wanted.think, 'think time');
@@ -208,7 +208,7 @@ test('a given number of cells is met exactly, and gaps scale', () => {
   assert.is(small.cells.count, 100_000);
   assert.is(small.sessions.count, 2_000);
   const wide = synthesize({ ...request, cells: 100_000, gapFactor: 0.5 });
-  const thinks = (trace: Trace) => gapsOf(trace).thinkMs.reduce((sum, think) => sum + think, 0);
+  const thinks = (trace: Trace) => cellGapsOf(trace).thinkMs.reduce((sum, think) => sum + think, 0);
   within(thinks(wide) / thinks(small), 0.5, 0.02, 'think time');
   assert.is(synthesize({ ...request, cells: 2_000 }).cells.count, 2_000);
 });

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { durationOf, formatDuration, parseDuration } from '../../core/config/duration.ts';
-import { nearestWord, suggestion } from '../../traces/files/suggest.ts';
-import { shortNumber, textTable } from '../../traces/files/text-table.ts';
+import { formatDuration, parseDuration, parseDurationOption } from '../../core/config/duration.ts';
+import { didYouMeanHint, nearestWord } from '../../traces/files/suggest.ts';
+import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 
 test('suggests the nearest word, or the list', () => {
   const words = ['reservation', 'batch-fcfs', 'notebookos', 'lcp'];
@@ -10,8 +10,8 @@ test('suggests the nearest word, or the list', () => {
   assert.is(nearestWord('batchfcfs', words), 'batch-fcfs');
   assert.is(nearestWord('reserv', words), 'reservation');
   assert.is(nearestWord('tiresias', words), undefined);
-  assert.is(suggestion('lpc', words), 'Did you mean lcp?');
-  assert.is(suggestion('xyzzyq', ['a', 'b']), 'It can be one of: a, b.');
+  assert.is(didYouMeanHint('lpc', words), 'Did you mean lcp?');
+  assert.is(didYouMeanHint('xyzzyq', ['a', 'b']), 'It can be one of: a, b.');
 });
 
 test('reads and writes durations', () => {
@@ -28,7 +28,7 @@ test('reads and writes durations', () => {
     ['', undefined],
   ];
   for (const [text, ms] of cases) assert.is(parseDuration(text), ms, text);
-  assert.throws(() => durationOf('--until', '5'), /--until: expected a duration such as/);
+  assert.throws(() => parseDurationOption('--until', '5'), /--until: expected a duration such as/);
   assert.equal([0, 250, 4_200, 90_000, 63_000_000, 86_400_000].map(formatDuration), [
     '0 ms',
     '250 ms',
@@ -58,7 +58,7 @@ test('tables are aligned, numbers right', () => {
     },
   );
   assert.ok(wrapped.split('\n').every((line) => line.length <= 26));
-  assert.equal([0.1234, 1.5, 123.45, 12, Number.NaN].map(shortNumber), [
+  assert.equal([0.1234, 1.5, 123.45, 12, Number.NaN].map(formatShortNumber), [
     '0.123',
     '1.50',
     '123.5',

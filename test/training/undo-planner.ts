@@ -2,12 +2,12 @@
 import { createInterface } from 'node:readline';
 import { planUndo } from '../../live/agent/undo/plan.ts';
 import { findTarget } from '../../live/agent/undo/target.ts';
-import { KernelLog } from '../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../live/log/kernel-log.ts';
 import { beginCell } from '../live/log/logged-cells.ts';
 
 for await (const line of createInterface({ input: process.stdin })) {
   const { deltas, late, to } = JSON.parse(line);
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   for (const delta of [...deltas, ...(late ? [late] : [])]) beginCell(log)({ delta });
   console.log(JSON.stringify(planUndo(log, findTarget(log, `${to}`), true)));
 }

@@ -5,8 +5,8 @@
 import { realpathSync } from 'node:fs';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { counted } from '../../core/text.ts';
-import type { Evidence } from '../../live/doctor/gpu/evidence.ts';
+import { pluralize } from '../../core/text.ts';
+import type { GpuTrialEvidence } from '../../live/doctor/gpu/evidence.ts';
 import { CUDA } from '../gpu/pretend-machine.ts';
 import { missingServer, Server } from '../live/install/server.ts';
 import { testWithPart } from '../skip.ts';
@@ -23,7 +23,7 @@ function withoutNetwork(line: string): string {
 async function runDoctor(server: Server, line: string, gpus: number): Promise<string> {
   const { status, output } = await server.try(line.slice('sudo '.length));
   const text = await server.run('cat gpu-report.json');
-  const { steps, facts, simulator }: Evidence = JSON.parse(text);
+  const { steps, facts, simulator }: GpuTrialEvidence = JSON.parse(text);
   // The pretend driver computes nothing and cannot run NCCL, and the doctor must notice both.
   const failing = ['compute', 'torchrun'];
   const lacking = gpus === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
@@ -55,7 +55,7 @@ for (const shape of [
           const printed = line.startsWith('sudo ')
             ? await server.run(withoutNetwork(line).slice('sudo '.length))
             : await server.run(line, 'ann');
-          assertPrinted(printed, shown.replace('8 GPUs', counted(shape.gpus, 'GPU')));
+          assertPrinted(printed, shown.replace('8 GPUs', pluralize(shape.gpus, 'GPU')));
           all += printed;
         }
       }

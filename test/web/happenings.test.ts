@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { linesOf } from '../../web/happenings.ts';
-import type { Happening } from '../../web/model/view.ts';
+import { activityLinesOf } from '../../web/activity-log.ts';
+import type { ActivityEvent } from '../../web/model/view.ts';
 
 test('a cell that was first checked without a GPU is shown to start once', () => {
   const events = [
@@ -13,7 +13,7 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
   ] as const;
   const about = { host: 'h1', cell: 0, notebook: 'k', path: 'a.ipynb', detail: '' };
   const happenings = events.map(
-    ([kind, gpus], at): Happening => ({
+    ([kind, gpus], at): ActivityEvent => ({
       ...about,
       number: at,
       at,
@@ -23,7 +23,7 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
     }),
   );
   assert.equal(
-    linesOf(happenings.reverse())
+    activityLinesOf(happenings.reverse())
       .map(({ text }) => text)
       .reverse(),
     [
@@ -38,7 +38,9 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
 test('a line names the person, and no id', () => {
   const about = { number: 0, at: 0, host: 'h1', cell: 0, gpus: 0, notebook: 'k', detail: '' };
   const paths = ['job 0123abcd (shell)', 'job 0123abcd (train.py)', ''];
-  const lines = linesOf(paths.map((path) => ({ ...about, kind: 'opened', user: 'ann', path })));
+  const lines = activityLinesOf(
+    paths.map((path) => ({ ...about, kind: 'opened', user: 'ann', path })),
+  );
   assert.equal(
     lines.map(({ user, name }) => `${user}: ${name}`),
     ['ann: terminal', 'ann: job train.py', 'ann: unnamed kernel'],

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { UserUsage } from '../../live/api/admin-types.ts';
-import type { NamedHolder } from '../../live/api/gpu-usage.ts';
+import type { NamedGpuHolder } from '../../live/api/gpu-usage.ts';
 import { perQuota } from '../../live/api/quotas.ts';
 import { freeGpusText, usageRows } from '../../web/home-text.ts';
 
@@ -24,7 +24,7 @@ test('usage omits distant limits and tiny sizes, and has ordinary units', () => 
 });
 
 test('a GPU is as free as its memory', () => {
-  const text = (totalMb: number, ...holders: NamedHolder[]) =>
+  const text = (totalMb: number, ...holders: NamedGpuHolder[]) =>
     freeGpusText({
       state: 'up',
       gpus: [{ host: 'h1', gpu: 0, totalMb, isExcluded: false, holders }],

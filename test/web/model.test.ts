@@ -2,13 +2,13 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
-import { STEPS } from '../../core/state/execution.ts';
+import { CELL_STEPS } from '../../core/state/execution.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import type { CellRow } from '../../web/model/cell-rows.ts';
-import { Follower } from '../../web/model/follower.ts';
-import { linesOf } from '../../web/model/lines.ts';
-import type { FromWorker } from '../../web/model/messages.ts';
-import type { CellView, View } from '../../web/model/view.ts';
+import { chartSeriesOf } from '../../web/model/chart-series.ts';
+import { JournalFollower } from '../../web/model/journal-follower.ts';
+import type { WorkerToPageMessage } from '../../web/model/messages.ts';
+import type { CellView, DashboardView } from '../../web/model/view.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
 
 const EPOCH_MS = 1_700_000_000_000;
@@ -29,15 +29,15 @@ const JOURNAL = [LINES[0]!, ...SESSIONS, ...LINES.slice(1).filter(({ t }) => t !
 const EVENTS = JOURNAL.flatMap((line) => (line.t === 'event' ? [line.event] : []));
 
 function follow(lines: JournalLine[]) {
-  const told: FromWorker[] = [];
+  const told: WorkerToPageMessage[] = [];
   const clock = { now: EPOCH_MS + EVENTS.at(-1)!.at };
-  const follower = new Follower({
+  const follower = new JournalFollower({
     list: async () => [{ name: 'a', fromMs: EPOCH_MS }],
     lines: async () => lines,
     notify: (message) => told.push(message),
     now: () => clock.now,
   });
-  const tick = async (): Promise<View> => {
+  const tick = async (): Promise<DashboardView> => {
     clock.now += 1_000;
     await follower.tick();
     return told.findLast(({ view }) => view !== undefined)!.view!;
@@ -142,13 +142,15 @@ test('a journal that contradicts itself is left until its next part', async () =
 test("the wait behind a notebook's own earlier cell is no delay of the cluster", () => {
   // Both cells are submitted at once. Each waits 1 s for the cluster, and runs for 60 s.
   const cells = [1_000, 62_000].map((waitMs, cell): CellRow => {
-    const steps = STEPS.map((step) => (step === 'queue' ? waitMs : step === 'run' ? 60_000 : 0));
+    const steps = CELL_STEPS.map((step) =>
+      step === 'queue' ? waitMs : step === 'run' ? 60_000 : 0,
+    );
     const times = { submittedAt: 0, endedAt: waitMs + 60_000, steps };
     const rest = { host: 0, migrations: 0, attempt: 1, refused: undefined, reason: '' };
     const need = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
     return { session: 0, cell, status: 'completed', gpuMillis: 1_000, need, ...times, ...rest };
   });
-  const { totals, oracle } = linesOf(
+  const { totals, oracle } = chartSeriesOf(
     [{ epochMs: 0, samples: [], sessions: [], cells }],
     0,
     200_000,
@@ -167,7 +169,7 @@ test('unfinished cells are needed until now, once each, and one for each noteboo
     samples: times.map((at) => ({ ...none, at })),
   });
   const stretches = [stretch([0, 2_000], [0]), stretch([2_000, 4_000], [0, 1, 1])];
-  assert.equal([...new Set(linesOf(stretches, 0, 4_000).oracle)], [4]);
+  assert.equal([...new Set(chartSeriesOf(stretches, 0, 4_000).oracle)], [4]);
 });
 
 test.run();

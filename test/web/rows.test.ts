@@ -1,24 +1,30 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { stateText } from '../../core/status/words.ts';
+import { notebookStateText } from '../../core/status/state-labels.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../live/api/admin-types.ts';
 import { NO_USAGE } from '../../live/api/gpu-usage.ts';
 import { savingStatus } from '../../live/api/saving-status.ts';
-import type { PinKind } from '../../live/log/pins.ts';
-import { linesOf } from '../../web/happenings.ts';
-import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';
-import { inOrder, sortBy } from '../../web/order.ts';
+import type { PinKind } from '../../live/log/process-pins.ts';
+import { activityLinesOf } from '../../web/activity-log.ts';
+import { cellViewDelayMs, cellWaitAndOutcomeText, savedSizeText } from '../../web/display-text.ts';
+import type {
+  ActivityEvent,
+  CellView,
+  DashboardHost,
+  DashboardNotebook,
+  DashboardView,
+} from '../../web/model/view.ts';
+import { filterAndSortRows, sortBy } from '../../web/notebook-sorting.ts';
 import {
-  faultsOf,
   type HostRow,
   type HostRowState,
+  healthProblemsOf,
   hostRows,
   notebookRows,
 } from '../../web/rows.ts';
-import { delayOf, savedSizeText, wayText } from '../../web/words.ts';
 import { kernelStatus } from '../live/commands/fake-gateway.ts';
 
-function allocated(id: string, more: Partial<HostView> = {}): HostView {
+function allocated(id: string, more: Partial<DashboardHost> = {}): DashboardHost {
   const usual = { state: 'up' as const, isSuspect: false, gpuType: '', replicas: [] };
   return { id, ...usual, ...more };
 }
@@ -46,7 +52,7 @@ function cell(more: Partial<CellView> = {}): CellView {
   };
 }
 
-function opened(id: string, more: Partial<NotebookView> = {}): NotebookView {
+function opened(id: string, more: Partial<DashboardNotebook> = {}): DashboardNotebook {
   return {
     id,
     isKnown: true,
@@ -68,7 +74,7 @@ function opened(id: string, more: Partial<NotebookView> = {}): NotebookView {
   };
 }
 
-function view(more: Partial<View>): View {
+function view(more: Partial<DashboardView>): DashboardView {
   const counts = { notebooks: 0, running: 0, waiting: 0 };
   const totals = { gpus: 0, boundGpus: 0, demandedGpus: 0, hosts: 0, ...counts };
   const lists = {
@@ -141,13 +147,13 @@ test('a row has the state and reason of the gateway, what its kernel holds, and 
   const notebooks = [opened('a', { state: { is: 'running' } }), opened('b'), opened('closed')];
   const rows = notebookRows(view({ notebooks }), status([], kernels));
   assert.equal(
-    rows.map(({ state, why }) => `${stateText(state)} ${why}`.trim()),
+    rows.map(({ state, why }) => `${notebookStateText(state)} ${why}`.trim()),
     ['waiting for GPU quota over quota.', 'idle', 'unknown', 'hibernated'],
   );
   assert.equal(rows[1]!.held, ['s: an open socket', 'a thread']);
   assert.equal(rows[3]!.held, [], 'what cannot be kept ends when the notebook falls asleep');
   assert.equal([rows[1]!.hosts, rows[1]!.gpus], [['h2', 'h10'], 4]);
-  const faults = faultsOf([hostIn('up')], rows).map(({ what }) => what);
+  const faults = healthProblemsOf([hostIn('up')], rows).map(({ what }) => what);
   assert.equal(faults, ['Too few replicas are left for kernel c1234567.']);
 });
 
@@ -186,17 +192,17 @@ function hostIn(state: HostRowState): HostRow {
 
 test('a system without a host in service is not in order', () => {
   for (const states of [[], ['coming'], ['unused', 'draining']] as const)
-    assert.match(faultsOf(states.map(hostIn), [])[0]!.what, /^No host is in service/);
-  assert.equal(faultsOf([hostIn('unused'), hostIn('up')], []), []);
+    assert.match(healthProblemsOf(states.map(hostIn), [])[0]!.what, /^No host is in service/);
+  assert.equal(healthProblemsOf([hostIn('unused'), hostIn('up')], []), []);
 });
 
 test('a host that misses heartbeats is a fault', () => {
-  assert.match(faultsOf([hostIn('up'), hostIn('suspect')], [])[0]!.what, 'does not answer');
+  assert.match(healthProblemsOf([hostIn('up'), hostIn('suspect')], [])[0]!.what, 'does not answer');
 });
 
 test('a GPU that is out of use is a fault, with its reason', () => {
   const gpus = [{ host: 'up', gpu: 0, totalMb: 0, isExcluded: true, holders: [] }];
-  const [fault] = faultsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);
+  const [fault] = healthProblemsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);
   assert.is(fault?.advice, 'a process holds GPU 0.');
 });
 
@@ -208,7 +214,7 @@ test('rows stay where they are while numbers change, and a new one comes last', 
     return notebookRows(undefined, status([], kernels));
   };
   const ids = (idle: Record<string, number>, words = ''): string =>
-    inOrder(rowsOf(idle), words)
+    filterAndSortRows(rowsOf(idle), words)
       .map(({ id }) => id)
       .join('');
   assert.is(ids({ c: 5, a: 1, b: 9 }), 'abc');
@@ -227,18 +233,18 @@ test('the way of a cell is told in a sentence, with what its user waited for', (
     { step: 'run', ms: 60_000 },
     { step: 'reply', ms: 4 },
   ] as const;
-  assert.is(delayOf(cell({ steps })), 12_005);
+  assert.is(cellViewDelayMs(cell({ steps })), 12_005);
   assert.is(
-    wayText(cell({ steps })),
+    cellWaitAndOutcomeText(cell({ steps })),
     'It started on h1 after 12 s: no host in service had enough GPUs or GPU memory free.',
   );
-  assert.is(wayText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
+  assert.is(cellWaitAndOutcomeText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
   assert.match(
-    wayText(cell({ steps: steps.slice(0, 2), status: 'waiting' })),
+    cellWaitAndOutcomeText(cell({ steps: steps.slice(0, 2), status: 'waiting' })),
     /^It has waited for 12 s: no host/,
   );
   assert.is(
-    wayText(cell({ status: 'aborted', outcome: { is: 'cancelled' } })),
+    cellWaitAndOutcomeText(cell({ status: 'aborted', outcome: { is: 'cancelled' } })),
     'It was cancelled.',
   );
 });
@@ -250,11 +256,13 @@ test('a later suspension is no late start, and GPUs that were free explain no wa
     { step: 'suspended', ms: 2_734_000 },
   ] as const;
   assert.is(
-    wayText(cell({ steps, reason: 'suspended' })),
+    cellWaitAndOutcomeText(cell({ steps, reason: 'suspended' })),
     'It started on h1 at once. Later it was suspended for 45 min 34 s in favour of other work.',
   );
   assert.is(
-    wayText(cell({ steps: [{ step: 'state_read', ms: 5_600 }], reason: 'executor-reused' })),
+    cellWaitAndOutcomeText(
+      cell({ steps: [{ step: 'state_read', ms: 5_600 }], reason: 'executor-reused' }),
+    ),
     'It started on h1 after 5.6 s: most of that time went to loading variables.',
   );
 });
@@ -262,8 +270,10 @@ test('a later suspension is no late start, and GPUs that were free explain no wa
 test('activity names only notebooks that the user may see', () => {
   const A = { notebook: 'a', path: 'a.ipynb' };
   const about = { number: 1, at: 0, host: 'h1', cell: 0, gpus: 1, detail: '' };
-  const said = (more: Pick<Happening, 'kind' | 'notebook'> & Partial<Happening>): string[] =>
-    linesOf([{ ...about, ...more }]).map(({ name, text }) => `${name} ${text}`);
+  const said = (
+    more: Pick<ActivityEvent, 'kind' | 'notebook'> & Partial<ActivityEvent>,
+  ): string[] =>
+    activityLinesOf([{ ...about, ...more }]).map(({ name, text }) => `${name} ${text}`);
   assert.equal(said({ ...A, kind: 'start' }), ['a.ipynb started a cell on h1 with 1 GPU']);
   assert.equal(said({ ...A, kind: 'wait', detail: 'waited-for-gpus' }), [
     'a.ipynb had to wait: no host in service had enough GPUs or GPU memory free',
@@ -273,7 +283,7 @@ test('activity names only notebooks that the user may see', () => {
   const copy = { ...about, ...A, kind: 'replica-lost' } as const;
   const later = { ...copy, at: 5 };
   assert.equal(
-    linesOf([later, copy, lost]).map(({ name, text }) => `${name} ${text}`),
+    activityLinesOf([later, copy, lost]).map(({ name, text }) => `${name} ${text}`),
     ['a.ipynb lost its replica on h1', 'Host h1 went down'],
     'copies that go with their host are not told one by one',
   );
@@ -293,7 +303,7 @@ test('a notebook has its memory on all GPUs, or is parked', () => {
 });
 
 test('hosts raise no false alarm while the view of the scheduler is loading', () => {
-  const faults = (host: HostStatus) => faultsOf(hostRows(undefined, status([host])), []);
+  const faults = (host: HostStatus) => healthProblemsOf(hostRows(undefined, status([host])), []);
   assert.equal(faults(told('h1')), []);
   assert.match(faults(told('h1', { state: 'drained' }))[0]!.what, /^No host is in service/);
 });

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import type { Chart, WhatIfAnswer } from '../../web/model/chart.ts';
-import { Follower } from '../../web/model/follower.ts';
+import type { ChartData, WhatIfAnswer } from '../../web/model/chart.ts';
+import { JournalFollower } from '../../web/model/journal-follower.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
 
 /** Ten hosts of 4 GPUs, which is plenty for this work. */
@@ -17,14 +17,14 @@ const JOURNAL = recordedJournal(
   .split('\n')
   .map((line) => JSON.parse(line) as JournalLine);
 
-let real: Chart;
+let real: ChartData;
 async function tried(
   policy: string,
   hosts: number,
   options: PartialConfig = {},
 ): Promise<WhatIfAnswer> {
   return new Promise((resolve) => {
-    const follower = new Follower({
+    const follower = new JournalFollower({
       list: async () => [],
       lines: async () => [],
       now: () => 0,

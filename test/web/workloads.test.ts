@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { traceNameOf, workloadNameOf } from '../../web/workloads/names.ts';
-import { runsOf } from '../../web/workloads/runs.ts';
+import { timelinePathOf } from '../../web/workloads/timeline-path.ts';
 
 test('each stretch of a state is one line of its row', () => {
-  assert.is(runsOf('  ..rr.r', 'r'), 'M4 .5h2M7 .5h1');
-  assert.is(runsOf('  ..rr.r', 'w'), '');
-  assert.is(runsOf('www', 'w'), 'M0 .5h3');
+  assert.is(timelinePathOf('  ..rr.r', 'r'), 'M4 .5h2M7 .5h1');
+  assert.is(timelinePathOf('  ..rr.r', 'w'), '');
+  assert.is(timelinePathOf('www', 'w'), 'M0 .5h3');
 });
 
 test('any file can be uploaded, and any trace gives a workload its name', () => {

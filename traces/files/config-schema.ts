@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { DURATION_FORM, parseDuration } from '../../core/config/duration.ts';
-import type { NumberOption, Option } from '../../core/config/option.ts';
+import { DURATION_FORMAT_HINT, parseDuration } from '../../core/config/duration.ts';
+import type { NumberOption, OptionDefinition } from '../../core/config/option.ts';
 import type { HostType, ScheduledFault } from '../../core/config/options.ts';
 
 const GPUS_OF_DEFAULT_HOST = 8;
@@ -11,7 +11,9 @@ const MANY = 1_000_000_000;
  * For the configuration options that are lists of objects (host types and faults): the property
  * names that each object may have.
  */
-export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
+export const STRUCTURED_OPTION_FIELDS: Partial<
+  Record<OptionDefinition['type'], readonly string[]>
+> = {
   'host-types': [
     'name',
     'gpus',
@@ -31,7 +33,7 @@ export const MEMBERS: Partial<Record<Option['type'], readonly string[]>> = {
 };
 
 /** Describes an option's legal values in words, for error messages and `nbos config --defaults`. */
-export function formOf(option: Option): string {
+export function legalValuesText(option: OptionDefinition): string {
   switch (option.type) {
     case 'integer':
     case 'number':
@@ -49,24 +51,24 @@ export function formOf(option: Option): string {
     case 'numbers':
       return 'an object of numbers by name';
     case 'host-types':
-      return `a list of {${MEMBERS['host-types']!.join(', ')}}`;
+      return `a list of {${STRUCTURED_OPTION_FIELDS['host-types']!.join(', ')}}`;
     case 'faults':
-      return `a list of {${MEMBERS.faults!.join(', ')}}, of kind ${FAULT_KINDS.join(', ')}`;
+      return `a list of {${STRUCTURED_OPTION_FIELDS.faults!.join(', ')}}, of kind ${FAULT_KINDS.join(', ')}`;
   }
 }
 
 function numberForm(option: NumberOption): string {
   const kind = option.type === 'integer' ? 'a whole number' : 'a number';
   const bounds = `${kind} from ${option.min} to ${option.max}`;
-  return option.unit === 'ms' ? `${bounds} (ms), or ${DURATION_FORM}` : bounds;
+  return option.unit === 'ms' ? `${bounds} (ms), or ${DURATION_FORMAT_HINT}` : bounds;
 }
 
 /**
  * Builds the zod schema that validates one configuration option. For an option in ms, the schema
  * also converts duration strings to ms.
  */
-export function schemaOf(option: Option): z.ZodType {
-  const form = formOf(option);
+export function optionSchemaOf(option: OptionDefinition): z.ZodType {
+  const form = legalValuesText(option);
   switch (option.type) {
     case 'integer':
     case 'number':

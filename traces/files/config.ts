@@ -1,32 +1,32 @@
 import { readFileSync } from 'node:fs';
 import { type JSONVisitor, visit } from 'jsonc-parser';
 import type { z } from 'zod';
-import type { Option } from '../../core/config/option.ts';
+import type { OptionDefinition } from '../../core/config/option.ts';
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
-import { parseJson, TOO_DEEP } from './json.ts';
-import { isRemovedOption, withoutRemovedOptionsAloud } from './removed-options.ts';
-import { suggestion } from './suggest.ts';
+import { legalValuesText, optionSchemaOf, STRUCTURED_OPTION_FIELDS } from './config-schema.ts';
+import { JSON_TOO_DEEP_TEXT, parseJson } from './json.ts';
+import { dropRemovedOptionsAndWarn, isRemovedOption } from './removed-options.ts';
+import { didYouMeanHint } from './suggest.ts';
 
 /**
  * Definitions of configuration options, by name: the scheduler's and the simulator's options, and
  * any that the caller adds.
  */
-export type OptionTable = Readonly<Record<string, Option>>;
+export type OptionDefinitions = Readonly<Record<string, OptionDefinition>>;
 
-const SCHEMAS = new WeakMap<Option, z.ZodType>();
+const SCHEMAS = new WeakMap<OptionDefinition, z.ZodType>();
 
 /**
  * Reads a JSON file of options. Throws `file-not-found`, `file-corrupt` (not JSON, with line and
  * column), `config-unknown-key` and `config-bad-value`, each naming file and key.
  */
-export function readConfigFile(path: string, table: OptionTable = OPTIONS): PartialConfig {
-  return parseConfig(readJson(path), path, table);
+export function readConfigFile(path: string, table: OptionDefinitions = OPTIONS): PartialConfig {
+  return parseConfig(readJsonFile(path), path, table);
 }
 
 /** The value of a JSON file; throws `file-not-found` or `file-corrupt` with line and column. */
-export function readJson(path: string): unknown {
+export function readJsonFile(path: string): unknown {
   let text: string;
   try {
     // TextDecoder drops the byte-order mark that Windows' editors write.
@@ -38,7 +38,10 @@ export function readJson(path: string): unknown {
   try {
     return parseJson(text);
   } catch (error) {
-    const why = (error as Error).message === TOO_DEEP ? TOO_DEEP : `not JSON: ${jsonFault(text)}`;
+    const why =
+      (error as Error).message === JSON_TOO_DEEP_TEXT
+        ? JSON_TOO_DEEP_TEXT
+        : `not JSON: ${jsonFault(text)}`;
     throw new NbosError('file-corrupt', `${path}: ${why}`);
   }
 }
@@ -63,7 +66,7 @@ function jsonFault(text: string): string {
     visit(text, { onError }, { disallowComments: true });
   } catch {
     // The library recurses into each list, and has overflowed the stack.
-    fault ??= TOO_DEEP;
+    fault ??= JSON_TOO_DEEP_TEXT;
   }
   return fault ?? 'unexpected text';
 }
@@ -75,31 +78,36 @@ function jsonFault(text: string): string {
 export function parseConfig(
   value: unknown,
   where: string,
-  table: OptionTable = OPTIONS,
+  table: OptionDefinitions = OPTIONS,
 ): PartialConfig {
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw new NbosError('config-bad-value', `${where}: expected an object of options`);
   const config: Record<string, unknown> = {};
-  for (const [key, given] of Object.entries(withoutRemovedOptionsAloud(where, value))) {
+  for (const [key, given] of Object.entries(dropRemovedOptionsAndWarn(where, value))) {
     config[key] = parseValue(key, optionNamed(key, where, table), given, where);
   }
   return config as PartialConfig;
 }
 
-function optionNamed(key: string, where: string, table: OptionTable): Option {
+function optionNamed(key: string, where: string, table: OptionDefinitions): OptionDefinition {
   if (Object.hasOwn(table, key)) return table[key]!;
   if (isRemovedOption(key))
     throw new NbosError('config-unknown-key', `${where}: ${key} no longer exists`, 'Leave it out.');
   throw new NbosError(
     'config-unknown-key',
     `${where}: unknown option "${key}"`,
-    suggestion(key, Object.keys(table), '`nbos config --all` lists them all.'),
+    didYouMeanHint(key, Object.keys(table), '`nbos config --all` lists them all.'),
   );
 }
 
-function parseValue(name: string, option: Option, given: unknown, where: string): unknown {
+function parseValue(
+  name: string,
+  option: OptionDefinition,
+  given: unknown,
+  where: string,
+): unknown {
   let schema = SCHEMAS.get(option);
-  if (schema === undefined) SCHEMAS.set(option, (schema = schemaOf(option)));
+  if (schema === undefined) SCHEMAS.set(option, (schema = optionSchemaOf(option)));
   const result = schema.safeParse(given);
   if (result.success) {
     if (name === 'replicas' && Number(result.data) % 2 === 0)
@@ -116,7 +124,7 @@ function parseValue(name: string, option: Option, given: unknown, where: string)
     throw new NbosError(
       'config-unknown-key',
       `${where}: ${place}: unknown member "${key}"`,
-      suggestion(key, MEMBERS[option.type] ?? []),
+      didYouMeanHint(key, STRUCTURED_OPTION_FIELDS[option.type] ?? []),
     );
   }
   const found = issue.path.reduce<unknown>((at, key) => (at as never)?.[key as never], given);
@@ -136,9 +144,9 @@ function lower(message: string): string {
  * Parses the `key=value` arguments of --set. Lists and objects are given as JSON. If a key is
  * repeated, its last value wins.
  */
-export function parseSettings(
+export function parseSetArguments(
   words: readonly string[],
-  table: OptionTable = OPTIONS,
+  table: OptionDefinitions = OPTIONS,
 ): PartialConfig {
   const config: Record<string, unknown> = {};
   for (const word of words) {
@@ -154,7 +162,7 @@ export function parseSettings(
   return config as PartialConfig;
 }
 
-function settingValue(option: Option, text: string): unknown {
+function settingValue(option: OptionDefinition, text: string): unknown {
   switch (option.type) {
     case 'integer':
     case 'number':
@@ -185,9 +193,17 @@ export interface ConfigRow {
 }
 
 /** Every option in order: unit, default, legal values, where the default comes from, meaning. */
-export function configTable(table: OptionTable = OPTIONS): ConfigRow[] {
+export function configTable(table: OptionDefinitions = OPTIONS): ConfigRow[] {
   return Object.entries(table).map(([option, described]) => {
     const { group, unit, default: value, source, meaning } = described;
-    return { option, group, unit, default: value, values: formOf(described), source, meaning };
+    return {
+      option,
+      group,
+      unit,
+      default: value,
+      values: legalValuesText(described),
+      source,
+      meaning,
+    };
   });
 }

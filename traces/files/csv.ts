@@ -29,20 +29,20 @@ const AT_SIGN = 64;
  * Key in trace.json and run.json. Its value is true if a CSV file of the folder has a field that
  * was prefixed with an apostrophe, to keep spreadsheets from evaluating the field as a formula.
  */
-export const ESCAPES_FORMULAS = 'escapes_formulas';
+export const ESCAPES_FORMULAS_KEY = 'escapes_formulas';
 
 /** Removes the formula escape from a CSV field. */
-export type Unescape = (field: string) => string;
+export type FieldUnescaper = (field: string) => string;
 
 /**
  * Returns a function that removes the apostrophe which CsvWriter puts before spreadsheet formulas.
  * The function changes nothing unless `header` (trace.json or run.json) says that formulas were
  * escaped.
  */
-export function unescapeFor(
-  header: { readonly [ESCAPES_FORMULAS]?: unknown } | undefined,
-): Unescape {
-  if (header?.[ESCAPES_FORMULAS] !== true) return (field) => field;
+export function formulaUnescaperFor(
+  header: { readonly [ESCAPES_FORMULAS_KEY]?: unknown } | undefined,
+): FieldUnescaper {
+  if (header?.[ESCAPES_FORMULAS_KEY] !== true) return (field) => field;
   return (field) => (field[0] === "'" && FORMULA.test(field) ? field.slice(1) : field);
 }
 

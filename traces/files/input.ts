@@ -1,8 +1,13 @@
 import { createReadStream, statSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { refuseForeign } from './foreign.ts';
-import { reasonOf } from './output.ts';
-import { MAGIC_BYTES, PACKINGS, type Packing, packingOf } from './unpack.ts';
+import { rejectNonTraceFile } from './non-trace-files.ts';
+import { systemErrorText } from './output.ts';
+import {
+  COMPRESSION_FORMATS,
+  type CompressionFormat,
+  detectCompression,
+  MAGIC_BYTES,
+} from './unpack.ts';
 
 const CHUNK_BYTES = 1 << 20;
 /** A compressed file may unpack to this many times its size, and always to MIN_UNPACKED_LIMIT. */
@@ -18,7 +23,7 @@ export type PathKind = 'file' | 'folder';
  * Tells whether `path` is a file or a folder.
  * @throws NbosError file-not-found
  */
-export function kindOf(path: string): PathKind {
+export function pathKindOf(path: string): PathKind {
   try {
     const stat = statSync(path);
     return stat.isDirectory() ? 'folder' : 'file';
@@ -29,7 +34,9 @@ export function kindOf(path: string): PathKind {
 
 function notFound(path: string, error: unknown): NbosError {
   const reason =
-    (error as NodeJS.ErrnoException).code === 'ENOENT' ? 'it does not exist' : reasonOf(error);
+    (error as NodeJS.ErrnoException).code === 'ENOENT'
+      ? 'it does not exist'
+      : systemErrorText(error);
   return new NbosError('file-not-found', `${path}: ${reason}`, 'Check the path.');
 }
 
@@ -44,7 +51,7 @@ export async function* readBytes(
   onProgress?: OnProgress,
   onBytes?: (bytes: Uint8Array) => void,
 ): AsyncGenerator<Buffer> {
-  if (kindOf(path) === 'folder')
+  if (pathKindOf(path) === 'folder')
     throw new NbosError('file-not-found', `${path} is a folder`, 'Name a file in it.');
   const total = statSync(path).size;
   const packing = await packingAt(path, total);
@@ -56,7 +63,7 @@ export async function* readBytes(
   try {
     for await (const bytes of packing?.unpack?.(file, path) ?? file) {
       const chunk = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-      if (unpackedBytes === 0) refuseForeign(path, chunk);
+      if (unpackedBytes === 0) rejectNonTraceFile(path, chunk);
       unpackedBytes += chunk.length;
       if (packing !== undefined && unpackedBytes > maxBytes)
         throw new NbosError(
@@ -82,12 +89,12 @@ export async function* readBytes(
   }
 }
 
-async function packingAt(path: string, size: number): Promise<Packing | undefined> {
+async function packingAt(path: string, size: number): Promise<CompressionFormat | undefined> {
   const start: Buffer[] = [];
   const end = MAGIC_BYTES - 1;
   for await (const chunk of createReadStream(path, { end })) start.push(chunk as Buffer);
-  const packing = packingOf(Buffer.concat(start));
-  const named = PACKINGS.find(({ ending }) => path.endsWith(ending));
+  const packing = detectCompression(Buffer.concat(start));
+  const named = COMPRESSION_FORMATS.find(({ ending }) => path.endsWith(ending));
   if (named !== undefined && packing === undefined)
     throw new NbosError(
       'file-corrupt',

@@ -1,6 +1,6 @@
 /** Maximum nesting depth. Real files have about ten levels. */
 export const MAX_JSON_DEPTH = 200;
-export const TOO_DEEP = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
+export const JSON_TOO_DEEP_TEXT = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
 
 /**
  * `JSON.parse` with a depth limit, so that recursing over a user's file cannot overflow the stack.
@@ -9,7 +9,7 @@ export const TOO_DEEP = `it nests more than ${MAX_JSON_DEPTH} levels deep`;
 export function parseJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (text.length > 2 * MAX_JSON_DEPTH && isDeeperThan(value, MAX_JSON_DEPTH))
-    throw new SyntaxError(TOO_DEEP);
+    throw new SyntaxError(JSON_TOO_DEEP_TEXT);
   return value;
 }
 

@@ -1,7 +1,7 @@
 import { mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { AtomicFile, runSync, type Steps } from './atomic-file.ts';
+import { AtomicFile, type FileOperations, runSync } from './atomic-file.ts';
 
 let temporaries = 0;
 
@@ -27,16 +27,16 @@ const REASONS: Record<string, string> = {
 };
 
 /** The reason of a failed system call, in words. */
-export function reasonOf(error: unknown): string {
+export function systemErrorText(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException;
   return (code !== undefined && REASONS[code]) || message;
 }
 
-export function unwritable(path: string, error: unknown): NbosError {
+export function unwritableError(path: string, error: unknown): NbosError {
   if (error instanceof NbosError) return error;
   return new NbosError(
     'file-unwritable',
-    `${path} cannot be written: ${reasonOf(error)}`,
+    `${path} cannot be written: ${systemErrorText(error)}`,
     'Free space or choose another place; nothing half-written was left under that name.',
   );
 }
@@ -49,7 +49,7 @@ export function makeFolder(path: string, mode = 0o777): void {
   try {
     makeEach(resolve(path), mode);
   } catch (error) {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
 }
 
@@ -106,11 +106,11 @@ export class OutputFile {
     runSync(this.#file.discard());
   }
 
-  #run(steps: Steps): void {
+  #run(steps: FileOperations): void {
     try {
       runSync(steps);
     } catch (error) {
-      throw unwritable(this.path, error);
+      throw unwritableError(this.path, error);
     }
   }
 }

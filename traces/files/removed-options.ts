@@ -51,7 +51,7 @@ const MAX_REMEMBERED_WARNINGS = 1_000;
 const warned = new Set<string>();
 
 /** Returns the stored options that still exist. Warns of the others, once for each `where`. */
-export function withoutRemovedOptionsAloud(where: string, stored: object): Record<string, unknown> {
+export function dropRemovedOptionsAndWarn(where: string, stored: object): Record<string, unknown> {
   const { options, removed } = withoutRemovedOptions<unknown>({ ...stored });
   for (const warning of removedOptionsWarnings(where, removed)) {
     if (!warned.has(warning)) process.emitWarning(warning, { code: 'config-removed-key' });

@@ -1,7 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { parseConfig } from './config.ts';
-import { suggestion } from './suggest.ts';
+import { didYouMeanHint } from './suggest.ts';
 
 /** Validates the arguments of the JavaScript API as the command line validates its own. */
 
@@ -12,12 +12,12 @@ export function refuseUnknownKeys(where: string, given: object, known: readonly 
     throw new NbosError(
       'config-unknown-key',
       `${where}: unknown key "${key}"`,
-      suggestion(key, known),
+      didYouMeanHint(key, known),
     );
 }
 
 /** Parses the options that a script passes like those of a configuration file. */
-export function scriptConfig(where: string, given: PartialConfig = {}): PartialConfig {
+export function parseScriptConfig(where: string, given: PartialConfig = {}): PartialConfig {
   const set = Object.entries(given).filter(([, value]) => value !== undefined);
   return parseConfig(Object.fromEntries(set), where);
 }

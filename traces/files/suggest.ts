@@ -33,7 +33,7 @@ export function nearestWord(word: string, words: Iterable<string>): string | und
  * The hint for an error about an unknown word. Suggests the most similar valid word; if none is
  * close, returns `seeAlso` or lists all valid words.
  */
-export function suggestion(word: string, words: readonly string[], seeAlso = ''): string {
+export function didYouMeanHint(word: string, words: readonly string[], seeAlso = ''): string {
   const nearest = nearestWord(word, words);
   if (nearest !== undefined) return `Did you mean ${nearest}?`;
   return seeAlso || `It can be one of: ${words.join(', ')}.`;

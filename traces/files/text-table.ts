@@ -1,7 +1,7 @@
 /** A cell of a text table. Numbers are shortened and right-aligned. */
 export type TableCell = string | number | undefined;
 
-export interface TableOptions {
+export interface TextTableOptions {
   /** columns, from 0, whose text is aligned right although it is not a number */
   readonly right?: readonly number[];
   /** total width at which the last column wraps; 0 disables wrapping */
@@ -12,7 +12,7 @@ export interface TableOptions {
 export function textTable(
   header: readonly string[],
   rows: readonly (readonly TableCell[])[],
-  options: TableOptions = {},
+  options: TextTableOptions = {},
 ): string {
   const texts = rows.map((row) => row.map(cellText));
   const widths = header.map((name, column) =>
@@ -44,11 +44,11 @@ export function textTable(
 function cellText(cell: TableCell): string {
   if (cell === undefined) return '';
   // Replace control characters: user-chosen names could move the cursor and forge rows.
-  return typeof cell === 'string' ? cell.replace(/\p{Cc}/gu, '\uFFFD') : shortNumber(cell);
+  return typeof cell === 'string' ? cell.replace(/\p{Cc}/gu, '\uFFFD') : formatShortNumber(cell);
 }
 
 /** A number for people: whole numbers with separators, others to about four digits. */
-export function shortNumber(value: number): string {
+export function formatShortNumber(value: number): string {
   if (!Number.isFinite(value)) return '-';
   const size = Math.abs(value);
   const digits = Number.isInteger(value) || size >= 1_000 ? 0 : size >= 100 ? 1 : size >= 1 ? 2 : 3;

@@ -14,7 +14,7 @@ const MAX_ZSTD_WINDOW_BYTES = 1 << 27;
 type Bytes = AsyncIterable<Uint8Array>;
 
 /** A compression or archive format: how to detect it, and how to read or unpack it. */
-export interface Packing {
+export interface CompressionFormat {
   readonly name: string;
   /** file name extension of the compression format, such as '.gz' */
   readonly ending: string;
@@ -26,7 +26,7 @@ export interface Packing {
 }
 
 /** The recognized compression and archive formats. Third-party decompressors load on first use. */
-export const PACKINGS: readonly Packing[] = [
+export const COMPRESSION_FORMATS: readonly CompressionFormat[] = [
   { name: 'gzip', ending: '.gz', magic: '\x1f\x8b', unpack: gunzip },
   { name: 'zip', ending: '.zip', magic: 'PK\x03\x04', unpack: (_, path) => unzip(path) },
   { name: 'xz', ending: '.xz', magic: '\xfd7zXZ\0', unpack: unxz },
@@ -39,9 +39,9 @@ export const PACKINGS: readonly Packing[] = [
 /** How many bytes to read from the start of a file to detect its compression format. */
 export const MAGIC_BYTES = 8;
 
-export function packingOf(start: Buffer): Packing | undefined {
+export function detectCompression(start: Buffer): CompressionFormat | undefined {
   const text = start.toString('latin1');
-  return PACKINGS.find(({ magic }) => text.startsWith(magic));
+  return COMPRESSION_FORMATS.find(({ magic }) => text.startsWith(magic));
 }
 
 function gunzip(packed: Readable): Bytes {

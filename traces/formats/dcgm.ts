@@ -1,16 +1,22 @@
 import { createHash } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
-import { NameList } from '../native/interning.ts';
-import { type Json, memberAt } from '../tables/json.ts';
+import { NameInterner } from '../native/interning.ts';
+import { type JsonObject, memberAt } from '../tables/json.ts';
 import { streamJsonLists } from '../tables/json-stream.ts';
-import { badMember, MS_PER_S } from './fields.ts';
-import { migShare, noteGpuName } from './gpu-names.ts';
-import { GpuResources, unknownResource } from './gpu-resources.ts';
+import { MS_PER_S, throwInvalidField } from './fields.ts';
+import { migShare, warnOfGpuName } from './gpu-names.ts';
+import { GpuResources, unknownResourceError } from './gpu-resources.ts';
 import type { ImportContext } from './importer.ts';
 import { MemorySamples } from './memory-samples.ts';
-import { intervalOf, Samples } from './samples.ts';
-import { HOST_LABELS, hostnameOf, type Labels, type Site, SiteSurvey } from './site.ts';
+import { MetricSamples, samplingIntervalMs } from './samples.ts';
+import {
+  HOST_LABELS,
+  hostnameOf,
+  type LabelLookup,
+  type RecordedSite,
+  SiteSurvey,
+} from './site.ts';
 
 /** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 
@@ -25,7 +31,7 @@ const MAX_MIB = Math.floor(MAX_GPU_MEMORY_MB / MB_PER_MIB);
  * A gap of more than this many sampling intervals between two GPU samples suggests a lost query or
  * an outage of the DCGM exporter.
  */
-export const GAP_SAMPLES = 5;
+export const MAX_GAP_INTERVALS = 5;
 const MAX_NAMES = 0xffff;
 const MAX_SECONDS = 1e11;
 /**
@@ -37,7 +43,7 @@ const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 
 /** GPU utilisation samples from NVIDIA's DCGM exporter, grouped by pod, user or job. */
 export interface Utilisation {
-  readonly samples: Samples;
+  readonly samples: MetricSamples;
   readonly memory: MemorySamples;
   /**
    * Names of the pods, users or jobs that held GPUs. `samples.pod` holds indexes into this list;
@@ -56,7 +62,7 @@ export interface Utilisation {
   readonly shares: Float64Array;
   /** time of the earliest GPU utilisation sample, in ms since 1970 */
   readonly fromMs: number;
-  readonly site: Site;
+  readonly site: RecordedSite;
 }
 
 /** A GPU, or a MIG slice of a GPU. */
@@ -80,13 +86,13 @@ export async function readUtilisation(
   const { notes, options } = context;
   const path = options.gpuMetrics;
   const resources = new GpuResources(options.gpuTres);
-  const samples = new Samples();
-  const owners = new NameList('pods', 0xffffffff);
-  const gpus = new NameList('GPUs', MAX_NAMES);
+  const samples = new MetricSamples();
+  const owners = new NameInterner('pods', 0xffffffff);
+  const gpus = new NameInterner('GPUs', MAX_NAMES);
   const devices = new Map<number, Device>();
   const survey = new SiteSurvey();
   const memory = new MemorySamples();
-  const onElement = (series: Json, position: number): void => {
+  const onElement = (series: JsonObject, position: number): void => {
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
     const where = `${path}: ${seriesName(label) || `series ${position + 1}`}`;
     if (label('__name__') === MEMORY_METRIC) {
@@ -100,22 +106,22 @@ export async function readUtilisation(
     }
     survey.addGpu(label);
     if (![METRIC, MIG_METRIC, ''].includes(label('__name__')))
-      badMember(
+      throwInvalidField(
         `${where}.metric.__name__`,
         label('__name__'),
         `${METRIC}, ${MIG_METRIC} or ${MEMORY_METRIC}`,
       );
     for (const name of Object.keys(series['metric'] ?? {}))
       if (/gpu|(^|_)(mig|mps)(_|$)/i.test(name) && !GPU_LABELS.includes(name))
-        noteGpuName(notes, 'label-ignored', name, where);
+        warnOfGpuName(notes, 'label-ignored', name, where);
     const owner = owners.numberOf(ownerOf(label));
     // The host name may be the exporter's pod, whose name changes with each restart.
     const identity = label('UUID') || `${hostnameOf(label)}/${label('gpu')}`;
     const gpu = gpus.numberOf([identity, label('GPU_I_ID'), label('GPU_I_PROFILE')].join('/'));
     const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
     const size = slice === '' ? 1 : (resources.gpusPerUnit(slice) ?? migShare(slice));
-    if (size === undefined) throw unknownResource(slice, where);
-    if (slice !== '') noteGpuName(notes, 'gpu-mig', slice, where);
+    if (size === undefined) throw unknownResourceError(slice, where);
+    if (slice !== '') warnOfGpuName(notes, 'gpu-mig', slice, where);
     const isIdentified = Boolean(label('UUID') || (hostnameOf(label) && label('gpu')));
     const device = devices.get(gpu) ?? { size, isIdentified, where, isMeasured: !slice };
     devices.set(gpu, device);
@@ -140,7 +146,7 @@ export async function readUtilisation(
     if (!isMeasured) notes.add('mig-unmeasured', message, where);
   notes.changesDemand('mig-unmeasured');
   const orders = samples.byPod(owners.names.length).map((order) => samples.distinct(order));
-  const intervalMs = intervalOf({ ...context, path }, samples, orders);
+  const intervalMs = samplingIntervalMs({ ...context, path }, samples, orders);
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);
   const fromMs = time.reduce((a, b) => Math.min(a, b));
   const spanMs = time.reduce((a, b) => Math.max(a, b)) + intervalMs - fromMs;
@@ -159,12 +165,12 @@ export async function readUtilisation(
 }
 
 /** The user or pod that holds a series' GPU, or ''. */
-export function podOf(label: Labels): string {
+export function podOf(label: LabelLookup): string {
   return OWNER_LABELS.map(label).find(Boolean) ?? '';
 }
 
 /** A selector that finds the series in Prometheus; '' if it has no identifying label. */
-function seriesName(label: Labels): string {
+function seriesName(label: LabelLookup): string {
   const gpu = label('gpu') ? 'gpu' : 'UUID';
   const pairs = [...HOST_LABELS, gpu, 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
     .filter((name) => label(name) !== '')
@@ -186,12 +192,12 @@ export function isUnassigned(owner: string): boolean {
  * Returns the cluster description `site`, with `otherGpus` set to the peak number of GPUs busy with
  * that other work.
  */
-export function noteUnclaimed(
+export function warnOfUnclaimedActivity(
   { notes, options }: ImportContext,
   { samples, owners, orders, shares, site }: Utilisation,
   isUsed: Uint8Array,
   sessions: 'servers' | 'jobs',
-): Site {
+): RecordedSite {
   let strays = 0;
   let otherGpus = 0;
   const busyAt = new Map<number, number>();
@@ -224,7 +230,8 @@ function readValues(
   full: number,
   onSample: (timeMs: number, value: number) => void,
 ): void {
-  if (!Array.isArray(values)) badMember(`${where}.values`, values, 'the samples of query_range');
+  if (!Array.isArray(values))
+    throwInvalidField(`${where}.values`, values, 'the samples of query_range');
   const expected = `a time in seconds and a value from 0 to ${full}`;
   for (const [index, sample] of values.entries()) {
     const [seconds = -1, value = -1] = Array.isArray(sample) ? sample.map(Number) : [];
@@ -233,7 +240,7 @@ function readValues(
       continue;
     }
     const place = `${where}.values[${index}]`;
-    if (options.badRows !== 'drop') badMember(place, sample, expected);
+    if (options.badRows !== 'drop') throwInvalidField(place, sample, expected);
     // Report the invalid sample as an import warning, not as an unreadable row. Unreadable rows
     // each count as one lost job, which would overstate the lost GPU-hours here.
     notes.add('samples-dropped', `left out: samples that are not ${expected}`, place);
@@ -263,7 +270,7 @@ function checkResponse({ notes, options }: ImportContext, response: unknown, whe
  */
 function sharesOf(
   { notes }: ImportContext,
-  samples: Samples,
+  samples: MetricSamples,
   orders: readonly Uint32Array[],
   devices: ReadonlyMap<number, Device>,
 ): Float64Array {

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { kindOf } from '../files/input.ts';
+import { pathKindOf } from '../files/input.ts';
 import { TRACE_FORMATS, type TraceFormat } from './import-options.ts';
 import { IMPORTERS } from './index.ts';
-import { isRow, proposeColumns } from './jobs/guess.ts';
-import { headOf, widest } from './jobs/headers.ts';
+import { looksLikeDataRow, proposeColumns } from './jobs/guess-columns.ts';
+import { readFileHead, widestHeader } from './jobs/headers.ts';
 import { findNotebooks, isNotebookName } from './notebooks/folder.ts';
 
 const LONGEST_SHOWN = 160;
@@ -17,7 +17,7 @@ const LONGEST_SHOWN = 160;
  */
 export async function detectFormat(path: string, jsonList = ''): Promise<TraceFormat> {
   const importers = TRACE_FORMATS.map((format) => IMPORTERS[format]);
-  if (kindOf(path) === 'folder') {
+  if (pathKindOf(path) === 'folder') {
     const found = importers.find(({ markerFile: name }) => {
       if (name === undefined) return false;
       return existsSync(join(path, name)) || existsSync(join(path, `${name}.gz`));
@@ -27,15 +27,15 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
     throw unknownFolder(path);
   }
   if (isNotebookName(path)) return 'notebooks';
-  const head = await headOf(path, { list: jsonList });
-  const header = widest(head.headers);
+  const head = await readFileHead(path, { list: jsonList });
+  const header = widestHeader(head.headers);
   if (header === undefined)
     throw new NbosError('trace-empty', `${path} is empty`, 'Get the file again.');
   const found = importers.find(({ recognizes }) => recognizes?.(head));
   if (found !== undefined) return found.format;
   const names = header.names.join(', ');
   const shown = names.length > LONGEST_SHOWN ? `${names.slice(0, LONGEST_SHOWN)}…` : names;
-  if (isRow(header))
+  if (looksLikeDataRow(header))
     throw new NbosError(
       'format-unknown',
       `${path}: its first line names no columns: ${shown}`,

@@ -1,7 +1,7 @@
-import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
-import type { NoteList } from '../native/notes.ts';
-import { RowFault } from '../tables/faults.ts';
-import type { Table } from '../tables/table.ts';
+import { type ResourceVector, resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import type { ImportNoteList } from '../native/import-notes.ts';
+import { RowError } from '../tables/row-errors.ts';
+import type { TableReadResult } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
 
 export const MS_PER_S = 1_000;
@@ -14,7 +14,7 @@ export const MAX_GPUS = 1_000_000;
  * Converts a GPU count to thousandths of a GPU. A count below 1 is rounded up to a thousandth, and
  * a count above 1 to whole GPUs. Any rounding adds a warning to `notes`.
  */
-export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string): number {
+export function gpuMillisOf(gpus: number, notes: ImportNoteList, where: () => string): number {
   const exact = gpus * MILLIS;
   const millis = Math.abs(exact - Math.round(exact)) < EPSILON ? Math.round(exact) : exact;
   const whole = millis > MILLIS ? Math.ceil(millis / MILLIS) * MILLIS : Math.ceil(millis);
@@ -29,7 +29,7 @@ export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string):
 }
 
 /** Reads the GPU count in column `c` of the row, in thousandths of a GPU. The count may be 0. */
-export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number {
+export function rowGpuMillis(row: TableRow, c: number, notes: ImportNoteList): number {
   const gpus = row.number(c, 0, MAX_GPUS);
   if (gpus === Math.floor(gpus)) return gpus * MILLIS;
   return gpuMillisOf(gpus, notes, () => row.where(c));
@@ -39,15 +39,20 @@ export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number 
  * Reads a resource request from the columns `cpu_millis,memory_mb,gpus,vram_mb`, starting at column
  * `first`. Empty CPU, memory and VRAM fields get the defaults for the row's GPU count.
  */
-export function rowShape(row: TableRow, first: number, notes: NoteList): ResourceVector {
+export function rowResources(row: TableRow, first: number, notes: ImportNoteList): ResourceVector {
   const gpuMillis = rowGpuMillis(row, first + 2, notes);
   const cpu = row.isEmpty(first);
   const memory = row.isEmpty(first + 1);
   const vram = row.isEmpty(first + 3);
   if (!cpu && !memory && !vram)
-    return vector(row.integer(first), row.integer(first + 1), gpuMillis, row.integer(first + 3));
+    return resourceVector(
+      row.integer(first),
+      row.integer(first + 1),
+      gpuMillis,
+      row.integer(first + 3),
+    );
   const missing = vectorForGpus(gpuMillis);
-  return vector(
+  return resourceVector(
     cpu ? missing.cpuMillis : row.integer(first),
     memory ? missing.memoryMb : row.integer(first + 1),
     gpuMillis,
@@ -55,7 +60,7 @@ export function rowShape(row: TableRow, first: number, notes: NoteList): Resourc
   );
 }
 
-export function noteEncoding({ encoding }: Table, notes: NoteList): void {
+export function warnOfGuessedEncoding({ encoding }: TableReadResult, notes: ImportNoteList): void {
   if (encoding !== undefined)
     notes.assume('encoding-assumed', `the text is not UTF-8: taken as ${encoding}`);
 }
@@ -63,8 +68,12 @@ export function noteEncoding({ encoding }: Table, notes: NoteList): void {
 /**
  * Adds import warnings if a table's text encoding was guessed, or if unknown columns were ignored.
  */
-export function noteTable(table: Table, notes: NoteList, path: string): void {
-  noteEncoding(table, notes);
+export function addTableWarnings(
+  table: TableReadResult,
+  notes: ImportNoteList,
+  path: string,
+): void {
+  warnOfGuessedEncoding(table, notes);
   const { ignored } = table;
   if (ignored.length > 0)
     notes.add(
@@ -75,11 +84,11 @@ export function noteTable(table: Table, notes: NoteList, path: string): void {
     );
 }
 
-/** Throws a RowFault for an invalid field of a JSON file. */
-export function badMember(where: string, found: unknown, expected: string): never {
+/** Throws a RowError for an invalid field of a JSON file. */
+export function throwInvalidField(where: string, found: unknown, expected: string): never {
   const text = JSON.stringify(found) ?? 'nothing';
   const shown = text.length > 60 ? `${text.slice(0, 60)}…` : text;
-  throw new RowFault(
+  throw new RowError(
     'trace-bad-value',
     where,
     `found ${shown}; expected ${expected}`,

@@ -1,4 +1,4 @@
-import type { NoteList } from '../native/notes.ts';
+import type { ImportNoteList } from '../native/import-notes.ts';
 
 /** Interprets the names that Slurm, Kubernetes and DCGM give to GPUs and to parts of GPUs. */
 
@@ -27,12 +27,17 @@ const REMARKS = {
   'label-ignored': 'is a label that is not understood, and is ignored',
 } as const;
 
-export type GpuRemark = keyof typeof REMARKS;
+export type GpuNameWarningCode = keyof typeof REMARKS;
 
 /**
  * Adds an import warning that says how a GPU resource or label name was interpreted. Occurrences
  * are counted separately for each name.
  */
-export function noteGpuName(notes: NoteList, code: GpuRemark, name: string, where: string): void {
+export function warnOfGpuName(
+  notes: ImportNoteList,
+  code: GpuNameWarningCode,
+  name: string,
+  where: string,
+): void {
   notes.addForName(code, name, REMARKS[code], where);
 }

@@ -1,6 +1,6 @@
-import { shellWord } from '../../core/config/shell-word.ts';
+import { shellQuote } from '../../core/config/shell-quote.ts';
 import { NbosError } from '../../core/errors.ts';
-import { RowFault } from '../tables/faults.ts';
+import { RowError } from '../tables/row-errors.ts';
 
 /** Resources whose size in GPUs only the site knows, such as Slurm's gres/shard. */
 
@@ -45,7 +45,7 @@ function withoutGres(name: string): string {
 }
 
 /** Rounds down to thousandths, but not to 0, so that all parts of a GPU fit on one GPU. */
-export function inThousandths(gpus: number): number {
+export function roundToThousandths(gpus: number): number {
   return gpus > 0 ? Math.max(1, Math.floor(gpus * 1_000 + EPSILON)) / 1_000 : gpus;
 }
 
@@ -58,11 +58,11 @@ export function mayBeGpu(name: string, gpus: number): boolean {
 }
 
 /** The error for a resource that may be a GPU, or a part of one. */
-export function unknownResource(name: string, where: string): RowFault {
+export function unknownResourceError(name: string, where: string): RowError {
   const shown = name.slice(0, 80);
-  const flag = (size: string): string => `--gpu-tres ${shellWord(`${shown}=${size}`)}`;
+  const flag = (size: string): string => `--gpu-tres ${shellQuote(`${shown}=${size}`)}`;
   const what = `"${shown}" may be a GPU or a part of one, and its size is unknown`;
-  return new RowFault(
+  return new RowError(
     'trace-bad-value',
     where,
     what,

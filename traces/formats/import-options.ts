@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { JOB_FORMATS, type JobFormatName } from './jobs/known.ts';
+import { JOB_FORMATS, type JobFormatName } from './jobs/known-formats.ts';
 
 const OTHER_FORMATS = [
   'native',
@@ -29,27 +29,31 @@ interface Described {
   readonly of?: string;
   readonly meaning: string;
 }
-export interface NumberOption extends Described {
+export interface NumberImportOption extends Described {
   readonly type: 'integer' | 'number';
   readonly default: number;
   readonly min: number;
   readonly max: number;
 }
-export interface SwitchOption extends Described {
+export interface BooleanImportOption extends Described {
   readonly type: 'boolean';
   readonly default: boolean;
 }
-export interface ChoiceOption extends Described {
+export interface ChoiceImportOption extends Described {
   readonly type: 'choice';
   readonly default: string;
   readonly choices: readonly string[];
 }
-export interface TextOption extends Described {
+export interface TextImportOption extends Described {
   readonly type: 'text';
   readonly default: string;
 }
 /** The definition of one trace import option: its flag, type, default and help text. */
-export type ImportOption = NumberOption | SwitchOption | ChoiceOption | TextOption;
+export type ImportOption =
+  | NumberImportOption
+  | BooleanImportOption
+  | ChoiceImportOption
+  | TextImportOption;
 
 const YEAR_MS = 31_536_000_000;
 

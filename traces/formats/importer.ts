@@ -1,11 +1,11 @@
 import type { HostType } from '../../core/config/options.ts';
 import type { OnProgress } from '../files/input.ts';
-import type { NoteList } from '../native/notes.ts';
+import type { ImportNoteList } from '../native/import-notes.ts';
 import type { Trace } from '../native/trace.ts';
-import type { FaultList } from '../tables/faults.ts';
+import type { RowErrorList } from '../tables/row-errors.ts';
 import type { ImportOptions, TraceFormat } from './import-options.ts';
-import type { Head } from './jobs/headers.ts';
-import type { Site } from './site.ts';
+import type { FileHead } from './jobs/headers.ts';
+import type { RecordedSite } from './site.ts';
 
 /** Everything that an importer is given to read one source. */
 export interface ImportContext {
@@ -16,17 +16,17 @@ export interface ImportContext {
   readonly source: string;
   readonly licence: string;
   readonly options: ImportOptions;
-  readonly notes: NoteList;
+  readonly notes: ImportNoteList;
   /** receives the errors of unreadable rows, and either counts them or aborts the import */
-  readonly faults: FaultList;
+  readonly faults: RowErrorList;
   readonly onProgress?: OnProgress | undefined;
 }
 
 /** What an importer returns: the trace, and any facts about its origin that the file gives. */
-export interface Imported {
+export interface ImportResult {
   readonly trace: Trace;
   /** the recorded cluster's servers and GPU models, as found in the --gpu-metrics file */
-  readonly site?: Site | undefined;
+  readonly site?: RecordedSite | undefined;
   /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
   /** hosts of the cluster that the trace was recorded on */
@@ -43,10 +43,10 @@ export interface Importer<F extends TraceFormat = TraceFormat> {
   /** for format detection: the name of a file whose presence marks a folder as this format */
   readonly markerFile?: string;
   /** for format detection: returns true if the first lines of a file match this format */
-  readonly recognizes?: (head: Head) => boolean;
+  readonly recognizes?: (head: FileHead) => boolean;
   /**
    * Streams the source into a trace.
    * @throws NbosError that names file, row and column
    */
-  readonly read: (context: ImportContext) => Promise<Imported>;
+  readonly read: (context: ImportContext) => Promise<ImportResult>;
 }

@@ -1,33 +1,33 @@
 import type { TraceFormat } from './import-options.ts';
 import type { Importer } from './importer.ts';
-import { columns, JOB_IMPORTERS } from './jobs/importer.ts';
-import { jupyterhub } from './jupyterhub.ts';
-import { kubernetes } from './kubernetes.ts';
-import { dcgm } from './metrics-alone.ts';
-import { native } from './native.ts';
-import { notebooks } from './notebooks/importer.ts';
-import { openb } from './openb.ts';
-import { pbs } from './pbs.ts';
-import { philly } from './philly.ts';
-import { raw } from './raw.ts';
-import { recorder } from './recorded-cells.ts';
-import { run } from './run.ts';
-import { template } from './template.ts';
+import { columnsImporter, JOB_IMPORTERS } from './jobs/importer.ts';
+import { jupyterhubImporter } from './jupyterhub.ts';
+import { kubernetesImporter } from './kubernetes.ts';
+import { dcgmImporter } from './metrics-only.ts';
+import { nativeImporter } from './native.ts';
+import { notebooksImporter } from './notebooks/importer.ts';
+import { openbImporter } from './openb.ts';
+import { pbsImporter } from './pbs.ts';
+import { phillyImporter } from './philly.ts';
+import { rawSamplesImporter } from './raw.ts';
+import { recorderImporter } from './recorded-cells.ts';
+import { runFolderImporter } from './run.ts';
+import { templateImporter } from './template.ts';
 
 /** The importer for each supported trace format, by format name. */
 export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {
-  native,
-  run,
-  template,
-  raw,
-  columns,
-  kubernetes,
-  jupyterhub,
-  recorder,
-  notebooks,
-  dcgm,
-  pbs,
+  native: nativeImporter,
+  run: runFolderImporter,
+  template: templateImporter,
+  raw: rawSamplesImporter,
+  columns: columnsImporter,
+  kubernetes: kubernetesImporter,
+  jupyterhub: jupyterhubImporter,
+  recorder: recorderImporter,
+  notebooks: notebooksImporter,
+  dcgm: dcgmImporter,
+  pbs: pbsImporter,
   ...JOB_IMPORTERS,
-  philly,
-  openb,
+  philly: phillyImporter,
+  openb: openbImporter,
 };

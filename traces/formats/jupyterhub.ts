@@ -1,25 +1,25 @@
 import { NbosError } from '../../core/errors.ts';
-import { hash4 } from '../../core/hash.ts';
+import { hashFourIntegers } from '../../core/hash.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
-import { percentText } from '../native/notes.ts';
+import { percentText } from '../native/import-notes.ts';
 import { PROFILES } from '../synthesize/profiles.ts';
-import { valueAt } from '../synthesize/tables.ts';
+import { quantileFromTable } from '../synthesize/tables.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { parseInstant } from '../tables/times.ts';
 import {
-  GAP_SAMPLES,
   isUnassigned,
-  noteUnclaimed,
+  MAX_GAP_INTERVALS,
   ownerFinder,
   readUtilisation,
   type Utilisation,
+  warnOfUnclaimedActivity,
 } from './dcgm.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
-import { type Head, headOf } from './jobs/headers.ts';
-import { readWithoutLog } from './metrics-alone.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { type FileHead, readFileHead } from './jobs/headers.ts';
+import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession } from './samples.ts';
-import type { Site } from './site.ts';
+import type { RecordedSite } from './site.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const EXPECTED_LABEL = 'a label pod="jupyter-NAME" or username="NAME"';
@@ -58,14 +58,14 @@ interface ServerRun {
  * Imports JupyterHub's event log: each run of a server is a session. Its cells are the periods in
  * which --gpu-metrics shows busy GPUs, or are estimated if there are no metrics.
  */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const serverRuns = serverRunsOf(await readEvents(context), context);
   const builder = new TraceBuilder();
-  let site: Site | undefined;
+  let site: RecordedSite | undefined;
   if (context.options.gpuMetrics === '') addEstimated(context, builder, serverRuns);
   else {
     const use = await readUtilisation(context);
-    if (use.owners.every(isUnassigned)) return readWithoutLog(context, EXPECTED_LABEL);
+    if (use.owners.every(isUnassigned)) return importMetricsOnly(context, EXPECTED_LABEL);
     site = addMeasured(context, builder, serverRuns, use);
   }
   const { name, source, licence } = context;
@@ -78,7 +78,7 @@ async function readEvents({
   faults,
   onProgress,
 }: ImportContext): Promise<ServerEvent[]> {
-  const [header] = (await headOf(path)).headers;
+  const [header] = (await readFileHead(path)).headers;
   const events: ServerEvent[] = [];
   const onRow = (row: TableRow): void => {
     if (row.isEmpty(1) && row.isEmpty(2)) {
@@ -149,17 +149,21 @@ function addEstimated(
     );
   for (const [index, { id, user, startMs, endMs }] of serverRuns.entries()) {
     const session = builder.addSession({ id, user, startMs, endMs, shape });
-    const rank = (draw: number): number => hash4(seed, CELL_STREAM, index, draw) / 2 ** 32;
+    const rank = (draw: number): number =>
+      hashFourIntegers(seed, CELL_STREAM, index, draw) / 2 ** 32;
     const runs: number[] = [];
     const busyMs = Math.round(busyShare * (endMs - startMs));
     for (let left = busyMs; left > 0; left -= runs.at(-1)!)
       runs.push(
-        Math.min(left, Math.max(1, valueAt(durationMin, rank(2 * runs.length))) * MINUTE_MS),
+        Math.min(
+          left,
+          Math.max(1, quantileFromTable(durationMin, rank(2 * runs.length))) * MINUTE_MS,
+        ),
       );
     // The idle time is divided among the pauses before, between and after the cells.
     const pauses = Array.from(
       { length: runs.length + 1 },
-      (_, at) => 1 + valueAt(thinkMin, rank(2 * at + 1)),
+      (_, at) => 1 + quantileFromTable(thinkMin, rank(2 * at + 1)),
     );
     const stretch = (endMs - startMs - busyMs) / pauses.reduce((sum, pause) => sum + pause);
     let submitMs = startMs;
@@ -182,7 +186,7 @@ function addMeasured(
   builder: TraceBuilder,
   serverRuns: readonly ServerRun[],
   use: Utilisation,
-): Site {
+): RecordedSite {
   const { notes, options } = context;
   const { samples, memory, owners, orders, shares, fromMs, site } = use;
   const { intervalMs } = site;
@@ -215,7 +219,7 @@ function addMeasured(
       endMs: Math.min(endMs, time[own.at(-1)!]! + intervalMs),
     };
     const span = { ...serverRun, ...(serverRun.isCut ? seen : { startMs, endMs }) };
-    const gapMs = GAP_SAMPLES * intervalMs;
+    const gapMs = MAX_GAP_INTERVALS * intervalMs;
     if (own.some((i, at) => at > 0 && time[i]! - time[own[at - 1]!]! > gapMs))
       notes.add(
         'metrics-gap',
@@ -238,15 +242,15 @@ function addMeasured(
       `Expected the same days in both files, and ${EXPECTED_LABEL}.`,
     );
   notes.changesDemand('metrics-gap');
-  return noteUnclaimed(context, use, isUsed, 'servers');
+  return warnOfUnclaimedActivity(context, use, isUsed, 'servers');
 }
 
-function isEventLog({ headers: [header] }: Head): boolean {
+function isEventLog({ headers: [header] }: FileHead): boolean {
   return header?.json !== undefined && COLUMNS.every((name) => header.names.includes(name));
 }
 
 /** The importer for JupyterHub's log of server starts and stops. */
-export const jupyterhub: Importer = {
+export const jupyterhubImporter: Importer = {
   format: 'jupyterhub',
   title: "JupyterHub's event log, alone or with --gpu-metrics",
   recognizes: isEventLog,

@@ -1,13 +1,18 @@
 import type { Header } from '../tables/header.ts';
-import { type Json, memberAt } from '../tables/json.ts';
+import { type JsonObject, memberAt } from '../tables/json.ts';
 import { MAX_GPUS } from './fields.ts';
-import { type GpuRemark, migShare, noteGpuName } from './gpu-names.ts';
-import { GpuResources, inThousandths, mayBeGpu, unknownResource } from './gpu-resources.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
-import { type Head, headOf } from './jobs/headers.ts';
+import { type GpuNameWarningCode, migShare, warnOfGpuName } from './gpu-names.ts';
+import {
+  GpuResources,
+  mayBeGpu,
+  roundToThousandths,
+  unknownResourceError,
+} from './gpu-resources.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { importJobs } from './jobs/importer.ts';
-import type { JobFormat } from './jobs/known.ts';
-import { quantityOf } from './jobs/values.ts';
+import type { JobFormat } from './jobs/known-formats.ts';
+import { parseKubernetesQuantity } from './jobs/values.ts';
 
 const BYTES_PER_MB = 1e6;
 const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu|gpu\.intel\.com\/(i915|xe))$/;
@@ -34,8 +39,8 @@ function sorted(times: readonly unknown[]): string[] {
 /** A container's requests by resource. A missing request defaults to the limit. */
 function requestsOf(container: unknown): [resource: string, amount: number][] {
   const [limits, requests] = ['limits', 'requests'].map((of) => at(container, `resources.${of}`));
-  const all = Object.entries({ ...(limits as Json), ...(requests as Json) });
-  return all.map(([name, amount]) => [name, quantityOf(String(amount))]);
+  const all = Object.entries({ ...(limits as JsonObject), ...(requests as JsonObject) });
+  return all.map(([name, amount]) => [name, parseKubernetesQuantity(String(amount))]);
 }
 
 /**
@@ -59,7 +64,7 @@ function sumOf(
 function meaningOf(
   resource: string,
   stated: GpuResources,
-): { gpus: number; remark?: GpuRemark } | undefined {
+): { gpus: number; remark?: GpuNameWarningCode } | undefined {
   const gpus = stated.gpusPerUnit(resource);
   if (gpus !== undefined) return { gpus };
   if (STANDARD_RESOURCE.test(resource)) return { gpus: 0 };
@@ -74,17 +79,17 @@ function meaningOf(
  * A pod's GPU count: the sum over its containers and sidecars, or the request of its largest init
  * container if that is higher, and its resource claims.
  */
-function gpusOf(pod: Json, stated: GpuResources): number {
+function gpusOf(pod: JsonObject, stated: GpuResources): number {
   const inits = listAt(pod, 'spec.initContainers');
   const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
   const phases = [[...listAt(pod, 'spec.containers'), ...sidecars], ...inits.map((init) => [init])];
   const weightOf = (name: string): number => meaningOf(name, stated)?.gpus ?? 0;
   const requested = phases.reduce((max, phase) => Math.max(max, sumOf(phase, weightOf) ?? 0), 0);
-  return inThousandths(requested + listAt(pod, CLAIMS).length * weightOf(CLAIMS));
+  return roundToThousandths(requested + listAt(pod, CLAIMS).length * weightOf(CLAIMS));
 }
 
 /** The names of all resources that a pod asks for, separated by spaces. */
-function resourcesOf(pod: Json): string {
+function resourcesOf(pod: JsonObject): string {
   const containers = [...listAt(pod, 'spec.containers'), ...listAt(pod, 'spec.initContainers')];
   const names = containers
     .flatMap(requestsOf)
@@ -93,7 +98,7 @@ function resourcesOf(pod: Json): string {
   return [...new Set(names)].join(' ');
 }
 
-function startOf(pod: Json): unknown {
+function startOf(pod: JsonObject): unknown {
   const phase = at(pod, 'status.phase');
   const starts = listAt(pod, 'status.containerStatuses').flatMap((status) =>
     ['lastState.terminated', 'state.terminated', 'state.running'].map((state) =>
@@ -111,7 +116,7 @@ function startOf(pod: Json): unknown {
   return first ?? (phase === 'Pending' ? undefined : at(pod, 'status.startTime'));
 }
 
-function endOf(pod: Json): unknown {
+function endOf(pod: JsonObject): unknown {
   if (!['Succeeded', 'Failed'].includes(String(at(pod, 'status.phase')))) return undefined;
   const statuses = listAt(pod, 'status.containerStatuses');
   const ends = sorted(statuses.map((status) => at(status, 'state.terminated.finishedAt')));
@@ -121,7 +126,7 @@ function endOf(pod: Json): unknown {
 }
 
 /** For each column of the job table, the function that extracts its value from a pod's JSON. */
-const COLUMNS: Readonly<Record<string, (pod: Json, stated: GpuResources) => unknown>> = {
+const COLUMNS: Readonly<Record<string, (pod: JsonObject, stated: GpuResources) => unknown>> = {
   pod: (pod) => `${at(pod, 'metadata.namespace')}/${at(pod, 'metadata.name')}`,
   user: (pod) =>
     memberAt(pod, ['metadata', 'annotations', 'hub.jupyter.org/username']) ??
@@ -160,24 +165,24 @@ const PODS: JobFormat = {
       for (const name of row.text(resources).split(' ').filter(Boolean)) {
         const meaning = meaningOf(name, stated);
         if (meaning === undefined && mayBeGpu(name, count))
-          throw unknownResource(name, row.where(resources));
+          throw unknownResourceError(name, row.where(resources));
         const remark = meaning === undefined ? 'resource-ignored' : meaning.remark;
-        if (remark !== undefined) noteGpuName(notes, remark, name, row.where(resources));
+        if (remark !== undefined) warnOfGpuName(notes, remark, name, row.where(resources));
       }
       return count;
     };
   },
 };
 
-function isPodList({ headers: [header] }: Head): boolean {
+function isPodList({ headers: [header] }: FileHead): boolean {
   return (
     header?.names.includes('metadata.creationTimestamp') === true &&
     header.names.includes('spec.containers')
   );
 }
 
-async function read(context: ImportContext): Promise<Imported> {
-  const [found] = (await headOf(context.path, { list: context.options.jsonList })).headers;
+async function read(context: ImportContext): Promise<ImportResult> {
+  const [found] = (await readFileHead(context.path, { list: context.options.jsonList })).headers;
   const members = Object.values(COLUMNS);
   const stated = new GpuResources(context.options.gpuTres);
   const header: Header | undefined =
@@ -192,7 +197,7 @@ async function read(context: ImportContext): Promise<Imported> {
 }
 
 /** The importer for the output of `kubectl get pods -o json`. Each pod is read as one job. */
-export const kubernetes: Importer = {
+export const kubernetesImporter: Importer = {
   format: 'kubernetes',
   title: PODS.title,
   recognizes: isPodList,

@@ -1,13 +1,13 @@
 import { basename } from 'node:path';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { kindOf, type OnProgress } from '../files/input.ts';
+import { type OnProgress, pathKindOf } from '../files/input.ts';
 import { refuseUnknownKeys } from '../files/script-input.ts';
-import { NoteList } from '../native/notes.ts';
+import { ImportNoteList } from '../native/import-notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
 import { scaleArrivals, splitSessions } from '../native/sample.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
-import { type CountedFault, FaultList, RowFault } from '../tables/faults.ts';
+import { type CountedRowError, RowError, RowErrorList } from '../tables/row-errors.ts';
 import { detectFormat } from './detect.ts';
 import {
   type ImportOptionName,
@@ -17,9 +17,9 @@ import {
 } from './import-options.ts';
 import type { ImportContext } from './importer.ts';
 import { IMPORTERS } from './index.ts';
-import { JOB_FORMATS } from './jobs/known.ts';
-import { JOB_LABELS, measureJobs } from './measured-jobs.ts';
-import type { Site } from './site.ts';
+import { JOB_FORMATS } from './jobs/known-formats.ts';
+import { JOB_LABELS, jobsToMeasuredSessions } from './measured-jobs.ts';
+import type { RecordedSite } from './site.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load)=[^,]*(,|$))*$/;
@@ -41,7 +41,7 @@ export interface LoadOptions extends Partial<ImportOptions> {
   readonly licence?: string;
   readonly onProgress?: OnProgress | undefined;
   /** receives the errors of unreadable rows; by default, --bad-rows decides if they abort */
-  readonly faults?: FaultList;
+  readonly faults?: RowErrorList;
 }
 
 /** The result of `loadTrace`: the trace, the format it was read in, and the import's warnings. */
@@ -51,7 +51,7 @@ export interface LoadedTrace {
   /** notes on the data that the import dropped, changed or found suspicious */
   readonly notes: ImportNote[];
   /** the recorded cluster's servers and GPU models, as found in the --gpu-metrics file */
-  readonly site?: Site | undefined;
+  readonly site?: RecordedSite | undefined;
   /** random seed with which the trace was generated, if the source file states one */
   readonly seed?: number | undefined;
   /** host types of the cluster on which the trace was recorded, if the imported files list them */
@@ -65,10 +65,10 @@ export interface LoadedTrace {
  */
 export async function loadTrace(path: string, options: LoadOptions = {}): Promise<LoadedTrace> {
   const { format = 'auto', hostTypes, name, source, licence, onProgress, ...rest } = options;
-  const { faults = new FaultList(rest.badRows === 'drop'), ...given } = rest;
+  const { faults = new RowErrorList(rest.badRows === 'drop'), ...given } = rest;
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   refuseUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
-  kindOf(path);
+  pathKindOf(path);
   // --columns normally selects the generic 'columns' format. If it names only memory and load, keep
   // the given or detected format, and add those columns to it.
   const named = ADDED_COLUMNS.test(resolved.columns) ? format : 'columns';
@@ -86,7 +86,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
       'usage',
       `--gpu-metrics: expected JupyterHub's event log, Slurm's jobs or Kubernetes' pods, and ${path} has the format ${told}`,
     );
-  const notes = new NoteList();
+  const notes = new ImportNoteList();
   const file = IMPORTERS[told].isAnonymous ? told : basename(path);
   const context: ImportContext = {
     path,
@@ -101,7 +101,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const logged = await IMPORTERS[told].read(context).catch((error) => {
     throw emptied(error, context);
   });
-  const imported = labels ? await measureJobs(context, logged.trace, labels) : logged;
+  const imported = labels ? await jobsToMeasuredSessions(context, logged.trace, labels) : logged;
   let { trace } = imported;
   const bad = resolved.badRows === 'drop' ? faults.list() : [];
   const rows = bad.reduce((sum, { count }) => sum + count, 0);
@@ -125,11 +125,11 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
 }
 
 /** A trace that asks for other GPU time than its source would mislead every study of it. */
-function refuseDemandChanges(notes: NoteList, faults: FaultList): void {
+function refuseDemandChanges(notes: ImportNoteList, faults: RowErrorList): void {
   for (const { code, message, first } of notes.demandChanges()) {
     const hint =
       'This changes the demand for GPUs. Correct the export, or accept that with --bad-rows drop.';
-    faults.take(new RowFault('trace-bad-value', first, message, code, hint));
+    faults.take(new RowError('trace-bad-value', first, message, code, hint));
   }
 }
 
@@ -141,7 +141,7 @@ function emptied(error: unknown, { path, faults }: ImportContext): unknown {
   return new NbosError('trace-empty', `${path}: no row can be read; ${first}: ${message}`, hint);
 }
 
-function droppedNote({ message, count, first }: CountedFault): ImportNote {
+function droppedNote({ message, count, first }: CountedRowError): ImportNote {
   return { code: 'bad-rows-dropped', message: `rows left out: ${message}`, count, first };
 }
 

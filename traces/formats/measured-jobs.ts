@@ -1,16 +1,21 @@
 import { NbosError } from '../../core/errors.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
-import { GAP_SAMPLES, isUnassigned, noteUnclaimed, readUtilisation } from './dcgm.ts';
+import {
+  isUnassigned,
+  MAX_GAP_INTERVALS,
+  readUtilisation,
+  warnOfUnclaimedActivity,
+} from './dcgm.ts';
 import type { TraceFormat } from './import-options.ts';
-import type { ImportContext, Imported } from './importer.ts';
-import { readWithoutLog } from './metrics-alone.ts';
+import type { ImportContext, ImportResult } from './importer.ts';
+import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession, splitAtGaps } from './samples.ts';
-import type { Labels } from './site.ts';
+import type { LabelLookup } from './site.ts';
 
 /** How to read a job's id from the labels of a DCGM time series. */
 interface JobLabels {
-  readonly idOf: (label: Labels) => string;
+  readonly idOf: (label: LabelLookup) => string;
   readonly expected: string;
 }
 
@@ -37,15 +42,15 @@ export const JOB_LABELS: Partial<Record<TraceFormat, JobLabels>> = {
  * come from the samples, because sacct prints local times without a zone.
  * @throws NbosError trace-empty, and as `readUtilisation`
  */
-export async function measureJobs(
+export async function jobsToMeasuredSessions(
   context: ImportContext,
   jobs: Trace,
   { idOf, expected }: JobLabels,
-): Promise<Imported> {
+): Promise<ImportResult> {
   const { notes, options, name, source, licence } = context;
   const use = await readUtilisation(context, idOf);
   const { samples, memory, owners, orders, shares, site } = use;
-  if (owners.every(isUnassigned)) return readWithoutLog(context, expected);
+  if (owners.every(isUnassigned)) return importMetricsOnly(context, expected);
   const { intervalMs } = site;
   const time = samples.timeMs.data;
   const orderOf = new Map(owners.map((owner, at) => [owner, orders[at]!]));
@@ -67,7 +72,7 @@ export async function measureJobs(
     // samples of all unassigned GPUs, which Prometheus labels with that pod.
     if (gpuMillis === 0 || isUsed[order[0]!] === 1) continue;
     const user = jobs.users[jobs.sessions.user[job]!]!;
-    for (const [part, own] of splitAtGaps(order, time, GAP_SAMPLES * intervalMs).entries()) {
+    for (const [part, own] of splitAtGaps(order, time, MAX_GAP_INTERVALS * intervalMs).entries()) {
       if (part > 0)
         notes.add('metrics-gap', "gaps in a job's samples, taken as restarts", `"${id}"`);
       const [startMs, endMs] = [time[own[0]!]!, time[own.at(-1)!]! + intervalMs];
@@ -93,6 +98,6 @@ export async function measureJobs(
   // now, from the hours for which jobs held GPUs; the returned trace has only busy hours.
   notes.weigh(jobs);
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
-  const surveyed = noteUnclaimed(context, use, isUsed, 'jobs');
+  const surveyed = warnOfUnclaimedActivity(context, use, isUsed, 'jobs');
   return { trace: builder.build({ name, source, licence, rebase: true }), site: surveyed };
 }

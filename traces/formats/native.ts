@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { type Unescape, unescapeFor } from '../files/csv.ts';
+import { type FieldUnescaper, formulaUnescaperFor } from '../files/csv.ts';
 import { joinProgress, type OnProgress, readBytes } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { readColumnsFile } from '../native/columns-reader.ts';
@@ -10,8 +10,8 @@ import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,
-  DUE_COLUMN,
-  type FileSum,
+  DEADLINE_COLUMN,
+  type FileChecksum,
   GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
@@ -23,12 +23,12 @@ import {
   SESSIONS_FILE,
   tablePath,
 } from '../native/header.ts';
-import type { NoteList } from '../native/notes.ts';
+import type { ImportNoteList } from '../native/import-notes.ts';
 import type { Trace } from '../native/trace.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
-import { noteTable, rowShape } from './fields.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
+import { addTableWarnings, rowResources } from './fields.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
 
 const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
 const MAX_INDEX = 0xfffffffe;
@@ -38,14 +38,14 @@ const SESSION_COLUMNS = {
 };
 const CELL_COLUMNS = {
   required: NATIVE_CELL_COLUMNS.slice(0, 4),
-  optional: [...NATIVE_CELL_COLUMNS.slice(4), JOB_COLUMN, PRIORITY_COLUMN, DUE_COLUMN],
+  optional: [...NATIVE_CELL_COLUMNS.slice(4), JOB_COLUMN, PRIORITY_COLUMN, DEADLINE_COLUMN],
 };
 
 /**
  * Reads a trace folder in NotebookOS' own format. Uses the fast binary copy, columns.bin, if it is
  * up to date, and otherwise parses sessions.csv and cells.csv.
  */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const header = readNativeHeader(context.path);
   const seed = header.seed ?? undefined;
   for (const note of header.notes ?? []) context.notes.restore(note);
@@ -98,13 +98,14 @@ async function tablesUnchanged(
     const expected = header.files?.[name];
     const stat = statSync(path, { throwIfNoEntry: false });
     if (expected === undefined || stat === undefined || stat.size !== expected.bytes) return false;
-    if (stat.mtimeMs > writtenMs && (await fileSum(path)).sha256 !== expected.sha256) return false;
+    if (stat.mtimeMs > writtenMs && (await fileChecksum(path)).sha256 !== expected.sha256)
+      return false;
   }
   return true;
 }
 
 /** Size and SHA-256 of an unpacked file. @throws NbosError as `readBytes` */
-export async function fileSum(path: string, onProgress?: OnProgress): Promise<FileSum> {
+export async function fileChecksum(path: string, onProgress?: OnProgress): Promise<FileChecksum> {
   const hash = createHash('sha256');
   let bytes = 0;
   for await (const chunk of readBytes(path, onProgress)) {
@@ -125,7 +126,7 @@ export async function readNativeTables(
 ): Promise<Trace> {
   const { faults } = context;
   const builder = new TraceBuilder();
-  const plain = unescapeFor(header);
+  const plain = formulaUnescaperFor(header);
   const paths = TABLES.map((name) => tablePath(context.path, name));
   const progress = joinProgress(paths, context.onProgress);
   const [sessionsPath, cellsPath] = paths as [string, string];
@@ -142,8 +143,8 @@ export async function readNativeTables(
     onBytes: (bytes) => sums[1].update(bytes),
     faults,
   });
-  noteTable(sessions, context.notes, sessionsPath);
-  noteTable(cells, context.notes, cellsPath);
+  addTableWarnings(sessions, context.notes, sessionsPath);
+  addTableWarnings(cells, context.notes, cellsPath);
   TABLES.forEach((name, i) => {
     const expected = header.files?.[name]?.sha256;
     if (expected !== undefined && sums[i]!.digest('hex') !== expected)
@@ -168,7 +169,12 @@ function differs(path: string, what: string): never {
   );
 }
 
-function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plain: Unescape): void {
+function readSession(
+  row: TableRow,
+  builder: TraceBuilder,
+  notes: ImportNoteList,
+  plain: FieldUnescaper,
+): void {
   const id = plain(row.text(0));
   if (id === '') row.fail(0, 'an id');
   if (builder.sessionOf(id) !== undefined)
@@ -182,7 +188,7 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
   if (endMs < startMs) row.fail(2, `a time not before start_ms (${startMs})`);
   // If the `gpus` field is empty, the builder derives the session's resource request as the maximum
   // over the session's cells.
-  const shape = row.isEmpty(5) ? undefined : rowShape(row, 3, notes);
+  const shape = row.isEmpty(5) ? undefined : rowResources(row, 3, notes);
   const gpuType = plain(row.text(7));
   const user = plain(row.text(8));
   const gpuMemoryMb = isGiven(row, 9) ? row.integer(9, 0, MAX_GPU_MEMORY_MB) : undefined;
@@ -203,8 +209,8 @@ function readSession(row: TableRow, builder: TraceBuilder, notes: NoteList, plai
  */
 export function cellReader(
   builder: TraceBuilder,
-  notes: NoteList,
-  plain: Unescape,
+  notes: ImportNoteList,
+  plain: FieldUnescaper,
 ): (row: TableRow) => void {
   const lastIndex = new Map<number, number>();
   const lastSubmit = new Map<number, number>();
@@ -241,7 +247,7 @@ export function cellReader(
       index,
       submitMs,
       durationMs: row.integer(3),
-      shape: rowShape(row, 4, notes),
+      shape: rowResources(row, 4, notes),
       utilizationPct: row.isEmpty(8) ? 255 : row.integer(8, 0, 100),
       model,
       dataset,
@@ -258,7 +264,7 @@ function isGiven(row: TableRow, c: number): boolean {
 }
 
 /** The importer for NotebookOS' own trace folders, which `writeNativeTrace` writes. */
-export const native: Importer = {
+export const nativeImporter: Importer = {
   format: 'native',
   title: 'a folder with trace.json, sessions.csv and cells.csv',
   markerFile: HEADER_FILE,

@@ -1,8 +1,8 @@
 import type { HostType } from '../../core/config/options.ts';
 import { readTable } from '../tables/table.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { jobImporter } from './jobs/importer.ts';
-import { JOB_FORMATS } from './jobs/known.ts';
+import { JOB_FORMATS } from './jobs/known-formats.ts';
 import { hasTotalLabel } from './jobs/totals.ts';
 
 const NODE_COLUMNS = ['sn', 'cpu_milli', 'memory_mib', 'gpu', 'model'] as const;
@@ -18,7 +18,7 @@ const PRICE_PER_GPU_HOUR = 24.48 / 8;
 const pods = jobImporter('openb', JOB_FORMATS.openb);
 
 /** Imports Alibaba's 2023 pod list and, with --nodes, the hosts that the pods ran on. */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { nodes } = context.options;
   const imported = await pods.read(context);
   return nodes === '' ? imported : { ...imported, hostTypes: await readOpenbNodes(nodes) };
@@ -57,4 +57,4 @@ export async function readOpenbNodes(path: string): Promise<HostType[]> {
 }
 
 /** The importer for the pod lists of Alibaba's 2023 GPU cluster trace (openb). */
-export const openb: Importer = { ...pods, read };
+export const openbImporter: Importer = { ...pods, read };

@@ -1,9 +1,9 @@
-import { RowFault } from '../tables/faults.ts';
-import type { Json } from '../tables/json.ts';
-import { GpuResources, inThousandths, unknownResource } from './gpu-resources.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
+import type { JsonObject } from '../tables/json.ts';
+import { RowError } from '../tables/row-errors.ts';
+import { GpuResources, roundToThousandths, unknownResourceError } from './gpu-resources.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { importJobs } from './jobs/importer.ts';
-import type { JobFormat } from './jobs/known.ts';
+import type { JobFormat } from './jobs/known-formats.ts';
 
 /** A line of the log: its time, the type of record, the job's id, and attributes. */
 const RECORD = /^\d\d\/\d\d\/\d{4} \d\d:\d\d:\d\d(?:\.\d+)?;(\w);([^;]*);(.*)/;
@@ -37,7 +37,7 @@ function assignedGpus(list: unknown): number {
 }
 
 /** The GPUs that the record states in full: PBS's total, Torque's assignment, or a sum of chunks. */
-function statedGpus(job: Json): unknown {
+function statedGpus(job: JsonObject): unknown {
   const chunks = job['Resource_List.select'] ?? job['Resource_List.nodes'];
   return job['Resource_List.ngpus'] ?? (assignedGpus(job['exec_gpus']) || gpusIn(chunks));
 }
@@ -46,7 +46,7 @@ function statedGpus(job: Json): unknown {
  * Torque's request -l procs=8,gpus=1:shared asks for a GPU for each processor. Returns the request
  * as text if it is no number, for the table reader to refuse.
  */
-function impliedGpus(job: Json): number | string {
+function impliedGpus(job: JsonObject): number | string {
   const each = String(job['Resource_List.gpus'] ?? 0).split(':')[0]!;
   const procs = String(job['Resource_List.procs'] ?? 1);
   const gpus = Number(each) === 0 ? 0 : Number(each) * Number(procs);
@@ -55,21 +55,22 @@ function impliedGpus(job: Json): number | string {
 
 /**
  * The GPUs of a job that has none under the standard names, from the site's own resources.
- * @throws RowFault for a resource that --gpu-tres does not name
+ * @throws RowError for a resource that --gpu-tres does not name
  */
-function siteGpus(job: Json, resources: GpuResources, where: string): number {
+function siteGpus(job: JsonObject, resources: GpuResources, where: string): number {
   let gpus = 0;
   for (const [attribute, count] of Object.entries(job)) {
     if (!attribute.startsWith('Resource_List.') || !(Number(count) > 0)) continue;
     const name = attribute.slice('Resource_List.'.length);
     const gpusPerUnit = resources.gpusPerUnit(name);
-    if (gpusPerUnit === undefined && SITE_GPU.test(attribute)) throw unknownResource(name, where);
+    if (gpusPerUnit === undefined && SITE_GPU.test(attribute))
+      throw unknownResourceError(name, where);
     gpus += Number(count) * (gpusPerUnit ?? 0);
   }
-  return inThousandths(gpus);
+  return roundToThousandths(gpus);
 }
 
-const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
+const COLUMNS: Readonly<Record<string, (job: JsonObject) => unknown>> = {
   id: (job) => job['id'],
   user: (job) => job['user'],
   ctime: (job) => job['ctime'],
@@ -95,21 +96,21 @@ const JOBS: JobFormat = {
 };
 
 /** Each record of an end (E) or of a run that was requeued (R) is a job. */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { path, notes, faults } = context;
   const resources = new GpuResources(context.options.gpuTres);
   const running = new Map<string, { readonly where: string; readonly hasGpus: boolean }>();
-  const parseLine = (line: string, number: number): Json | undefined => {
+  const parseLine = (line: string, number: number): JsonObject | undefined => {
     const where = `${path}:${number}`;
     const [, type, id = '', text = ''] = RECORD.exec(line) ?? [];
     if (type === undefined)
-      faults.take(new RowFault('trace-bad-value', where, 'expected a PBS record: TIME;TYPE;ID;…'));
+      faults.take(new RowError('trace-bad-value', where, 'expected a PBS record: TIME;TYPE;ID;…'));
     // The record of a whole array repeats the work of its subjobs.
     if (id.includes('[]')) return undefined;
     if (type !== 'S' && type !== 'E' && type !== 'R') return undefined;
     running.delete(id);
     const pairs = Array.from(text.matchAll(ATTRIBUTE), ([, name, value]) => [name, value]);
-    const job: Json = { ...Object.fromEntries(pairs), id };
+    const job: JsonObject = { ...Object.fromEntries(pairs), id };
     const stated = statedGpus(job);
     const implied = stated ? 0 : impliedGpus(job);
     const standard = implied || stated;
@@ -144,7 +145,7 @@ async function read(context: ImportContext): Promise<Imported> {
 }
 
 /** The importer for the accounting logs of PBS Professional, OpenPBS and Torque. */
-export const pbs: Importer = {
+export const pbsImporter: Importer = {
   format: 'pbs',
   title: JOBS.title,
   recognizes: ({ text }) => RECORD.test(text.trimStart()),

@@ -1,13 +1,13 @@
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
-import { RowFault } from '../tables/faults.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';
+import { RowError } from '../tables/row-errors.ts';
 import { parseInstant } from '../tables/times.ts';
-import { badMember } from './fields.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
-import { type Head, headOf } from './jobs/headers.ts';
+import { throwInvalidField } from './fields.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { jobImporter } from './jobs/importer.ts';
-import { JOB_FORMATS } from './jobs/known.ts';
+import { JOB_FORMATS } from './jobs/known-formats.ts';
 
 type Json = Record<string, unknown>;
 
@@ -17,8 +17,8 @@ const table = jobImporter('philly', JOB_FORMATS.philly);
  * Imports Microsoft's Philly trace, one session per batch job. The CSV has one run per job, and its
  * virtual cluster becomes the user. The original JSON log has users, and each attempt is a cell.
  */
-async function read(context: ImportContext): Promise<Imported> {
-  if (!isJobLog(await headOf(context.path))) return table.read(context);
+async function read(context: ImportContext): Promise<ImportResult> {
+  if (!isJobLog(await readFileHead(context.path))) return table.read(context);
   const builder = new TraceBuilder();
   await readJobLog(context, builder);
   context.notes.assume('times-assumed', 'all times are taken as UTC (without a time zone)');
@@ -47,18 +47,18 @@ interface Attempt {
 function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where: string): void {
   const { notes } = context;
   const id = job['jobid'];
-  if (typeof id !== 'string' || id === '') badMember(`${where}.jobid`, id, 'a name');
+  if (typeof id !== 'string' || id === '') throwInvalidField(`${where}.jobid`, id, 'a name');
   if (builder.sessionOf(id) !== undefined)
-    throw new RowFault('trace-duplicate', where, `job "${id}" exists twice`, 'exists twice');
+    throw new RowError('trace-duplicate', where, `job "${id}" exists twice`, 'exists twice');
   const submitted = parseInstant(String(job['submitted_time']));
   if (!(submitted >= 0))
-    badMember(
+    throwInvalidField(
       `${where}.submitted_time`,
       job['submitted_time'],
       'a time such as 2017-10-09 07:01:55',
     );
   const listed = job['attempts'] ?? [];
-  if (!Array.isArray(listed)) badMember(`${where}.attempts`, listed, 'a list');
+  if (!Array.isArray(listed)) throwInvalidField(`${where}.attempts`, listed, 'a list');
   const attempts: Attempt[] = [];
   listed.forEach((attempt: Json, i) => {
     const read = attemptOf(context, attempt ?? {}, `${where}.attempts[${i}]`);
@@ -73,11 +73,15 @@ function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where:
   // Remove the original cluster's queueing delay: a replay produces its own.
   const moved = first.startMs - submitted;
   if (moved < 0)
-    badMember(`${where}.attempts[0].start_time`, listed[0], 'a time not before submitted_time');
+    throwInvalidField(
+      `${where}.attempts[0].start_time`,
+      listed[0],
+      'a time not before submitted_time',
+    );
   const endMs = Math.max(...attempts.map((attempt) => attempt.endMs)) - moved;
   const disorder = attempts.some(({ startMs }, i) => i > 0 && startMs < attempts[i - 1]!.startMs);
   if (disorder)
-    throw new RowFault(
+    throw new RowError(
       'trace-order',
       `${where}.attempts`,
       'an attempt starts before the one ahead of it',
@@ -99,7 +103,8 @@ function attemptOf(context: ImportContext, attempt: Json, where: string): Attemp
     // The log has "None" or no value for the time of an attempt that never started or ended.
     if (value === null || value === undefined || value === 'None' || value === '') return undefined;
     const ms = parseInstant(String(value));
-    if (!(ms >= 0)) badMember(`${where}.${name}`, value, 'a time such as 2017-10-09 07:01:55');
+    if (!(ms >= 0))
+      throwInvalidField(`${where}.${name}`, value, 'a time such as 2017-10-09 07:01:55');
     return ms;
   });
   const [startMs, endMs] = times;
@@ -108,13 +113,13 @@ function attemptOf(context: ImportContext, attempt: Json, where: string): Attemp
     return undefined;
   }
   if (endMs < startMs)
-    badMember(`${where}.end_time`, attempt['end_time'], 'a time after its start');
+    throwInvalidField(`${where}.end_time`, attempt['end_time'], 'a time after its start');
   const detail = attempt['detail'] ?? [];
-  if (!Array.isArray(detail)) badMember(`${where}.detail`, detail, 'a list of hosts');
+  if (!Array.isArray(detail)) throwInvalidField(`${where}.detail`, detail, 'a list of hosts');
   let gpus = 0;
   detail.forEach((host: Json, i) => {
     const list = host?.['gpus'];
-    if (!Array.isArray(list)) badMember(`${where}.detail[${i}].gpus`, list, 'a list');
+    if (!Array.isArray(list)) throwInvalidField(`${where}.detail[${i}].gpus`, list, 'a list');
     gpus += list.length;
   });
   if (detail.length > 1)
@@ -126,7 +131,7 @@ function attemptOf(context: ImportContext, attempt: Json, where: string): Attemp
   return { startMs, endMs, gpus };
 }
 
-function isJobLog({ headers }: Head): boolean {
+function isJobLog({ headers }: FileHead): boolean {
   return (
     headers[0]?.json === 'array' &&
     headers[0].list === undefined &&
@@ -135,7 +140,7 @@ function isJobLog({ headers }: Head): boolean {
 }
 
 /** The importer for Microsoft's Philly trace, as CSV or as the original JSON job log. */
-export const philly: Importer = {
+export const phillyImporter: Importer = {
   ...table,
   recognizes: (head) => isJobLog(head) || table.recognizes!(head),
   read,

@@ -3,13 +3,13 @@ import { NbosError } from '../../core/errors.ts';
 import { joinProgress } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { tablePath } from '../native/header.ts';
-import { NameList } from '../native/interning.ts';
+import { NameInterner } from '../native/interning.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
-import { MS_PER_S, noteTable } from './fields.ts';
+import { addTableWarnings, MS_PER_S } from './fields.ts';
 import type { ImportOptions } from './import-options.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
-import { addSampledSession, intervalOf, Samples } from './samples.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { addSampledSession, MetricSamples, samplingIntervalMs } from './samples.ts';
 
 const GPU_FILE = 'gpu.csv';
 const CPU_FILE = 'cpu.csv';
@@ -24,14 +24,14 @@ const MAX_VALUE = 1e18;
  * long gap in both GPU and CPU samples. The CPU and memory values have no unit, so each session
  * instead requests the default CPU and memory for its number of GPUs.
  */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { options, notes, path, faults } = context;
   const files = [GPU_FILE, CPU_FILE, MEMORY_FILE].map((name) => tablePath(path, name));
   const progress = joinProgress(files, context.onProgress);
   const [gpuPath, cpuPath, memoryPath] = files as [string, string, string];
-  const pods = new NameList('pods', 0xffffffff);
-  const gpus = new NameList('GPU names', MAX_NAMES);
-  const gpuSamples = new Samples();
+  const pods = new NameInterner('pods', 0xffffffff);
+  const gpus = new NameInterner('GPU names', MAX_NAMES);
+  const gpuSamples = new MetricSamples();
   const gpuTable = await readTable(
     gpuPath,
     { required: ['timestamp', 'exported_pod', 'gpu', 'value'], optional: ['vram'] },
@@ -43,14 +43,14 @@ async function read(context: ImportContext): Promise<Imported> {
     },
     { onProgress: progress(gpuPath), faults },
   );
-  noteTable(gpuTable, notes, gpuPath);
-  const cpuSamples = new Samples();
+  addTableWarnings(gpuTable, notes, gpuPath);
+  const cpuSamples = new MetricSamples();
   for (const file of [cpuPath, memoryPath]) {
     if (!existsSync(file)) {
       notes.add('samples-missing', 'files that are not there: sessions may be cut too early', file);
       continue;
     }
-    const samples = file === cpuPath ? cpuSamples : new Samples();
+    const samples = file === cpuPath ? cpuSamples : new MetricSamples();
     await readTable(
       file,
       { required: ['timestamp', 'pod', 'value'] },
@@ -66,7 +66,7 @@ async function read(context: ImportContext): Promise<Imported> {
   const builder = new TraceBuilder();
   const gpuOrders = gpuSamples.byPod(pods.names.length);
   const cpuOrders = cpuSamples.byPod(pods.names.length);
-  const intervalMs = intervalOf(context, gpuSamples, gpuOrders);
+  const intervalMs = samplingIntervalMs(context, gpuSamples, gpuOrders);
   for (let pod = 1; pod < pods.names.length; pod++) {
     const name = pods.names[pod]!;
     refuseTwice(gpuSamples, gpuOrders[pod]!, `${gpuPath}: pod "${name}"`);
@@ -79,7 +79,7 @@ async function read(context: ImportContext): Promise<Imported> {
   return { trace: builder.build({ name, source, licence, rebase: true }) };
 }
 
-function readPod(row: TableRow, pods: NameList, samples: Samples): void {
+function readPod(row: TableRow, pods: NameInterner, samples: MetricSamples): void {
   const dated = row.instant(0);
   const ms = dated >= 0 ? dated : Math.round(row.number(0, 0, MAX_SECONDS) * MS_PER_S);
   if (row.isEmpty(1)) row.fail(1, 'a pod');
@@ -87,7 +87,7 @@ function readPod(row: TableRow, pods: NameList, samples: Samples): void {
   samples.pod.push(pods.numberOf(row.text(1)));
 }
 
-function refuseTwice(samples: Samples, order: Uint32Array, where: string): void {
+function refuseTwice(samples: MetricSamples, order: Uint32Array, where: string): void {
   const { timeMs, gpu } = samples;
   for (let i = 1; i < order.length; i++) {
     const a = order[i - 1]!;
@@ -104,8 +104,8 @@ function refuseTwice(samples: Samples, order: Uint32Array, where: string): void 
 interface Pod {
   readonly name: string;
   readonly intervalMs: number;
-  readonly gpuSamples: Samples;
-  readonly cpuSamples: Samples;
+  readonly gpuSamples: MetricSamples;
+  readonly cpuSamples: MetricSamples;
   readonly gpu: Uint32Array;
   readonly cpu: Uint32Array;
 }
@@ -151,7 +151,7 @@ function addPod(builder: TraceBuilder, options: ImportOptions, pod: Pod): void {
 }
 
 /** The importer for a folder of GPU, CPU and memory utilisation samples. */
-export const raw: Importer = {
+export const rawSamplesImporter: Importer = {
   format: 'raw',
   title: 'a folder of utilisation samples: gpu.csv, cpu.csv, memory.csv',
   markerFile: GPU_FILE,

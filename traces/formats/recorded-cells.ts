@@ -4,8 +4,8 @@ import { TraceBuilder } from '../native/build.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { MAX_GPUS, MS_PER_S } from './fields.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
-import { headOf } from './jobs/headers.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { readFileHead } from './jobs/headers.ts';
 import { SiteSurvey } from './site.ts';
 
 const VERSION = 1;
@@ -31,7 +31,7 @@ async function readKernels(
   { path, faults, onProgress }: ImportContext,
   survey: SiteSurvey,
 ): Promise<Map<string, Kernel>> {
-  const [header] = (await headOf(path)).headers;
+  const [header] = (await readFileHead(path)).headers;
   const kernels = new Map<string, Kernel>();
   const onRow = (row: TableRow): void => {
     if (row.integer(0) !== VERSION) row.fail(0, `version ${VERSION} of the recorder`);
@@ -55,7 +55,7 @@ async function readKernels(
 }
 
 /** Each kernel that used a GPU is a session, with all its cells. */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { path, notes, name, source, licence } = context;
   const survey = new SiteSurvey();
   const builder = new TraceBuilder();
@@ -87,7 +87,7 @@ async function read(context: ImportContext): Promise<Imported> {
 }
 
 /** The importer for the logs of traces/recorder/record_cells.py, concatenated in any order. */
-export const recorder: Importer = {
+export const recorderImporter: Importer = {
   format: 'recorder',
   title: 'the logs of nbos trace recorder',
   recognizes: ({ headers: [header] }) => header?.names.includes(COLUMNS[0]!) === true,

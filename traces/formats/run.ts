@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { type Unescape, unescapeFor } from '../files/csv.ts';
-import { joinProgress, kindOf } from '../files/input.ts';
+import { type FieldUnescaper, formulaUnescaperFor } from '../files/csv.ts';
+import { joinProgress, pathKindOf } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import {
   CELLS_FILE,
@@ -13,7 +13,7 @@ import {
 import { RUN_FILE, readRun } from '../runs/run-folder.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { cellReader } from './native.ts';
 
 const CELL_COLUMNS = NATIVE_CELL_COLUMNS.slice(0, 8);
@@ -25,13 +25,13 @@ const SESSION_COLUMNS = ['session_id', 'start_ms', 'end_ms', 'user_id'] as const
  * from its sessions.csv. Given only a cells.csv, sessions open and close with their cells, padded
  * by --start-pad and --end-pad.
  */
-async function read(context: ImportContext): Promise<Imported> {
-  const folder = kindOf(context.path) === 'folder';
+async function read(context: ImportContext): Promise<ImportResult> {
+  const folder = pathKindOf(context.path) === 'folder';
   const recorded = folder ? (readRun(context.path)['trace'] as { originMs?: number }) : undefined;
   const cellsPath = folder ? tablePath(context.path, CELLS_FILE) : context.path;
   const sessionsPath = tablePath(folder ? context.path : dirname(context.path), SESSIONS_FILE);
   const ofRun = folder || existsSync(join(dirname(context.path), RUN_FILE));
-  const plain = unescapeFor(
+  const plain = formulaUnescaperFor(
     ofRun ? readRun(folder ? context.path : dirname(context.path)) : undefined,
   );
   const builder = new TraceBuilder();
@@ -63,7 +63,7 @@ function readSession(
   row: TableRow,
   builder: TraceBuilder,
   open: Set<number>,
-  plain: Unescape,
+  plain: FieldUnescaper,
 ): void {
   const id = plain(row.text(0));
   if (id === '') row.fail(0, 'an id');
@@ -84,7 +84,7 @@ async function readCells(
   builder: TraceBuilder,
   path: string,
   open: Set<number> | undefined,
-  plain: Unescape,
+  plain: FieldUnescaper,
 ): Promise<void> {
   const { notes, options, onProgress, faults } = context;
   const addCell = cellReader(builder, notes, plain);
@@ -113,7 +113,7 @@ async function readCells(
 }
 
 /** The importer that turns the result folder of an earlier run back into a trace. */
-export const run: Importer = {
+export const runFolderImporter: Importer = {
   format: 'run',
   title: 'a run folder, or its cells.csv',
   recognizes: ({ headers }) =>

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
-import { floats, shorts, words } from '../files/growable.ts';
+import { growableFloat64, growableUint16, growableUint32 } from '../files/growable-array.ts';
 import type { SessionInput, TraceBuilder } from '../native/build.ts';
 import { MS_PER_S } from './fields.ts';
 import type { ImportOptions } from './import-options.ts';
@@ -9,11 +9,11 @@ import type { ImportContext } from './importer.ts';
 /** GPU utilisation samples, and their conversion into cells. */
 
 /** The samples of one metric (GPU, CPU or memory use), as parallel arrays in file order. */
-export class Samples {
-  readonly pod = words();
-  readonly timeMs = floats();
-  readonly gpu = shorts();
-  readonly value = floats();
+export class MetricSamples {
+  readonly pod = growableUint32();
+  readonly timeMs = growableFloat64();
+  readonly gpu = growableUint16();
+  readonly value = growableFloat64();
 
   /**
    * Groups the samples by pod: returns each pod's sample indexes, sorted by time and then by GPU.
@@ -68,9 +68,9 @@ export class Samples {
 /**
  * The sampling interval in ms: --raw-interval, else the most common step between a GPU's samples.
  */
-export function intervalOf(
+export function samplingIntervalMs(
   context: ImportContext,
-  samples: Samples,
+  samples: MetricSamples,
   orders: Uint32Array[],
 ): number {
   const told = context.options.rawIntervalS * MS_PER_S;
@@ -103,8 +103,8 @@ export function intervalOf(
 }
 
 /** The GPU utilisation samples from which `addSampledSession` builds one session. */
-export interface Sampled {
-  readonly samples: Samples;
+export interface SessionGpuSamples {
+  readonly samples: MetricSamples;
   /** indexes into `samples` of this session's GPU samples, sorted by time */
   readonly own: Uint32Array;
   readonly intervalMs: number;
@@ -129,7 +129,7 @@ function shapeOf(parts: Iterable<number>): ResourceVector {
 export function addSampledSession(
   builder: TraceBuilder,
   options: ImportOptions,
-  { samples, own, intervalMs, shares }: Sampled,
+  { samples, own, intervalMs, shares }: SessionGpuSamples,
   span: Omit<SessionInput, 'shape'>,
 ): void {
   const { timeMs, gpu, value } = samples;

@@ -1,9 +1,9 @@
-import type { Site } from '../native/site.ts';
+import type { RecordedSite } from '../native/site.ts';
 
-export type { Site };
+export type { RecordedSite };
 
 /** Looks up a label of one Prometheus time series by name; returns '' if the label is absent. */
-export type Labels = (name: string) => string;
+export type LabelLookup = (name: string) => string;
 
 /**
  * Labels that name a series' server, in order of preference. Newer DCGM exporters write `hostname`,
@@ -11,7 +11,7 @@ export type Labels = (name: string) => string;
  */
 export const HOST_LABELS = ['Hostname', 'exported_hostname', 'hostname'];
 
-export function hostnameOf(label: Labels): string {
+export function hostnameOf(label: LabelLookup): string {
   return HOST_LABELS.map(label).find(Boolean) ?? '';
 }
 
@@ -25,7 +25,7 @@ export class SiteSurvey {
   readonly #models = new Set<string>();
   readonly #peakMb = new Map<string, number>();
 
-  addGpu(label: Labels): void {
+  addGpu(label: LabelLookup): void {
     const server = label('UUID') || label('gpu') ? hostnameOf(label) || label('instance') : '';
     const gpu = label('UUID') || `${server}/${label('gpu')}`;
     // A server may appear under several names. Keep the name that sorts last, so that all its GPUs
@@ -44,7 +44,7 @@ export class SiteSurvey {
     return mb === undefined ? undefined : Math.ceil(mb);
   }
 
-  facts(): Pick<Site, 'servers' | 'gpuModels' | 'modelMb'> {
+  facts(): Pick<RecordedSite, 'servers' | 'gpuModels' | 'modelMb'> {
     const gpus = new Map<string, number>();
     for (const name of this.#serverOfGpu.values()) gpus.set(name, (gpus.get(name) ?? 0) + 1);
     const peaks = [...this.#peakMb.values()].sort((a, b) => a - b);

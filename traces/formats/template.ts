@@ -1,10 +1,10 @@
-import { hash4 } from '../../core/hash.ts';
-import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
+import { hashFourIntegers } from '../../core/hash.ts';
+import { type ResourceVector, resourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { type CellInput, TraceBuilder } from '../native/build.ts';
-import { RowFault } from '../tables/faults.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';
-import { badMember, gpuMillisOf } from './fields.ts';
-import type { ImportContext, Imported, Importer } from './importer.ts';
+import { RowError } from '../tables/row-errors.ts';
+import { gpuMillisOf, throwInvalidField } from './fields.ts';
+import type { ImportContext, Importer, ImportResult } from './importer.ts';
 
 const TICK_MS = 60_000;
 const MB_PER_GB = 1_000;
@@ -20,7 +20,7 @@ type Json = Record<string, unknown>;
  * counts time in ticks of 60 s. Each entry of `trainings` becomes a cell, with one GPU for each
  * entry of its `gpu_utilizations`.
  */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { options, notes, path } = context;
   let fraction = 1;
   if (options.sample) {
@@ -34,7 +34,7 @@ async function read(context: ImportContext): Promise<Imported> {
     'sessions',
     (session, position) => {
       const where = `${path}: sessions[${position}]`;
-      if (hash4(options.seed, SAMPLE_STREAM, position, 0) >= fraction * 2 ** 32) {
+      if (hashFourIntegers(options.seed, SAMPLE_STREAM, position, 0) >= fraction * 2 ** 32) {
         notes.add('session-not-sampled', 'dropped: sessions outside the sample', where);
         return;
       }
@@ -79,7 +79,7 @@ function fractionOf(settings: Json, path: string): number {
   // A sampling fraction of 0 means "not set", so keep all sessions.
   if (value === 0) return 1;
   if (typeof value !== 'number' || !(value > 0 && value <= 1))
-    badMember(`${path}: ${name}`, value, 'a fraction above 0 and at most 1');
+    throwInvalidField(`${path}: ${name}`, value, 'a fraction above 0 and at most 1');
   return value;
 }
 
@@ -90,13 +90,13 @@ function addSession(
   where: string,
 ): void {
   const id = session['id'];
-  if (typeof id !== 'string' || id === '') badMember(`${where}.id`, id, 'a name');
+  if (typeof id !== 'string' || id === '') throwInvalidField(`${where}.id`, id, 'a name');
   if (builder.sessionOf(id) !== undefined)
-    throw new RowFault('trace-duplicate', where, `session "${id}" exists twice`, 'exists twice');
+    throw new RowError('trace-duplicate', where, `session "${id}" exists twice`, 'exists twice');
   const startMs = ticks(session, 'start_tick', where);
   const endMs = ticks(session, 'stop_tick', where);
   if (endMs < startMs)
-    throw new RowFault('trace-order', `${where}.stop_tick`, 'the session stops before it starts');
+    throw new RowError('trace-order', `${where}.stop_tick`, 'the session stops before it starts');
   const request = session['max_resource_request'] as Json | undefined;
   const gpuType = request?.['gpu_type'];
   const shape =
@@ -112,17 +112,18 @@ function addSession(
           `${where}.max_resource_request`,
         );
   const trainings = session['trainings'] ?? [];
-  if (!Array.isArray(trainings)) badMember(`${where}.trainings`, trainings, 'a list');
+  if (!Array.isArray(trainings)) throwInvalidField(`${where}.trainings`, trainings, 'a list');
   let previous = startMs;
   const cells = trainings.map((training: Json, i) => {
     const place = `${where}.trainings[${i}]`;
-    if (typeof training !== 'object' || training === null) badMember(place, training, 'an object');
+    if (typeof training !== 'object' || training === null)
+      throwInvalidField(place, training, 'an object');
     const submitMs = ticks(training, 'start_tick', place);
     if (submitMs < previous || submitMs > endMs) {
       const fault =
         submitMs > endMs ? 'is after the session stops' : 'is before what stands ahead of it';
       const what = `tick ${submitMs / TICK_MS} ${fault}`;
-      throw new RowFault('trace-order', `${place}.start_tick`, what, fault);
+      throw new RowError('trace-order', `${place}.start_tick`, what, fault);
     }
     previous = submitMs;
     return cellOf(context, { session, training, place, submitMs });
@@ -150,7 +151,11 @@ function cellOf(context: ImportContext, t: Training): Omit<CellInput, 'session'>
   const durationMs = ticks(training, 'duration_in_ticks', place);
   const utilizations = training['gpu_utilizations'];
   if (!Array.isArray(utilizations))
-    badMember(`${place}.gpu_utilizations`, utilizations, 'a list with an entry for each GPU');
+    throwInvalidField(
+      `${place}.gpu_utilizations`,
+      utilizations,
+      'a list with an entry for each GPU',
+    );
   const gpus = utilizations.length;
   const stated = training['gpus'];
   if (stated !== undefined && stated !== gpus)
@@ -178,7 +183,7 @@ function cellOf(context: ImportContext, t: Training): Omit<CellInput, 'session'>
 
 function shapeOf(request: Json, gpuMillis: number, where: string): ResourceVector {
   const share = vectorForGpus(gpuMillis);
-  return vector(
+  return resourceVector(
     Math.ceil(quantity(request, 'cpus', where, share.cpuMillis)),
     Math.ceil(quantity(request, 'memory', where, share.memoryMb)),
     gpuMillis,
@@ -194,7 +199,7 @@ function ticks(holder: Json, name: string, where: string): number {
 function quantity(holder: Json, name: string, where: string, missing?: number, max = MAX): number {
   const value = holder[name] ?? missing;
   if (typeof value !== 'number' || !(value >= 0 && value <= max))
-    badMember(
+    throwInvalidField(
       `${where}.${name}`,
       value,
       max === MAX ? 'a number of at least 0' : `a number from 0 to ${max}`,
@@ -203,7 +208,7 @@ function quantity(holder: Json, name: string, where: string, missing?: number, m
 }
 
 /** The importer for NotebookOS' workload JSON, which lists sessions and their trainings. */
-export const template: Importer = {
+export const templateImporter: Importer = {
   format: 'template',
   title: "NotebookOS' workload JSON, both dialects",
   recognizes: ({ text, headers }) =>

@@ -6,26 +6,26 @@ import { type LoadedTrace, type LoadOptions, loadTrace } from '../formats/load.t
 import { readNativeTables } from '../formats/native.ts';
 import { readColumnsFile } from '../native/columns-reader.ts';
 import { COLUMNS_FILE, readNativeHeader } from '../native/header.ts';
-import { byShare, NoteList } from '../native/notes.ts';
+import { byShare, ImportNoteList } from '../native/import-notes.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
-import { FaultList } from '../tables/faults.ts';
-import { type ClusterSize, oversizeWarnings, warningsOf } from './suspicions.ts';
+import { RowErrorList } from '../tables/row-errors.ts';
+import { type ClusterSize, oversizeWarnings, traceWarningsOf } from './trace-warnings.ts';
 
 /**
  * One result of checking a trace. 'error': the trace is unusable; 'warning': it is usable but
  * suspicious; 'note': an assumption made while reading it.
  */
-export interface Finding extends ImportNote {
+export interface TraceFinding extends ImportNote {
   readonly severity: 'error' | 'warning' | 'note';
   /** advice to the user, for an error that concerns the whole file */
   readonly hint?: string;
 }
 
 /** The result of `checkTrace`: whether the trace is usable, and all its errors and warnings. */
-export interface CheckResult {
+export interface TraceCheckResult {
   /** true if checking the trace found no errors; warnings do not count */
   readonly usable: boolean;
-  readonly findings: readonly Finding[];
+  readonly findings: readonly TraceFinding[];
   /** the loaded trace; undefined if the file could not be read */
   readonly trace: Trace | undefined;
 }
@@ -37,7 +37,7 @@ export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
    * Adapts the trace to the cluster's hosts as a simulation would, and reports the affected cells
    * in `notes`. Throws if a simulation would reject the trace.
    */
-  readonly fit?: (loaded: LoadedTrace, notes: NoteList) => Trace;
+  readonly fit?: (loaded: LoadedTrace, notes: ImportNoteList) => Trace;
 };
 
 /**
@@ -52,9 +52,9 @@ export async function checkTrace(
   path: string,
   options: LoadOptions = {},
   cluster?: CheckedCluster,
-): Promise<CheckResult> {
-  const findings: Finding[] = [];
-  const faults = new FaultList(true);
+): Promise<TraceCheckResult> {
+  const findings: TraceFinding[] = [];
+  const faults = new RowErrorList(true);
   let trace: Trace | undefined;
   try {
     const loaded = await loadTrace(path, { ...options, faults });
@@ -81,8 +81,8 @@ export async function checkTrace(
  * Reports the cells that a simulation on this cluster would drop, clip or reject. These are
  * warnings, but it is an error if every cell needs a GPU type that the cluster lacks.
  */
-function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): Finding[] {
-  const notes = new NoteList();
+function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): TraceFinding[] {
+  const notes = new ImportNoteList();
   const { cells } = fit(loaded, notes);
   return notes.list().map((note) => {
     const isAll = note.code === 'gpu-type-missing' && note.count === cells.count;
@@ -92,12 +92,12 @@ function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): 
 }
 
 /** Checks that a native trace folder has checksums, and that columns.bin matches the CSV files. */
-async function checkNative(folder: string): Promise<Finding[]> {
-  const findings: Finding[] = [];
+async function checkNative(folder: string): Promise<TraceFinding[]> {
+  const findings: TraceFinding[] = [];
   const header = readNativeHeader(folder);
-  const notes = new NoteList();
+  const notes = new ImportNoteList();
   // Ignore bad rows here: they were counted when the trace was loaded.
-  const faults = new FaultList(true);
+  const faults = new RowErrorList(true);
   const tables = await readNativeTables(
     {
       path: folder,
@@ -136,7 +136,7 @@ function columnsHash(path: string): string {
   }
 }
 
-function warning(code: string, message: string, count: number, first: string): Finding {
+function warning(code: string, message: string, count: number, first: string): TraceFinding {
   return { severity: 'warning', code, message, count, first };
 }
 
@@ -144,8 +144,8 @@ function warning(code: string, message: string, count: number, first: string): F
  * Warns of valid but suspicious data: empty sessions, and zero-length, overlapping or repeated
  * cells.
  */
-function oddities(trace: Trace): Finding[] {
-  const notes = new NoteList();
+function oddities(trace: Trace): TraceFinding[] {
+  const notes = new ImportNoteList();
   const { sessions, cells } = trace;
   for (let s = 0; s < sessions.count; s++) {
     const first = sessions.firstCell[s]!;
@@ -167,18 +167,18 @@ function oddities(trace: Trace): Finding[] {
 }
 
 /**
- * Codes of the `warningsOf` warnings that `checkTrace` omits as duplicates: its other checks report
- * the same problems, with the location of the first affected cell.
+ * Codes of the `traceWarningsOf` warnings that `checkTrace` omits as duplicates: its other checks
+ * report the same problems, with the location of the first affected cell.
  */
 const COUNTED = ['time-backwards', 'overlap', 'duplicate-cells'];
 
 /** Warnings about the trace as a whole. */
-function suspicions(trace: Trace, cluster: CheckedCluster | undefined): Finding[] {
+function suspicions(trace: Trace, cluster: CheckedCluster | undefined): TraceFinding[] {
   const { hosts, gpusPerHost = 0 } = cluster ?? {};
   const warnings =
     hosts === undefined
-      ? [...warningsOf(trace), ...(cluster ? oversizeWarnings(trace, gpusPerHost) : [])]
-      : warningsOf(trace, { hosts, gpusPerHost });
+      ? [...traceWarningsOf(trace), ...(cluster ? oversizeWarnings(trace, gpusPerHost) : [])]
+      : traceWarningsOf(trace, { hosts, gpusPerHost });
   return warnings
     .filter(({ code }) => !COUNTED.includes(code) && !(code === 'oversize' && cluster?.fit))
     .map(({ code, message }) => warning(code, message, 1, ''));

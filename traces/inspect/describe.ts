@@ -1,22 +1,22 @@
 import { knownGpuMemory } from '../native/gpu-memory.ts';
 import {
   busyShares,
+  cellGapsOf,
   dispersionOf,
-  gapsOf,
   gpuChangeShare,
   gpuTimeOf,
   meanGapBySize,
-  openSteps,
-  type Steps,
-  timeQuantiles,
+  openSessionsOverTime,
+  type StepFunction,
+  timeWeightedQuantiles,
   topPercentShare,
 } from '../native/measures.ts';
 import { mean, quantileSorted, sortedCopy } from '../native/quantiles.ts';
 import type { Trace } from '../native/trace.ts';
-import { oracleGpuMs, oracleHostGpuMs, oracleOf } from './oracle.ts';
-import { type ClusterSize, type TraceWarning, warningsOf } from './suspicions.ts';
+import { idealGpuUsageOf, oracleGpuMs, oracleHostGpuMs } from './oracle.ts';
+import { type ClusterSize, type TraceWarning, traceWarningsOf } from './trace-warnings.ts';
 
-export type { ClusterSize, TraceWarning } from './suspicions.ts';
+export type { ClusterSize, TraceWarning } from './trace-warnings.ts';
 
 /** Probabilities of the quantiles in every distribution, in order. */
 export const DESCRIBED_QUANTILES = [0.05, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99] as const;
@@ -44,7 +44,7 @@ export interface OfferedLoad extends ClusterSize {
 }
 
 /** The statistics of a trace that `nbos trace describe` prints. */
-export interface Description {
+export interface TraceDescription {
   readonly name: string;
   readonly source: string;
   readonly sessions: number;
@@ -87,13 +87,13 @@ const DAY_MS = 86_400_000;
 const DEFAULT_GPUS_PER_HOST = 8;
 
 /** Computes a trace's statistics and, if `cluster` is given, the trace's load on that cluster. */
-export function describe(trace: Trace, cluster?: ClusterSize): Description {
+export function describeTrace(trace: Trace, cluster?: ClusterSize): TraceDescription {
   const { sessions, cells, endMs } = trace;
-  const oracle = oracleOf(trace);
-  const open = openSteps(trace);
-  const busy: Steps = { timesMs: oracle.timesMs, values: oracle.gpuMillis };
-  const reserved: Steps = { timesMs: open.timesMs, values: open.gpuMillis };
-  const gaps = gapsOf(trace);
+  const oracle = idealGpuUsageOf(trace);
+  const open = openSessionsOverTime(trace);
+  const busy: StepFunction = { timesMs: oracle.timesMs, values: oracle.gpuMillis };
+  const reserved: StepFunction = { timesMs: open.timesMs, values: open.gpuMillis };
+  const gaps = cellGapsOf(trace);
   const gpus = Float64Array.from(cells.shape, (shape) => trace.shapes[shape]!.gpuMillis / 1000);
   const sizes = Float64Array.from(
     { length: sessions.count },
@@ -139,7 +139,7 @@ export function describe(trace: Trace, cluster?: ClusterSize): Description {
     reservedGpuHours: reservedGpuMs / HOUR_MS,
     wholeHostGpuHours: oracleHostGpuMs(oracle, endMs, gpusPerHost) / HOUR_MS,
     ...(cluster && { load: loadOf(cluster, endMs, busyGpuMs, reservedGpuMs, over[2], over[1]) }),
-    warnings: warningsOf(trace, cluster),
+    warnings: traceWarningsOf(trace, cluster),
   };
 }
 
@@ -163,7 +163,7 @@ function ofValues(
 function overTime(
   measure: string,
   unit: string,
-  steps: Steps,
+  steps: StepFunction,
   scale: number,
   endMs: number,
 ): Distribution {
@@ -172,7 +172,7 @@ function overTime(
     const to = Math.min(endMs, steps.timesMs[i + 1] ?? endMs);
     area += Math.max(0, to - steps.timesMs[i]!) * steps.values[i]!;
   }
-  const quantiles = timeQuantiles(steps, endMs, [...DESCRIBED_QUANTILES, 1]);
+  const quantiles = timeWeightedQuantiles(steps, endMs, [...DESCRIBED_QUANTILES, 1]);
   return {
     measure,
     unit,

@@ -5,7 +5,7 @@ import type { Trace } from '../native/trace.ts';
  * The GPUs that would be busy if every cell of a trace had started at its submission with no delay
  * and run for its duration: a step function, right-continuous, 0 before the first step.
  */
-export interface Oracle {
+export interface IdealGpuUsage {
   /** the times at which the number of busy GPUs changes, strictly ascending */
   readonly timesMs: Float64Array;
   /** milli-GPUs in use from `timesMs[i]` up to `timesMs[i + 1]`; the last is 0 */
@@ -16,7 +16,7 @@ export interface Oracle {
  * Computes a trace's ideal GPU use over time (the oracle), in which no cell ever waits. A cell
  * holds its GPUs over [submit, submit + duration / speed). O(n log n) in the number of cells.
  */
-export function oracleOf(trace: Trace, speed = 1): Oracle {
+export function idealGpuUsageOf(trace: Trace, speed = 1): IdealGpuUsage {
   const { count, submitMs, durationMs, shape } = trace.cells;
   const { counts, codeOfShape } = gpuCounts(trace);
   const starts = new Float64Array(count);
@@ -51,7 +51,7 @@ function gpuCounts(trace: Trace): { counts: readonly number[]; codeOfShape: Uint
 }
 
 /** Merges the cells' sorted starts and ends into a step function of the busy milli-GPUs. */
-function merge(starts: Float64Array, ends: Float64Array, counts: readonly number[]): Oracle {
+function merge(starts: Float64Array, ends: Float64Array, counts: readonly number[]): IdealGpuUsage {
   const times = new Float64Array(2 * starts.length);
   const sums = new Float64Array(2 * starts.length);
   let kept = 0;
@@ -84,13 +84,13 @@ function merge(starts: Float64Array, ends: Float64Array, counts: readonly number
 }
 
 /** Thousandths of a GPU that would be in use at time `atMs` if no cell ever waited. */
-export function oracleAt(oracle: Oracle, atMs: number): number {
+export function oracleAt(oracle: IdealGpuUsage, atMs: number): number {
   const i = lastAtOrBefore(oracle.timesMs, atMs);
   return i < 0 ? 0 : oracle.gpuMillis[i]!;
 }
 
 /** The busy GPUs integrated over [0, untilMs), in GPU-ms (1 GPU busy for 1 ms). */
-export function oracleGpuMs(oracle: Oracle, untilMs: number): number {
+export function oracleGpuMs(oracle: IdealGpuUsage, untilMs: number): number {
   return integrate(oracle, untilMs, (gpuMillis) => gpuMillis / 1000);
 }
 
@@ -98,7 +98,11 @@ export function oracleGpuMs(oracle: Oracle, untilMs: number): number {
  * The integral over [0, untilMs) in GPU-ms when only whole hosts of `gpusPerHost` GPUs can be had:
  * at each moment the GPUs in use are rounded up to a multiple of `gpusPerHost`.
  */
-export function oracleHostGpuMs(oracle: Oracle, untilMs: number, gpusPerHost: number): number {
+export function oracleHostGpuMs(
+  oracle: IdealGpuUsage,
+  untilMs: number,
+  gpusPerHost: number,
+): number {
   return integrate(oracle, untilMs, (gpuMillis) => wholeHostGpus(gpuMillis, gpusPerHost));
 }
 
@@ -108,13 +112,17 @@ export function wholeHostGpus(gpuMillis: number, gpusPerHost: number): number {
 }
 
 /** The most milli-GPUs in use at one moment. */
-export function oraclePeakGpuMillis(oracle: Oracle): number {
+export function oraclePeakGpuMillis(oracle: IdealGpuUsage): number {
   let peak = 0;
   for (const gpuMillis of oracle.gpuMillis) if (gpuMillis > peak) peak = gpuMillis;
   return peak;
 }
 
-function integrate(oracle: Oracle, untilMs: number, gpusOf: (gpuMillis: number) => number): number {
+function integrate(
+  oracle: IdealGpuUsage,
+  untilMs: number,
+  gpusOf: (gpuMillis: number) => number,
+): number {
   const { timesMs, gpuMillis } = oracle;
   let sum = 0;
   for (let i = 0; i + 1 < timesMs.length && timesMs[i]! < untilMs; i++) {

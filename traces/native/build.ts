@@ -1,10 +1,16 @@
 import { assert, NbosError } from '../../core/errors.ts';
 import { maxOf, type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
-import { bytes, floats, RareColumn, shorts, words } from '../files/growable.ts';
+import {
+  growableFloat64,
+  growableUint8,
+  growableUint16,
+  growableUint32,
+  LazyOptionalColumn,
+} from '../files/growable-array.ts';
 import { traceHash } from './columns.ts';
-import { NameList, Renumbering, SeenOnce, ShapeList } from './interning.ts';
+import { DuplicateIdDetector, NameInterner, Renumbering, ResourceInterner } from './interning.ts';
 import { type Trace, UNKNOWN_MB } from './trace.ts';
-import { validate } from './validate.ts';
+import { validateTrace } from './validate.ts';
 
 /** One notebook session, as passed to `TraceBuilder.addSession`. */
 export interface SessionInput {
@@ -56,10 +62,10 @@ export interface JobColumns {
   readonly ids: readonly string[];
   readonly submitMs: Float64Array;
   readonly durationMs: Float64Array;
-  readonly shape: NumberedColumn<Readonly<ResourceVector>>;
-  readonly user: NumberedColumn<string>;
-  readonly gpuType: NumberedColumn<string>;
-  readonly model: NumberedColumn<string>;
+  readonly shape: DictionaryColumn<Readonly<ResourceVector>>;
+  readonly user: DictionaryColumn<string>;
+  readonly gpuType: DictionaryColumn<string>;
+  readonly model: DictionaryColumn<string>;
   /** each job's priority; empty if the jobs have no priorities */
   readonly priority?: readonly number[];
   readonly dueInMs?: readonly number[];
@@ -68,7 +74,7 @@ export interface JobColumns {
 }
 
 /** A dictionary-encoded column: its distinct values, and for each row the index of its value. */
-export interface NumberedColumn<V> {
+export interface DictionaryColumn<V> {
   readonly values: readonly V[];
   /** for each row, the index of its value in `values`; rows beyond this array's end use index 0 */
   readonly numbers: Uint32Array;
@@ -102,33 +108,33 @@ export class TraceBuilder {
   readonly #ids: string[] = [];
   /** maps each session id to the number that `addSession` returned; built on the first lookup */
   #handles: Map<string, number> | undefined;
-  readonly #seen = new SeenOnce();
-  readonly #start = floats();
-  readonly #end = floats();
-  readonly #sessionShape = words();
-  readonly #gpuType = shorts();
-  readonly #user = words();
-  readonly #gpuMemory = new RareColumn<number>(UNKNOWN_MB);
+  readonly #seen = new DuplicateIdDetector();
+  readonly #start = growableFloat64();
+  readonly #end = growableFloat64();
+  readonly #sessionShape = growableUint32();
+  readonly #gpuType = growableUint16();
+  readonly #user = growableUint32();
+  readonly #gpuMemory = new LazyOptionalColumn<number>(UNKNOWN_MB);
 
-  readonly #session = words();
-  readonly #submit = floats();
-  readonly #duration = floats();
-  readonly #shape = words();
-  readonly #utilization = bytes();
-  readonly #model = shorts();
-  readonly #dataset = shorts();
+  readonly #session = growableUint32();
+  readonly #submit = growableFloat64();
+  readonly #duration = growableFloat64();
+  readonly #shape = growableUint32();
+  readonly #utilization = growableUint8();
+  readonly #model = growableUint16();
+  readonly #dataset = growableUint16();
   /** size in bytes of the session's state after each cell; empty until some cell gives a size */
-  readonly #state = floats();
-  readonly #index = words();
-  readonly #jobs = new RareColumn<string>('');
-  readonly #priority = new RareColumn<number>(0);
-  readonly #dueIn = new RareColumn<number>(-1);
+  readonly #state = growableFloat64();
+  readonly #index = growableUint32();
+  readonly #jobs = new LazyOptionalColumn<string>('');
+  readonly #priority = new LazyOptionalColumn<number>(0);
+  readonly #dueIn = new LazyOptionalColumn<number>(-1);
 
-  readonly #shapes = new ShapeList();
-  readonly #gpuTypes = new NameList('GPU types', MAX_SHORT);
-  readonly #users = new NameList('users', MAX_WORD);
-  readonly #models = new NameList('models', MAX_SHORT);
-  readonly #datasets = new NameList('data sets', MAX_SHORT);
+  readonly #shapes = new ResourceInterner();
+  readonly #gpuTypes = new NameInterner('GPU types', MAX_SHORT);
+  readonly #users = new NameInterner('users', MAX_WORD);
+  readonly #models = new NameInterner('models', MAX_SHORT);
+  readonly #datasets = new NameInterner('data sets', MAX_SHORT);
 
   get sessionCount(): number {
     return this.#ids.length;
@@ -296,7 +302,7 @@ export class TraceBuilder {
     const endMs = Math.max(meta.endMs ?? 0, lastOf(sessions.endMs));
     const { name, source, licence = 'not stated' } = meta;
     const trace = { name, source, licence, hash: '', endMs, originMs, ...names, sessions, cells };
-    validate(trace);
+    validateTrace(trace);
     trace.hash = traceHash(trace);
     return trace;
   }
@@ -397,7 +403,7 @@ export class TraceBuilder {
  * the same value.
  */
 function renumbered<V>(
-  { values, numbers }: NumberedColumn<V>,
+  { values, numbers }: DictionaryColumn<V>,
   count: number,
   numberOf: (value: V) => number,
 ): Uint32Array {
@@ -406,7 +412,7 @@ function renumbered<V>(
   return new Uint32Array(count).map((_, i) => to[numbers[i] ?? 0]!);
 }
 
-function renumber(list: NameList, column: Uint32Array | Uint16Array): string[] {
+function renumber(list: NameInterner, column: Uint32Array | Uint16Array): string[] {
   const numbering = new Renumbering(list.names.length, 1);
   numbering.apply(column);
   return numbering.used.map((old) => list.names[old]!);

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { vector } from '../../core/state/resources.ts';
-import { COLUMNS_VERSION, type ColumnsHeader, MAGIC, PREFIX_BYTES } from './columns.ts';
+import { resourceVector } from '../../core/state/resources.ts';
+import { COLUMNS_MAGIC, COLUMNS_VERSION, type ColumnsHeader, PREFIX_BYTES } from './columns.ts';
 import type { Trace } from './trace.ts';
 
 const READ_BYTES = 16 << 20;
@@ -42,7 +42,7 @@ export function readColumnsFile(
 
 function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
   const start = Buffer.from(buffer);
-  if (start.length < PREFIX_BYTES || start.toString('latin1', 0, 8) !== MAGIC)
+  if (start.length < PREFIX_BYTES || start.toString('latin1', 0, 8) !== COLUMNS_MAGIC)
     corrupt(path, 'it is not a columns file');
   const version = start.readUInt32LE(8);
   if (version !== COLUMNS_VERSION)
@@ -78,7 +78,7 @@ function view(path: string, buffer: ArrayBuffer): Omit<TraceColumns, 'hash'> {
   if (offset !== buffer.byteLength) corrupt(path, 'bytes follow its last column');
   return {
     endMs: header.endMs,
-    shapes: header.shapes.map(([cpu, memory, gpu, vram]) => vector(cpu, memory, gpu, vram)),
+    shapes: header.shapes.map(([cpu, memory, gpu, vram]) => resourceVector(cpu, memory, gpu, vram)),
     gpuTypes: header.gpuTypes,
     users: header.users,
     models: header.models,

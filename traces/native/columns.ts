@@ -1,6 +1,6 @@
 import type { Trace } from './trace.ts';
 
-export const MAGIC = 'NBOSCOLS';
+export const COLUMNS_MAGIC = 'NBOSCOLS';
 export const COLUMNS_VERSION = 1;
 /**
  * Size of the file's prefix: the magic string (8 bytes), version (4) and JSON header length (4).
@@ -73,7 +73,7 @@ function columnsOf({ sessions, cells }: Pick<Trace, 'sessions' | 'cells'>) {
 export function* columnsFileParts(trace: Hashed): Generator<Uint8Array> {
   const header = headerBytes(trace);
   const prefix = Buffer.alloc(PREFIX_BYTES);
-  prefix.write(MAGIC, 'latin1');
+  prefix.write(COLUMNS_MAGIC, 'latin1');
   prefix.writeUInt32LE(COLUMNS_VERSION, 8);
   prefix.writeUInt32LE(header.length, 12);
   yield prefix;

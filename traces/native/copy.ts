@@ -29,7 +29,7 @@ export interface SessionChange extends SessionTimes {
 }
 
 /** Returns cell `c` of a trace as an argument for `TraceBuilder.addCell`, assigned to `session`. */
-export function cellOf(
+export function cellInputOf(
   trace: Trace,
   c: number,
   session: number,
@@ -79,7 +79,7 @@ export class TraceCopy {
     for (let c = from; c < to; c++) {
       if (change.skips?.(c)) continue;
       this.#builder.addCell(
-        cellOf(this.#trace, c, session, change.submitMs?.(c), change.durationMs?.(c)),
+        cellInputOf(this.#trace, c, session, change.submitMs?.(c), change.durationMs?.(c)),
       );
     }
   }

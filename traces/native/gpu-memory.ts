@@ -1,5 +1,5 @@
-import { counted } from '../../core/text.ts';
-import { shortNumber } from '../files/text-table.ts';
+import { pluralize } from '../../core/text.ts';
+import { formatShortNumber } from '../files/text-table.ts';
 import { traceHash } from './columns.ts';
 import { type Trace, UNKNOWN_MB } from './trace.ts';
 
@@ -15,9 +15,9 @@ export function knownGpuMemory({ sessions }: Trace): number[] {
 export function gpuMemoryText(trace: Trace): string {
   const known = knownGpuMemory(trace);
   if (known.length === 0) return '';
-  const ends = new Set([known[0]!, known.at(-1)!].map((mb) => shortNumber(mb / 1000)));
-  const of = known.length < trace.sessions.count ? `${shortNumber(known.length)} of ` : '';
-  return `${[...ends].join(' to ')} GB in ${of}${counted(trace.sessions.count, 'session')}`;
+  const ends = new Set([known[0]!, known.at(-1)!].map((mb) => formatShortNumber(mb / 1000)));
+  const of = known.length < trace.sessions.count ? `${formatShortNumber(known.length)} of ` : '';
+  return `${[...ends].join(' to ')} GB in ${of}${pluralize(trace.sessions.count, 'session')}`;
 }
 
 /** The trace with each session's known GPU memory multiplied by `factor`. */

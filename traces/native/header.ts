@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { parseJson } from '../files/json.ts';
-import { isSite, type Site } from './site.ts';
+import { isRecordedSite, type RecordedSite } from './site.ts';
 import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';
@@ -50,9 +50,9 @@ export const JOB_COLUMN = 'job_id';
 /** An optional column of cells.csv, present only if some cell has a priority. */
 export const PRIORITY_COLUMN = 'priority';
 /** An optional column of cells.csv: the time from a cell's submission to its deadline. */
-export const DUE_COLUMN = 'due_in_ms';
+export const DEADLINE_COLUMN = 'due_in_ms';
 
-export interface FileSum {
+export interface FileChecksum {
   readonly bytes: number;
   readonly sha256: string;
 }
@@ -73,11 +73,13 @@ export interface NativeHeader {
   readonly counts?: { readonly sessions: number; readonly cells: number };
   /** SHA-256 of the trace's sessions and cells, used to detect damaged or edited files */
   readonly hash?: string;
-  readonly files?: Partial<Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileSum>>>;
+  readonly files?: Partial<
+    Readonly<Record<typeof SESSIONS_FILE | typeof CELLS_FILE, FileChecksum>>
+  >;
   /** notes on the GPU work that the original import left out, clipped or estimated */
   readonly notes?: readonly ImportNote[];
   /** what the original files say about their servers, models and sampling */
-  readonly site?: Site;
+  readonly site?: RecordedSite;
 }
 
 /** The path of a table in the folder, or of its .gz variant if only that exists. */
@@ -133,7 +135,8 @@ export function readNativeHeader(folder: string): NativeHeader {
   if (!Array.isArray(notes) || !notes.every(isNote))
     refuse(path, 'notes', notes, 'a list of notes');
   const { site } = header;
-  if (site !== undefined && !isSite(site)) refuse(path, 'site', site, 'what trace import wrote');
+  if (site !== undefined && !isRecordedSite(site))
+    refuse(path, 'site', site, 'what trace import wrote');
   const origin = header['origin_ms'] ?? 0;
   if (typeof origin !== 'number') refuse(path, 'origin_ms', origin, 'a number');
   return header as unknown as NativeHeader;

@@ -1,12 +1,12 @@
 import { NbosError } from '../../core/errors.ts';
-import { hash4 } from '../../core/hash.ts';
+import { hashFourIntegers } from '../../core/hash.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 
 /** Slots in the cache of recently seen names. Must be a power of 2, because hashes are masked. */
 const RECENT_NAMES = 1 << 14;
 
 /** Interns strings: assigns each distinct name an index into `names`. Index 0 is '' (not given). */
-export class NameList {
+export class NameInterner {
   readonly names: string[] = [''];
   readonly #numbers = new Map<string, number>([['', 0]]);
   /** cache of recently seen names' numbers, indexed by a hash of their bytes */
@@ -64,7 +64,7 @@ function isWritten(name: string, buffer: Buffer, start: number, end: number): bo
 }
 
 /** Interns resource requests (CPU, memory, GPUs, VRAM): each distinct request gets an index. */
-export class ShapeList {
+export class ResourceInterner {
   readonly shapes: Readonly<ResourceVector>[] = [];
   readonly #byHash = new Map<number, number[]>();
   #last = -1;
@@ -72,7 +72,7 @@ export class ShapeList {
   numberOf(v: Readonly<ResourceVector>): number {
     // Fast path: consecutive rows of a trace usually request the same resources.
     if (this.#last >= 0 && sameShape(this.shapes[this.#last]!, v)) return this.#last;
-    const hash = hash4(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
+    const hash = hashFourIntegers(v.cpuMillis, v.memoryMb, v.gpuMillis, v.vramMb);
     let numbers = this.#byHash.get(hash);
     if (numbers === undefined) this.#byHash.set(hash, (numbers = []));
     for (const number of numbers) {
@@ -127,7 +127,7 @@ const DIGIT_0 = 48;
  * A memory-efficient set for detecting duplicate job or session ids. Most ids are a number with an
  * optional prefix such as `job-`, and such an id takes only one bit.
  */
-export class SeenOnce {
+export class DuplicateIdDetector {
   /**
    * The ids seen so far, as one bit set for each prefix and number of digits. For example,
    * `job-042` sets bit 42 in the set for the prefix `job-` and three digits.

@@ -12,7 +12,7 @@ export interface GapColumns {
   readonly thinkMs: Float64Array;
 }
 
-export function gapsOf(trace: Trace): GapColumns {
+export function cellGapsOf(trace: Trace): GapColumns {
   const { sessions, cells } = trace;
   const gapMs = new Float64Array(cells.count);
   const thinkMs = new Float64Array(cells.count);
@@ -70,7 +70,7 @@ export function gpuTimeOf(trace: Trace): GpuTime {
 }
 
 /** A count of something over time, as steps: `values[i]` holds from `timesMs[i]` to the next. */
-export interface Steps {
+export interface StepFunction {
   readonly timesMs: Float64Array;
   readonly values: Float64Array;
 }
@@ -79,10 +79,10 @@ export interface Steps {
  * Step functions over time of the number of open sessions and of the milli-GPUs that they reserve.
  * A session counts during [start, end). `only` limits the count to these session indexes.
  */
-export function openSteps(
+export function openSessionsOverTime(
   trace: Trace,
   only?: ArrayLike<number>,
-): Steps & { gpuMillis: Float64Array } {
+): StepFunction & { gpuMillis: Float64Array } {
   const { sessions, shapes } = trace;
   const n = only?.length ?? sessions.count;
   const all = new Uint32Array(n);
@@ -118,7 +118,11 @@ export function openSteps(
 }
 
 /** Quantiles of a step function over the time in [0, endMs), each moment weighing the same. */
-export function timeQuantiles(steps: Steps, endMs: number, ps: readonly number[]): number[] {
+export function timeWeightedQuantiles(
+  steps: StepFunction,
+  endMs: number,
+  ps: readonly number[],
+): number[] {
   const { timesMs, values } = steps;
   const held = new Map<number, number>([[0, Math.min(endMs, timesMs[0] ?? endMs)]]);
   for (let i = 0; i < timesMs.length; i++) {

@@ -1,9 +1,9 @@
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { fitsIn, type ResourceVector, vector } from '../../core/state/resources.ts';
+import { fitsIn, type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import { TraceBuilder } from './build.ts';
-import { cellOf } from './copy.ts';
-import { type NoteList, percentText, workOf } from './notes.ts';
+import { cellInputOf } from './copy.ts';
+import { type ImportNoteList, percentText, totalCellWork } from './import-notes.ts';
 import type { Trace } from './trace.ts';
 
 /** What to do with a cell that needs more resources than any host has; see `fitToHosts`. */
@@ -27,12 +27,12 @@ export function fitToHosts(
   trace: Trace,
   hosts: readonly HostType[],
   policy: OversizePolicy,
-  notes: NoteList,
+  notes: ImportNoteList,
   spreads: (shape: Shape) => boolean = () => false,
 ): Trace {
   const maySpread = policy === 'error' || policy === 'spread';
   const capacities = hosts.map((h) =>
-    vector(h.cpuMillis, h.memoryMb, Math.round(h.gpus * MILLIS), h.vramMb),
+    resourceVector(h.cpuMillis, h.memoryMb, Math.round(h.gpus * MILLIS), h.vramMb),
   );
   const fits = trace.shapes.map(
     (shape) => capacities.some((host) => fitsIn(shape, host)) || (maySpread && spreads(shape)),
@@ -45,7 +45,7 @@ export function fitToHosts(
 }
 
 function clip(shape: Shape, host: Shape): Shape {
-  return vector(
+  return resourceVector(
     Math.min(shape.cpuMillis, host.cpuMillis),
     Math.min(shape.memoryMb, host.memoryMb),
     Math.min(shape.gpuMillis, host.gpuMillis),
@@ -86,7 +86,7 @@ function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosEr
     'trace-oversize',
     `${trace.name}: ${place}; the largest host has ${describe(largest)}` +
       (count > 1
-        ? ` (${count} such cells, ${percentText(work / Math.max(1, workOf(trace)))} of the GPU-hours)`
+        ? ` (${count} such cells, ${percentText(work / Math.max(1, totalCellWork(trace)))} of the GPU-hours)`
         : ''),
     `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
   );
@@ -97,7 +97,7 @@ function rebuild(
   fits: readonly boolean[],
   clipped: readonly Shape[],
   policy: 'drop' | 'clip',
-  notes: NoteList,
+  notes: ImportNoteList,
 ): Trace {
   const { sessions, cells, shapes } = trace;
   const builder = new TraceBuilder();
@@ -164,5 +164,5 @@ function copySession(trace: Trace, builder: TraceBuilder, { s, kept, clipped, sh
     ...(shape ? { shape } : {}),
   });
   for (const c of kept)
-    builder.addCell({ ...cellOf(trace, c, session), shape: clipped[cells.shape[c]!]! });
+    builder.addCell({ ...cellInputOf(trace, c, session), shape: clipped[cells.shape[c]!]! });
 }

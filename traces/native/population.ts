@@ -1,4 +1,4 @@
-import { streamOf } from '../draws.ts';
+import { seededGenerator } from '../random.ts';
 import { TraceBuilder } from './build.ts';
 import { TraceCopy } from './copy.ts';
 import type { Trace } from './trace.ts';
@@ -23,8 +23,8 @@ export function sessionsByUser({ sessions }: Trace): number[][] {
  * past the trace's end wrap around to its start. In a trace of a week or more, shifts are whole
  * days, which preserves working hours. With the same seed, a larger `count` only adds users.
  */
-export function population(trace: Trace, count: number, seed: number): Trace {
-  const uniform = streamOf(seed, 'population');
+export function resampleUsers(trace: Trace, count: number, seed: number): Trace {
+  const uniform = seededGenerator(seed, 'population');
   const users = sessionsByUser(trace);
   const stepMs = trace.endMs >= 7 * DAY_MS ? DAY_MS : 1;
   const copy = new TraceCopy(trace, new TraceBuilder());
@@ -46,7 +46,7 @@ export function population(trace: Trace, count: number, seed: number): Trace {
  */
 export function withMoreUsers(trace: Trace, count: number, seed: number): Trace {
   if (count === 0) return trace;
-  const uniform = streamOf(seed, 'population');
+  const uniform = seededGenerator(seed, 'population');
   const users = sessionsByUser(trace);
   const first = Math.floor(uniform() * users.length);
   const copy = new TraceCopy(trace, new TraceBuilder());

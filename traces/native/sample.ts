@@ -1,9 +1,9 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
-import { streamOf, type Uniform } from '../draws.ts';
+import { seededGenerator, type UniformGenerator } from '../random.ts';
 import { TraceBuilder } from './build.ts';
 import { TraceCopy } from './copy.ts';
-import { openSteps } from './measures.ts';
+import { openSessionsOverTime } from './measures.ts';
 import type { Trace } from './trace.ts';
 
 const MINUTE_MS = 60_000;
@@ -20,7 +20,12 @@ const START_PAD_MS = 2 * MINUTE_MS;
  *
  * @throws NbosError trace-unreachable when the window is not inside the trace or holds no session
  */
-export function windowOf(trace: Trace, fromMs: number, toMs: number, begun: Begun = 'kept'): Trace {
+export function cutTraceWindow(
+  trace: Trace,
+  fromMs: number,
+  toMs: number,
+  begun: Begun = 'kept',
+): Trace {
   if (!(fromMs >= 0 && toMs > fromMs && toMs <= trace.endMs))
     throw new NbosError(
       'trace-unreachable',
@@ -55,11 +60,11 @@ export interface SampleRequest {
 export function sample(trace: Trace, request: SampleRequest): Trace {
   const { windowMs = trace.endMs, peakGpus } = request;
   const slackMin = Math.floor((trace.endMs - windowMs) / MINUTE_MS);
-  const place = streamOf(request.seed, 'window');
+  const place = seededGenerator(request.seed, 'window');
   const fromMs = request.fromMs ?? Math.floor(place() * (Math.max(0, slackMin) + 1)) * MINUTE_MS;
-  const window = windowOf(trace, fromMs, fromMs + windowMs, request.begun);
+  const window = cutTraceWindow(trace, fromMs, fromMs + windowMs, request.begun);
   if (peakGpus === undefined) return window;
-  const order = shuffledSessions(window, streamOf(request.seed, 'sessions'));
+  const order = shuffledSessions(window, seededGenerator(request.seed, 'sessions'));
   const kept = longestWithin(window, order, peakGpus * 1000);
   if (kept === 0)
     throw new NbosError(
@@ -80,7 +85,7 @@ export function peakReservedGpus(trace: Trace): number {
  * and later copies of a session have the ids `id#2`, `id#3` …
  */
 export function resample(trace: Trace, seed: number): Trace {
-  const uniform = streamOf(seed, 'resample');
+  const uniform = seededGenerator(seed, 'resample');
   const copies = new Uint32Array(trace.sessions.count);
   for (let k = 0; k < copies.length; k++) copies[Math.floor(uniform() * copies.length)]!++;
   const copy = new TraceCopy(trace, new TraceBuilder());
@@ -236,7 +241,7 @@ export function copyWindow(
   return copy.build(whole ? `${kept.length} sessions of it` : what, toMs - fromMs, fromMs);
 }
 
-function shuffledSessions(trace: Trace, uniform: Uniform): Uint32Array {
+function shuffledSessions(trace: Trace, uniform: UniformGenerator): Uint32Array {
   const order = Uint32Array.from({ length: trace.sessions.count }, (_, s) => s);
   for (let i = order.length - 1; i > 0; i--) {
     const j = Math.floor(uniform() * (i + 1));
@@ -247,7 +252,8 @@ function shuffledSessions(trace: Trace, uniform: Uniform): Uint32Array {
 
 function peakGpuMillis(trace: Trace, only?: ArrayLike<number>): number {
   let peak = 0;
-  for (const gpuMillis of openSteps(trace, only).gpuMillis) peak = Math.max(peak, gpuMillis);
+  for (const gpuMillis of openSessionsOverTime(trace, only).gpuMillis)
+    peak = Math.max(peak, gpuMillis);
   return peak;
 }
 

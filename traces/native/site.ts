@@ -1,5 +1,5 @@
 /** What GPU metrics say about the cluster on which they were recorded. */
-export interface Site {
+export interface RecordedSite {
   /** the GPU count of each server, largest first; empty if the metrics do not identify servers */
   readonly servers: readonly number[];
   readonly gpuModels: readonly string[];
@@ -20,7 +20,7 @@ export interface Site {
   readonly intervalMs: number;
 }
 
-export function isSite(site: Partial<Site> | null): boolean {
+export function isRecordedSite(site: Partial<RecordedSite> | null): boolean {
   if (!Array.isArray(site?.servers) || !Array.isArray(site.gpuModels)) return false;
   const { servers, gpuModels, spanMs, intervalMs, modelMb = 0, otherGpus = 0 } = site;
   const numbers = [...servers, spanMs, intervalMs, modelMb, otherGpus];

@@ -11,7 +11,7 @@ function isTime(ms: number): boolean {
  * submitted in order while the session is open.
  * @throws NbosError trace-bad-value, trace-order
  */
-export function validate({ sessions, cells }: Trace): void {
+export function validateTrace({ sessions, cells }: Trace): void {
   for (let s = 0; s < sessions.count; s++) {
     const id = sessions.ids[s]!;
     const start = sessions.startMs[s]!;

@@ -2,20 +2,20 @@ import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { CsvWriter, ESCAPES_FORMULAS } from '../files/csv.ts';
+import { CsvWriter, ESCAPES_FORMULAS_KEY } from '../files/csv.ts';
 import {
   makeFolder,
   OutputFile,
   temporaryName,
-  unwritable,
+  unwritableError,
   writeWholeFile,
 } from '../files/output.ts';
 import { columnsFileParts } from './columns.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,
-  DUE_COLUMN,
-  type FileSum,
+  DEADLINE_COLUMN,
+  type FileChecksum,
   GPU_MEMORY_COLUMN,
   HEADER_FILE,
   JOB_COLUMN,
@@ -28,21 +28,21 @@ import {
   SESSIONS_FILE,
 } from './header.ts';
 import { sortByTime } from './order.ts';
-import type { Site } from './site.ts';
+import type { RecordedSite } from './site.ts';
 import { type ImportNote, type Trace, UNKNOWN_MB } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
 const NO_UTILIZATION = 255;
 
 /** Options of `writeNativeTrace`, which saves a trace as a folder. */
-export interface WriteOptions {
+export interface NativeWriteOptions {
   /** seed that the trace was made with */
   readonly seed?: number | undefined;
   /** overwrite an existing trace in the folder */
   readonly replace?: boolean;
   /** the import's notes; without `site`, only those that state a share of the GPU-hours are saved */
   readonly notes?: readonly ImportNote[];
-  readonly site?: Site | undefined;
+  readonly site?: RecordedSite | undefined;
 }
 
 /**
@@ -50,7 +50,11 @@ export interface WriteOptions {
  * binary for fast loading. The folder appears whole or not at all. Equal traces give equal bytes.
  * @throws NbosError file-exists, file-unwritable
  */
-export function writeNativeTrace(trace: Trace, path: string, options: WriteOptions = {}): void {
+export function writeNativeTrace(
+  trace: Trace,
+  path: string,
+  options: NativeWriteOptions = {},
+): void {
   const target = resolve(path);
   refuseOccupied(path, target, options.replace === true);
   const folder = temporaryName(target);
@@ -64,7 +68,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       (csv) => writeSessions(trace, csv),
     );
     const { jobs, priority, dueInMs } = trace.cells;
-    const rare = [jobs && JOB_COLUMN, priority && PRIORITY_COLUMN, dueInMs && DUE_COLUMN];
+    const rare = [jobs && JOB_COLUMN, priority && PRIORITY_COLUMN, dueInMs && DEADLINE_COLUMN];
     const cellColumns = [...NATIVE_CELL_COLUMNS, ...rare.filter((name) => name !== undefined)];
     const notes = options.notes?.filter(({ share }) => options.site || share !== undefined) ?? [];
     const [cells, inCells] = writeTable(folder, CELLS_FILE, cellColumns, (csv) =>
@@ -81,7 +85,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
       seed: options.seed ?? null,
       end_ms: trace.endMs,
       origin_ms: trace.originMs,
-      ...(inSessions || inCells ? { [ESCAPES_FORMULAS]: true } : {}),
+      ...(inSessions || inCells ? { [ESCAPES_FORMULAS_KEY]: true } : {}),
       counts: { sessions: trace.sessions.count, cells: trace.cells.count },
       hash: trace.hash,
       files: { [SESSIONS_FILE]: sessions, [CELLS_FILE]: cells },
@@ -92,7 +96,7 @@ export function writeNativeTrace(trace: Trace, path: string, options: WriteOptio
     moveIntoPlace(folder, target);
   } catch (error) {
     rmSync(folder, { recursive: true, force: true });
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
 }
 
@@ -101,7 +105,7 @@ function refuseOccupied(path: string, target: string, replace: boolean): void {
   try {
     stat = statSync(target, { throwIfNoEntry: false });
   } catch (error) {
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
   if (stat === undefined) return;
   if (!stat.isDirectory())
@@ -149,7 +153,7 @@ function writeTable(
   name: string,
   columns: readonly string[],
   write: (csv: CsvWriter) => void,
-): [sum: FileSum, hasEscapedFormula: boolean] {
+): [sum: FileChecksum, hasEscapedFormula: boolean] {
   const hash = createHash('sha256');
   const csv = CsvWriter.open(join(folder, name), columns, (bytes) => hash.update(bytes));
   try {

@@ -1,11 +1,11 @@
 import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { type Column, REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { CsvWriter, ESCAPES_FORMULAS, unescapeFor } from '../files/csv.ts';
-import { floats } from '../files/growable.ts';
-import { kindOf, type OnProgress } from '../files/input.ts';
-import { makeFolder, OutputFile, unwritable, writeWholeFile } from '../files/output.ts';
+import { REPORTS, type ReportColumn, type ReportName } from '../../core/record/columns.ts';
+import { CsvWriter, ESCAPES_FORMULAS_KEY, formulaUnescaperFor } from '../files/csv.ts';
+import { growableFloat64 } from '../files/growable-array.ts';
+import { type OnProgress, pathKindOf } from '../files/input.ts';
+import { makeFolder, OutputFile, unwritableError, writeWholeFile } from '../files/output.ts';
 import { readVersioned } from '../files/versioned.ts';
 import { tablePath } from '../native/header.ts';
 import { headersIn, readHead } from '../tables/header.ts';
@@ -26,14 +26,14 @@ export const RUN_VERSION = 2;
 /**
  * The content of run.json: the format name and version, plus metadata such as policy and options.
  */
-export interface RunRecord {
+export interface RunMetadata {
   readonly format: typeof RUN_FORMAT;
   readonly version: number;
-  readonly [ESCAPES_FORMULAS]?: boolean;
+  readonly [ESCAPES_FORMULAS_KEY]?: boolean;
   readonly [member: string]: unknown;
 }
 
-export interface CreateOptions {
+export interface RunFolderOptions {
   /** overwrite a finished run in the folder */
   readonly replace?: boolean;
 }
@@ -58,7 +58,7 @@ export class RunFolder {
    * @throws NbosError file-exists for a finished run without `replace`, and for a folder that holds
    * anything else; file-unwritable
    */
-  static create(path: string, options: CreateOptions = {}): RunFolder {
+  static create(path: string, options: RunFolderOptions = {}): RunFolder {
     const isNew = !existsSync(path);
     makeFolder(path);
     const names = readdirSync(path);
@@ -78,7 +78,7 @@ export class RunFolder {
     try {
       removeFilesOfRun(path);
     } catch (error) {
-      throw unwritable(path, error);
+      throw unwritableError(path, error);
     }
     return new RunFolder(path, isNew);
   }
@@ -115,7 +115,7 @@ export class RunFolder {
       format: RUN_FORMAT,
       version: RUN_VERSION,
       ...run,
-      ...(escapes ? { [ESCAPES_FORMULAS]: true } : {}),
+      ...(escapes ? { [ESCAPES_FORMULAS_KEY]: true } : {}),
     };
     writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
   }
@@ -176,8 +176,8 @@ function removeIfEmpty(folder: string): void {
  * layout. `version` and `config` stay as stored, so `config` lacks options added after the run.
  * @throws NbosError file-not-found, run-incomplete, file-corrupt, format-version
  */
-export function readRun(path: string): RunRecord {
-  if (kindOf(path) !== 'folder')
+export function readRun(path: string): RunMetadata {
+  if (pathKindOf(path) !== 'folder')
     throw new NbosError('file-not-found', `${path} is not a folder`, 'Name a run folder.');
   const file = join(path, RUN_FILE);
   if (!existsSync(file))
@@ -188,7 +188,7 @@ export function readRun(path: string): RunRecord {
     );
   const expected = { format: RUN_FORMAT, version: RUN_VERSION };
   const run = readVersioned(file, expected, { hint: 'Check the path, or run it again.' });
-  return (run.version === 1 ? runFromVersion1(run) : run) as RunRecord;
+  return (run.version === 1 ? runFromVersion1(run) : run) as RunMetadata;
 }
 
 /** One of a run's CSV reports, such as cells.csv, loaded into memory as one array per column. */
@@ -234,12 +234,12 @@ export async function readReport(
 ): Promise<ReportTable> {
   const path = tablePath(folder, name);
   const run = existsSync(join(folder, RUN_FILE)) ? readRun(folder) : undefined;
-  const plain = unescapeFor(run);
+  const plain = formulaUnescaperFor(run);
   const migrated = run?.version === 1 ? COLUMNS_FROM_VERSION_1[name] : {};
   const inFile = headersIn(await readHead(path))[0]?.names ?? [];
   const retired = (RETIRED_COLUMNS[name] ?? [])
     .filter((column) => inFile.includes(column))
-    .map((column): Column => ({ name: column, kind: 'number', meaning: '' }));
+    .map((column): ReportColumn => ({ name: column, kind: 'number', meaning: '' }));
   const columns = [...REPORTS[name], ...retired].filter(
     (column) => only?.includes(column.name) ?? true,
   );
@@ -248,7 +248,7 @@ export async function readReport(
   );
   const required = [...new Set(sources.flat())];
   const fields = sources.map((names) => names.map((source) => required.indexOf(source)));
-  const numbers = columns.map((column) => (column.kind === 'text' ? undefined : floats()));
+  const numbers = columns.map((column) => (column.kind === 'text' ? undefined : growableFloat64()));
   const texts = columns.map((column) => (column.kind === 'text' ? ([] as string[]) : undefined));
   // Intern the text fields to save memory: a report repeats a few distinct values many times.
   const interned = new Map<string, string>();

@@ -1,13 +1,13 @@
-import type { Uniform } from '../draws.ts';
-import type { SessionSizes } from './counts.ts';
+import type { UniformGenerator } from '../random.ts';
+import type { SessionSizes } from './cell-counts.ts';
 import { GPU_CHANGE_BY_SIZE, GPU_CHOICES, type Profile } from './profiles.ts';
-import { columnAt, normalCdf, valueAt } from './tables.ts';
+import { interpolateColumn, normalCdf, quantileFromTable } from './tables.ts';
 
 /**
  * How many GPUs the cells of each synthetic session use. A session may change its GPU count once,
  * from `before` to `after`; both are indexes into GPU_CHOICES.
  */
-export interface GpuPlan {
+export interface SessionGpuCounts {
   readonly before: Uint8Array;
   readonly after: Uint8Array;
   /** for each session: the position within it of the first cell that uses the GPU count `after` */
@@ -27,8 +27,8 @@ export function drawGpus(
   sizes: SessionSizes,
   durationScore: Float64Array,
   normal: () => number,
-  uniform: Uniform,
-): GpuPlan {
+  uniform: UniformGenerator,
+): SessionGpuCounts {
   const n = sizes.rank.length;
   const plan = { before: new Uint8Array(n), after: new Uint8Array(n), changeAt: sizes.cells };
   const changeAt = Uint32Array.from(sizes.cells);
@@ -43,7 +43,7 @@ export function drawGpus(
     const first = pick(owed, normalCdf(score), -1);
     let second = first;
     let change = cells;
-    if (cells > 1 && uniform() < columnAt(GPU_CHANGE_BY_SIZE, sizes.rank[s]!, 1)) {
+    if (cells > 1 && uniform() < interpolateColumn(GPU_CHANGE_BY_SIZE, sizes.rank[s]!, 1)) {
       second = pick(owed, uniform(), first);
       change = 1 + Math.floor(uniform() * (cells - 1));
     }
@@ -75,7 +75,9 @@ function pick(owed: readonly number[], u: number, not: number): number {
 }
 
 function oddsAt(profile: Profile, weights: readonly number[], rank: number): number[] {
-  const odds = GPU_CHOICES.map((_, g) => columnAt(profile.gpuBySize, rank, g + 1) * weights[g]!);
+  const odds = GPU_CHOICES.map(
+    (_, g) => interpolateColumn(profile.gpuBySize, rank, g + 1) * weights[g]!,
+  );
   const sum = odds[0]! + odds[1]! + odds[2]!;
   return odds.map((o) => o / sum);
 }
@@ -91,7 +93,7 @@ function mixWeights(profile: Profile): number[] {
     let total = 0;
     for (let bin = 0; bin < SIZE_BINS; bin++) {
       const rank = (bin + 0.5) / SIZE_BINS;
-      const cells = valueAt(profile.cells, rank);
+      const cells = quantileFromTable(profile.cells, rank);
       total += cells;
       const odds = oddsAt(profile, weights, rank);
       for (let g = 0; g < 3; g++) used[g]! += cells * odds[g]!;

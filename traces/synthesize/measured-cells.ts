@@ -1,6 +1,6 @@
-import type { Uniform } from '../draws.ts';
-import type { StepTable } from './profiles.ts';
-import { valueAt } from './tables.ts';
+import type { UniformGenerator } from '../random.ts';
+import type { PercentileTable } from './profiles.ts';
+import { quantileFromTable } from './tables.ts';
 
 /**
  * Draws cells as people ran them in 23 sessions of public Colab notebooks, with 375 cells. The
@@ -38,7 +38,7 @@ const BATCH_SIZES = [
 ];
 
 /** Run time of the first or only cell of a batch. */
-const FIRST_MS: StepTable = [
+const FIRST_MS: PercentileTable = [
   [0, 210],
   [10, 550],
   [25, 820],
@@ -51,7 +51,7 @@ const FIRST_MS: StepTable = [
 ];
 
 /** Run time of a batch's further cells. */
-const QUEUED_MS: StepTable = [
+const QUEUED_MS: PercentileTable = [
   [0, 0],
   [10, 1],
   [25, 2],
@@ -64,7 +64,7 @@ const QUEUED_MS: StepTable = [
 ];
 
 /** Pause after a batch, including breaks. */
-const PAUSE_MS: StepTable = [
+const PAUSE_MS: PercentileTable = [
   [0, 1_100],
   [10, 1_800],
   [25, 3_900],
@@ -77,11 +77,13 @@ const PAUSE_MS: StepTable = [
 ];
 
 /** Draws the run times of one batch's cells, in ms. */
-export function drawBatchMs(uniform: Uniform): number[] {
+export function drawBatchMs(uniform: UniformGenerator): number[] {
   const length = BATCH_SIZES[Math.floor(uniform() * BATCH_SIZES.length)]!;
-  return Array.from({ length }, (_, at) => valueAt(at === 0 ? FIRST_MS : QUEUED_MS, uniform()));
+  return Array.from({ length }, (_, at) =>
+    quantileFromTable(at === 0 ? FIRST_MS : QUEUED_MS, uniform()),
+  );
 }
 
-export function drawPauseMs(uniform: Uniform): number {
-  return valueAt(PAUSE_MS, uniform());
+export function drawPauseMs(uniform: UniformGenerator): number {
+  return quantileFromTable(PAUSE_MS, uniform());
 }

@@ -1,7 +1,7 @@
-import { type ResourceVector, vector, vectorForGpus } from '../../core/state/resources.ts';
-import { normalQuantile, streamOf, type Uniform } from '../draws.ts';
+import { type ResourceVector, resourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
+import { normalQuantile, seededGenerator, type UniformGenerator } from '../random.ts';
 import { drawBatchMs, drawPauseMs } from './measured-cells.ts';
 
 /**
@@ -45,7 +45,7 @@ const TRAINING: Range = [HOUR_MS, 8 * HOUR_MS];
 const CLOSED_AFTER_MS = 10 * MINUTE_MS;
 const LEFT_OPEN_MS = 10 * HOUR_MS;
 const WITH_GPU = vectorForGpus(1000);
-const WITHOUT_GPU = vector(500, 4000, 0, 0);
+const WITHOUT_GPU = resourceVector(500, 4000, 0, 0);
 
 /** How people spend a day. A visit is one user's work on one day, in one notebook. */
 interface Habits {
@@ -85,7 +85,12 @@ const HABITS = {
 } as const satisfies Record<string, Habits>;
 
 /** Generates the cells that a user submits from `fromMs` until leaving at `leavesMs`. */
-type Work = (request: PeopleRequest, fromMs: number, leavesMs: number, uniform: Uniform) => Cell[];
+type Work = (
+  request: PeopleRequest,
+  fromMs: number,
+  leavesMs: number,
+  uniform: UniformGenerator,
+) => Cell[];
 
 interface PeopleProfile {
   /** With the same `place` and seed, users arrive and leave at the same times in every profile. */
@@ -97,7 +102,7 @@ interface PeopleProfile {
   readonly isLesson?: true;
 }
 
-export const PEOPLE_NAMES = [
+export const PEOPLE_PROFILE_NAMES = [
   'lab',
   'class',
   'lab-run-all',
@@ -107,10 +112,10 @@ export const PEOPLE_NAMES = [
   'class-lesson',
 ] as const;
 
-export type PeopleName = (typeof PEOPLE_NAMES)[number];
+export type PeopleProfileName = (typeof PEOPLE_PROFILE_NAMES)[number];
 
 /** The profiles of people at work, by name. */
-const PEOPLE: Readonly<Record<PeopleName, PeopleProfile>> = {
+const PEOPLE: Readonly<Record<PeopleProfileName, PeopleProfile>> = {
   lab: { place: 'lab', work: cellByCell, hasSizes: false },
   class: { place: 'class', work: cellByCell, hasSizes: false },
   'lab-run-all': { place: 'lab', work: withRunAll, hasSizes: false },
@@ -120,12 +125,12 @@ const PEOPLE: Readonly<Record<PeopleName, PeopleProfile>> = {
   'class-lesson': { place: 'class', work: withRunAll, hasSizes: false, isLesson: true },
 };
 
-export function isPeopleName(name: string): name is PeopleName {
+export function isPeopleProfileName(name: string): name is PeopleProfileName {
   return Object.hasOwn(PEOPLE, name);
 }
 
 interface PeopleRequest {
-  readonly profile: PeopleName;
+  readonly profile: PeopleProfileName;
   readonly users: number;
   readonly days: number;
   readonly seed: number;
@@ -148,7 +153,7 @@ export function synthesizePeople(request: PeopleRequest): Trace {
   for (let user = 1; user <= users; user++)
     for (let day = 1; day <= days; day++) {
       const id = `u${user}-${day}`;
-      const uniform = streamOf(seed, `${place}/${id}`);
+      const uniform = seededGenerator(seed, `${place}/${id}`);
       // The first visit always takes place, so that no trace is empty.
       if (uniform() >= habits.attendance && (user > 1 || day > 1)) continue;
       const startMs = (day - 1) * DAY_MS + within(habits.arrival, uniform);
@@ -157,7 +162,7 @@ export function synthesizePeople(request: PeopleRequest): Trace {
         ? followLesson(request, day, startMs, uniform)
         : cellsOfVisit(request, startMs, uniform);
       const endMs = endOf(cells) + openMs;
-      const gpuMemoryMb = hasSizes ? drawModelMb(streamOf(seed, `model/${id}`)) : undefined;
+      const gpuMemoryMb = hasSizes ? drawModelMb(seededGenerator(seed, `model/${id}`)) : undefined;
       const name = isLesson ? `student${user}` : `u${user}`;
       const session = builder.addSession({
         id: `${name}-${day}`,
@@ -175,7 +180,7 @@ export function synthesizePeople(request: PeopleRequest): Trace {
   });
 }
 
-function cellsOfVisit(request: PeopleRequest, startMs: number, uniform: Uniform): Cell[] {
+function cellsOfVisit(request: PeopleRequest, startMs: number, uniform: UniformGenerator): Cell[] {
   const { place, work } = PEOPLE[request.profile];
   const habits: Habits = HABITS[place];
   const leavesMs = startMs + within(habits.visit, uniform);
@@ -191,9 +196,9 @@ function followLesson(
   request: PeopleRequest,
   day: number,
   startMs: number,
-  uniform: Uniform,
+  uniform: UniformGenerator,
 ): Cell[] {
-  const lesson = cellsOfVisit(request, 0, streamOf(request.seed, `lesson/${day}`));
+  const lesson = cellsOfVisit(request, 0, seededGenerator(request.seed, `lesson/${day}`));
   const cells: Cell[] = [];
   let endMs = startMs + within(BEFORE_FIRST_CELL, uniform);
   let lessonMs = lesson[0]!.submitMs;
@@ -214,7 +219,7 @@ function cellByCell(
   request: PeopleRequest,
   fromMs: number,
   leavesMs: number,
-  uniform: Uniform,
+  uniform: UniformGenerator,
 ): Cell[] {
   const { breaksPerHour } = HABITS[PEOPLE[request.profile].place];
   const cells: Cell[] = [];
@@ -233,7 +238,7 @@ function withRunAll(
   request: PeopleRequest,
   fromMs: number,
   leavesMs: number,
-  uniform: Uniform,
+  uniform: UniformGenerator,
 ): Cell[] {
   const cells: Cell[] = [];
   for (let submitMs = fromMs; submitMs < leavesMs; ) {
@@ -259,7 +264,7 @@ function cellOf(
   return { submitMs, durationMs, shape: needsGpu ? WITH_GPU : WITHOUT_GPU };
 }
 
-function drawModelMb(uniform: Uniform): number {
+function drawModelMb(uniform: UniformGenerator): number {
   const percent = 100 * uniform();
   return MIXED_MODELS.find(([upToPercent]) => percent < upToPercent)![1];
 }
@@ -269,10 +274,10 @@ function endOf(cells: readonly Cell[]): number {
   return submitMs + durationMs;
 }
 
-function within([minMs, maxMs]: Range, uniform: Uniform): number {
+function within([minMs, maxMs]: Range, uniform: UniformGenerator): number {
   return Math.round(minMs + (maxMs - minMs) * uniform());
 }
 
-function logNormal([medianMs, sigma]: LogNormal, uniform: Uniform): number {
+function logNormal([medianMs, sigma]: LogNormal, uniform: UniformGenerator): number {
   return medianMs * Math.exp(sigma * normalQuantile(uniform()));
 }

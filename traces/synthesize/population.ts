@@ -1,13 +1,13 @@
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { normalsOf, stratifiedNormals, streamOf } from '../draws.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
-import { drawSizes, type SessionSizes } from './counts.ts';
-import { type CellTimes, fitLives } from './fit.ts';
-import { drawGpus, type GpuPlan } from './gpus.ts';
+import { normalGenerator, seededGenerator, stratifiedNormals } from '../random.ts';
+import { drawCellCounts, type SessionSizes } from './cell-counts.ts';
+import { drawGpus, type SessionGpuCounts } from './gpus.ts';
 import { GPU_CHOICES, type Profile } from './profiles.ts';
-import { drawStarts } from './starts.ts';
-import { columnAt, ScoreToValue } from './tables.ts';
+import { type CellTimes, fitSessionLifetimes } from './session-lifetimes.ts';
+import { drawStartTimes } from './start-times.ts';
+import { interpolateColumn, ScoreToValue } from './tables.ts';
 
 /** Options of `synthesizePopulation`, which generates synthetic traces of 30 days or more. */
 export interface PopulationRequest {
@@ -23,7 +23,7 @@ export interface PopulationRequest {
 }
 
 /** The published traces are 30 days long, which also limits the length of a session. */
-export const FILE_HOURS = 720;
+export const PUBLISHED_TRACE_HOURS = 720;
 /**
  * How strongly sessions cluster at the start and end of a synthetic trace longer than 30 days
  * (`edgePreference`). This value spreads the sessions almost evenly.
@@ -47,19 +47,19 @@ const PHASE_NEWS = Math.sqrt(1 - PHASE_MEMORY ** 2);
  */
 export function synthesizePopulation(request: PopulationRequest): Trace {
   const { profile, sessions, hours, seed } = request;
-  const sizes = drawSizes(profile, sessions, request.cells, streamOf(seed, 'sizes'));
-  const tendency = stratifiedNormals(sessions, streamOf(seed, 'duration-tendency'));
+  const sizes = drawCellCounts(profile, sessions, request.cells, seededGenerator(seed, 'sizes'));
+  const tendency = stratifiedNormals(sessions, seededGenerator(seed, 'duration-tendency'));
   const times = drawTimes(request, sizes, tendency);
-  const limits = drawLimits(request, streamOf(seed, 'limits'));
-  const lives = fitLives(times, sizes, limits, streamOf(seed, 'fit'));
+  const limits = drawLimits(request, seededGenerator(seed, 'limits'));
+  const lives = fitSessionLifetimes(times, sizes, limits, seededGenerator(seed, 'fit'));
   const gpus = drawGpus(
     profile,
     sizes,
     tendency,
-    normalsOf(streamOf(seed, 'gpu-tendency')),
-    streamOf(seed, 'gpu-changes'),
+    normalGenerator(seededGenerator(seed, 'gpu-tendency')),
+    seededGenerator(seed, 'gpu-changes'),
   );
-  const starts = drawStarts(
+  const starts = drawStartTimes(
     times,
     sizes,
     lives,
@@ -67,9 +67,9 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
       earliestMin: START_PAD_MIN,
       spanMin: Math.floor(hours * 60) - 1,
       weekdayPreference: profile.weekdayPreference,
-      edgePreference: hours > FILE_HOURS ? EVEN_PLACES : profile.edgePreference,
+      edgePreference: hours > PUBLISHED_TRACE_HOURS ? EVEN_PLACES : profile.edgePreference,
     },
-    streamOf(seed, 'starts'),
+    seededGenerator(seed, 'starts'),
   );
   return assemble(request, sizes, times, gpus, starts, lives);
 }
@@ -79,7 +79,7 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
  * 30 days if the trace is longer.
  */
 function drawLimits({ sessions, hours }: PopulationRequest, uniform: () => number): Float64Array {
-  const max = Math.min(hours, FILE_HOURS) * 60 - START_PAD_MIN - 1;
+  const max = Math.min(hours, PUBLISHED_TRACE_HOURS) * 60 - START_PAD_MIN - 1;
   return Float64Array.from({ length: sessions }, () => Math.floor(max * (0.93 + 0.07 * uniform())));
 }
 
@@ -93,9 +93,9 @@ function drawTimes(
   const think = new Uint32Array(total);
   const durations = new ScoreToValue(profile, profile.durationMin, profile.durationBySize);
   const thinks = new ScoreToValue(profile, profile.thinkMin, profile.thinkBySize);
-  const absence = stratifiedNormals(sessions, streamOf(seed, 'think-tendency'));
-  const durationNormal = normalsOf(streamOf(seed, 'durations'));
-  const thinkNormal = normalsOf(streamOf(seed, 'thinks'));
+  const absence = stratifiedNormals(sessions, seededGenerator(seed, 'think-tendency'));
+  const durationNormal = normalGenerator(seededGenerator(seed, 'durations'));
+  const thinkNormal = normalGenerator(seededGenerator(seed, 'thinks'));
   const { sessionCorrelation: rs, cellCorrelation: rc, phaseShare: share } = profile;
   const [phase, fresh] = [Math.sqrt(share), Math.sqrt(1 - share)];
   const ownShare = Math.sqrt(1 - rc * rc);
@@ -123,22 +123,22 @@ function drawTimes(
 }
 
 function effectAt(effect: Profile['thinkBySize'], rank: number) {
-  const deviation = columnAt(effect, rank, 2);
-  const between = Math.min(deviation, columnAt(effect, rank, 3));
+  const deviation = interpolateColumn(effect, rank, 2);
+  const between = Math.min(deviation, interpolateColumn(effect, rank, 3));
   const within = Math.sqrt(deviation * deviation - between * between);
-  return { mean: columnAt(effect, rank, 1), between, within };
+  return { mean: interpolateColumn(effect, rank, 1), between, within };
 }
 
 function assemble(
   { profile, hours, seed }: PopulationRequest,
   sizes: SessionSizes,
   times: CellTimes,
-  gpus: GpuPlan,
+  gpus: SessionGpuCounts,
   starts: Float64Array,
   lives: Float64Array,
 ): Trace {
   const sessions = starts.length;
-  const offset = streamOf(seed, 'offsets');
+  const offset = seededGenerator(seed, 'offsets');
   const firstMs = Float64Array.from(
     starts,
     (minute) => minute * MINUTE_MS + Math.floor(offset() * MINUTE_MS),

@@ -8,7 +8,7 @@ export type ProfileName = 'adobe-15s' | 'adobe-60s';
  * A distribution given as ascending [percentile, value] pairs. Values between two pairs are
  * interpolated on a logarithmic scale.
  */
-export type StepTable = readonly (readonly [percent: number, value: number])[];
+export type PercentileTable = readonly (readonly [percent: number, value: number])[];
 
 /**
  * How run times or think times depend on a session's cell count. `size` is the session's rank by
@@ -28,9 +28,9 @@ export type SizeEffect = readonly (readonly [
 export interface Profile {
   readonly name: ProfileName;
   /** quantile table of the number of cells in a session */
-  readonly cells: StepTable;
-  readonly durationMin: StepTable;
-  readonly thinkMin: StepTable;
+  readonly cells: PercentileTable;
+  readonly durationMin: PercentileTable;
+  readonly thinkMin: PercentileTable;
   readonly durationBySize: SizeEffect;
   readonly thinkBySize: SizeEffect;
   /**
@@ -47,15 +47,15 @@ export interface Profile {
   readonly phaseShare: number;
   /** share of the cells that use 1, 4 and 8 GPUs */
   readonly gpuMix: readonly [one: number, four: number, eight: number];
-  readonly gpuBySize: GpuTendency;
+  readonly gpuBySize: GpuCountOdds;
   /**
    * Correlation, across sessions, between a session's GPU count and its mean cell run time. Both
    * are measured as ranks mapped to a standard normal distribution.
    */
   readonly gpuCorrelation: number;
   /**
-   * How strongly `drawStarts` avoids start times that put a session's cells on weekends; 0 is not
-   * at all.
+   * How strongly `drawStartTimes` avoids start times that put a session's cells on weekends; 0 is
+   * not at all.
    */
   readonly weekdayPreference: number;
   /** how strongly sessions cluster at the trace's start and end; 1 gives an arcsine distribution */
@@ -69,14 +69,14 @@ export const GPU_CHOICES = [1, 4, 8] as const;
  * Relative odds that a session uses 1, 4 or 8 GPUs, by `size`: its rank by cell count, 0 … 1. The
  * synthesiser rescales the odds so that the shares over all cells match `gpuMix`.
  */
-export type GpuTendency = readonly (readonly [
+export type GpuCountOdds = readonly (readonly [
   size: number,
   one: number,
   four: number,
   eight: number,
 ])[];
 
-const GPU_BY_SIZE_15S: GpuTendency = [
+const GPU_BY_SIZE_15S: GpuCountOdds = [
   [0.0, 0.62, 0.14, 0.24],
   [0.25, 0.5, 0.2, 0.3],
   [0.4, 0.35, 0.32, 0.33],
@@ -91,7 +91,7 @@ const GPU_BY_SIZE_15S: GpuTendency = [
  * Odds of 1, 4 and 8 GPUs by session size, tuned to match the GPU-hours of the 60 s AdobeTrace
  * file. In that file, long cells use more GPUs than the many short cells.
  */
-const GPU_BY_SIZE_60S: GpuTendency = [
+const GPU_BY_SIZE_60S: GpuCountOdds = [
   [0.0, 0.1, 0.15, 0.75],
   [0.5, 0.14, 0.2, 0.66],
   [0.8, 0.4, 0.2, 0.4],

@@ -1,15 +1,20 @@
 import { NbosError } from '../../core/errors.ts';
 import type { Trace } from '../native/trace.ts';
-import { isPeopleName, PEOPLE_NAMES, type PeopleName, synthesizePeople } from './people.ts';
-import { FILE_HOURS, synthesizePopulation } from './population.ts';
+import {
+  isPeopleProfileName,
+  PEOPLE_PROFILE_NAMES,
+  type PeopleProfileName,
+  synthesizePeople,
+} from './people.ts';
+import { PUBLISHED_TRACE_HOURS, synthesizePopulation } from './population.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
-import { synthesizeWindow } from './short.ts';
+import { synthesizeWindow } from './short-trace.ts';
 
-export const PROFILE_NAMES = ['adobe-15s', 'adobe-60s', ...PEOPLE_NAMES] as const;
+export const PROFILE_NAMES = ['adobe-15s', 'adobe-60s', ...PEOPLE_PROFILE_NAMES] as const;
 
 /** Options of `synthesize`: the profile, size and random seed of the trace to generate. */
 export interface SynthesisRequest {
-  readonly profile: ProfileName | PeopleName;
+  readonly profile: ProfileName | PeopleProfileName;
   /** number of sessions, approximate if `peakGpus` is given; for lab and class, of users */
   readonly sessions: number;
   /** length of the trace, hours; lab and class round it up to whole days */
@@ -62,13 +67,13 @@ export function synthesize(request: SynthesisRequest): Trace {
   requireRange('--hours', hours, 1, MAX_HOURS, false);
   requireRange('--seed', seed, 0, Number.MAX_SAFE_INTEGER, true);
   requireRange('gap factor', gapFactor, 0, 1000, false);
-  if (isPeopleName(request.profile)) return people(request.profile, request);
+  if (isPeopleProfileName(request.profile)) return people(request.profile, request);
   if (request.runFactor !== undefined)
     throw new NbosError('usage', '--run-factor needs a profile of a lab or class', 'Leave it out.');
   const profile = PROFILES[request.profile];
   if (cells !== undefined) requireRange('--cells', cells, sessions, MAX_CELLS, true);
   const { peakGpus, busyShare } = request;
-  if (hours >= FILE_HOURS) {
+  if (hours >= PUBLISHED_TRACE_HOURS) {
     if (peakGpus !== undefined || busyShare !== undefined) refuse('peak and busy share', 'below');
     return synthesizePopulation({ profile, sessions, hours, seed, cells, gapFactor });
   }
@@ -76,7 +81,7 @@ export function synthesize(request: SynthesisRequest): Trace {
   return synthesizeWindow({ profile, sessions, hours, seed, gapFactor, peakGpus, busyShare });
 }
 
-function people(profile: PeopleName, request: SynthesisRequest): Trace {
+function people(profile: PeopleProfileName, request: SynthesisRequest): Trace {
   const { sessions: users, hours, seed, gapFactor = 1, runFactor = 1 } = request;
   if ((request.cells ?? request.peakGpus ?? request.busyShare) !== undefined)
     throw new NbosError(
@@ -138,7 +143,7 @@ function requireRange(
 function refuse(what: string, relation: string): never {
   throw new NbosError(
     'usage',
-    `${what} can be asked for only in a trace ${relation} ${FILE_HOURS} hours`,
+    `${what} can be asked for only in a trace ${relation} ${PUBLISHED_TRACE_HOURS} hours`,
     'Leave one of the two options out.',
   );
 }

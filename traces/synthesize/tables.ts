@@ -1,11 +1,11 @@
-import type { Profile, SizeEffect, StepTable } from './profiles.ts';
+import type { PercentileTable, Profile, SizeEffect } from './profiles.ts';
 
 /**
  * Looks up the `u`-quantile (0 … 1) of the distribution in `table`, rounded up to a whole number.
  * Interpolates logarithmically between the table's points. Any `u` below the first point gives that
  * point's value.
  */
-export function valueAt(table: StepTable, u: number): number {
+export function quantileFromTable(table: PercentileTable, u: number): number {
   const percent = u * 100;
   let k = 0;
   while (k < table.length - 1 && table[k]![0] < percent) k++;
@@ -21,7 +21,7 @@ export function valueAt(table: StepTable, u: number): number {
  * Interpolates column `column` linearly at `position`. The first entry of each row is that row's
  * position, and rows are sorted by it.
  */
-export function columnAt(
+export function interpolateColumn(
   rows: readonly (readonly number[])[],
   position: number,
   column: number,
@@ -61,15 +61,15 @@ const SIZE_BINS = 400;
 export class ScoreToValue {
   private readonly values: Float64Array;
 
-  constructor(profile: Profile, table: StepTable, effect: SizeEffect) {
+  constructor(profile: Profile, table: PercentileTable, effect: SizeEffect) {
     const steps = 2 * SCORE_RANGE * SCORE_STEPS;
     const ranks = new Float64Array(steps);
     let weightSum = 0;
     for (let bin = 0; bin < SIZE_BINS; bin++) {
       const size = (bin + 0.5) / SIZE_BINS;
-      const weight = valueAt(profile.cells, size);
-      const mean = columnAt(effect, size, 1);
-      const deviation = columnAt(effect, size, 2);
+      const weight = quantileFromTable(profile.cells, size);
+      const mean = interpolateColumn(effect, size, 1);
+      const deviation = interpolateColumn(effect, size, 2);
       weightSum += weight;
       for (let i = 0; i < steps; i += 8) {
         ranks[i]! += weight * normalCdf((scoreOf(i) - mean) / deviation);
@@ -80,7 +80,7 @@ export class ScoreToValue {
       const low = i & ~7;
       const next = low + 8 < steps ? ranks[low + 8]! : weightSum;
       const rank = ranks[low]! + ((next - ranks[low]!) * (i - low)) / 8;
-      this.values[i] = valueAt(table, Math.min(1, rank / weightSum));
+      this.values[i] = quantileFromTable(table, Math.min(1, rank / weightSum));
     }
   }
 

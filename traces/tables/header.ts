@@ -62,7 +62,7 @@ export function headersIn(head: string): Header[] {
       names,
       // Inferring the decimal separator reads many rows, so do it only for the header that is used.
       get mark() {
-        return (mark ??= markIn(lines.slice(at + 1), separator));
+        return (mark ??= inferDecimalMark(lines.slice(at + 1), separator));
       },
     });
   }
@@ -70,7 +70,7 @@ export function headersIn(head: string): Header[] {
 }
 
 /** Infers the decimal separator. If the numbers are ambiguous, assumes '.' except in ';' files. */
-export function markIn(lines: readonly string[], separator: Separator): DecimalMark {
+export function inferDecimalMark(lines: readonly string[], separator: Separator): DecimalMark {
   const rows = lines.slice(0, MAX_SAMPLED_ROWS);
   const fields = rows.flatMap((line) => splitLine(line.trimEnd(), separator));
   const mark = decimalMarkIn(fields);
@@ -98,14 +98,14 @@ export function splitLine(line: string, separator: Separator): string[] {
 }
 
 /** Finds a column, ignoring case, spaces, dashes and underscores. -1 if it is absent. */
-export function columnIn(names: readonly string[], wanted: string): number {
+export function findColumnIndex(names: readonly string[], wanted: string): number {
   const exact = names.indexOf(wanted);
   if (exact >= 0) return exact;
-  const key = keyOf(wanted);
-  return key === '' ? -1 : names.findIndex((name) => keyOf(name) === key);
+  const key = normalizeColumnName(wanted);
+  return key === '' ? -1 : names.findIndex((name) => normalizeColumnName(name) === key);
 }
 
 /** Normalizes a column name, so that `GPU Num`, `gpu-num` and `gpu_num` compare equal. */
-export function keyOf(name: string): string {
+export function normalizeColumnName(name: string): string {
   return name.toLowerCase().replaceAll(/[\s_-]+/g, '');
 }

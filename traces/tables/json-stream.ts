@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../files/input.ts';
-import { MAX_JSON_DEPTH, TOO_DEEP } from '../files/json.ts';
+import { JSON_TOO_DEEP_TEXT, MAX_JSON_DEPTH } from '../files/json.ts';
 import { readText } from './text.ts';
 
 /**
@@ -20,7 +20,7 @@ const CLOSE_OBJECT = 125;
 type Json = Record<string, unknown>;
 
 /** Options of `streamJsonLists`: which arrays of a JSON file to stream, and the callbacks. */
-export interface JsonLists {
+export interface JsonStreamOptions {
   /**
    * Dotted path of the JSON array to stream; '' if the file is the array; undefined for all
    * outermost arrays.
@@ -59,7 +59,7 @@ export function streamJsonArray(
  * @throws NbosError file-corrupt for invalid, truncated or too deeply nested JSON; trace-bad-header
  * if the named list is missing
  */
-export async function streamJsonLists(path: string, lists: JsonLists): Promise<Json> {
+export async function streamJsonLists(path: string, lists: JsonStreamOptions): Promise<Json> {
   const splitter = new Splitter(path, lists);
   const decoder = new TextDecoder();
   for await (const chunk of readText(path, { onProgress: lists.onProgress }))
@@ -70,7 +70,7 @@ export async function streamJsonLists(path: string, lists: JsonLists): Promise<J
 /** Scans JSON text incrementally, and parses the elements of the wanted lists one by one. */
 class Splitter {
   readonly #path: string;
-  readonly #lists: JsonLists;
+  readonly #lists: JsonStreamOptions;
   /** the JSON document's text so far, with each streamed array replaced by [] */
   #outside = '';
   /** the JSON text read so far of the array element that is being scanned */
@@ -92,7 +92,7 @@ class Splitter {
   #position = 0;
   #document: unknown;
 
-  constructor(path: string, lists: JsonLists) {
+  constructor(path: string, lists: JsonStreamOptions) {
     this.#path = path;
     this.#lists = lists;
   }
@@ -112,7 +112,7 @@ class Splitter {
         this.#inString = true;
         this.#lastString = '';
       } else if (code === OPEN_OBJECT || code === OPEN_ARRAY) {
-        if (++this.#depth > MAX_JSON_DEPTH) throw corrupt(this.#path, TOO_DEEP);
+        if (++this.#depth > MAX_JSON_DEPTH) throw corrupt(this.#path, JSON_TOO_DEEP_TEXT);
         if (this.#listDepth === 0) from = this.#open(text, from, at);
       } else if (code === CLOSE_OBJECT || code === CLOSE_ARRAY || code === COMMA) {
         if (code !== COMMA) this.#depth--;

@@ -1,12 +1,12 @@
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../files/input.ts';
-import { parseJson, TOO_DEEP } from '../files/json.ts';
-import { FaultList, RowFault } from './faults.ts';
+import { JSON_TOO_DEEP_TEXT, parseJson } from '../files/json.ts';
 import type { Header } from './header.ts';
 import { MAX_JSON_TEXT, streamJsonLists } from './json-stream.ts';
+import { RowError, RowErrorList } from './row-errors.ts';
 import { readText } from './text.ts';
 
-export type Json = Record<string, unknown>;
+export type JsonObject = Record<string, unknown>;
 /** Where a JSON file holds its table: an object on each line, or in one array. */
 type JsonTable = Pick<Header, 'json' | 'list' | 'parseLine'>;
 
@@ -42,7 +42,7 @@ async function tableIn(path: string, text: string, list: string): Promise<JsonTa
   // Detect JSON Lines by a whole object on a line, allowing up to two truncated lines before it.
   if (/^(\{[^\n]*\n){0,2}\{.*\}[^\S\n]*\n\s*\{/.test(start)) return { json: 'lines' };
   let longest = { list: '', position: -1 };
-  const onElement = (_: Json, position: number, name: string): void => {
+  const onElement = (_: JsonObject, position: number, name: string): void => {
     const isSure = USUAL_LISTS.includes(name) || position === SURELY_LONGEST;
     if (isSure || position > longest.position) longest = { list: name, position };
     if (isSure) throw ENOUGH;
@@ -78,14 +78,14 @@ export async function jsonHeader(
     for (const [key, member] of Object.entries(inner)) name(member, [...steps, key]);
   };
   let seen = 0;
-  const sample = (object: Json): void => {
+  const sample = (object: JsonObject): void => {
     name(object, []);
     if (!isThorough && ++seen === SAMPLED_OBJECTS) throw ENOUGH;
   };
   // Skip invalid lines while sampling column names: `readJsonRows` reports them later.
-  await untilEnough(readJson(path, table, sample, new FaultList(true)));
+  await untilEnough(readJson(path, table, sample, new RowErrorList(true)));
   const steps = [...paths.values()];
-  const member = (object: Json, column: number): unknown => memberAt(object, steps[column]!);
+  const member = (object: JsonObject, column: number): unknown => memberAt(object, steps[column]!);
   return { line: 0, separator: ',', names: [...paths.keys()], mark: '.', ...table, member };
 }
 
@@ -95,7 +95,7 @@ export function memberAt(value: unknown, steps: readonly string[]): unknown {
   for (const step of steps) {
     if (typeof inner !== 'object' || inner === null || !Object.hasOwn(inner, step))
       return undefined;
-    inner = (inner as Json)[step];
+    inner = (inner as JsonObject)[step];
   }
   return inner;
 }
@@ -109,11 +109,11 @@ export async function readJsonRows(
   header: Header,
   wanted: readonly number[],
   onRow: (texts: readonly string[], line: number) => void,
-  faults: FaultList,
+  faults: RowErrorList,
   onProgress?: OnProgress,
 ): Promise<void> {
   const texts = header.names.map(() => '');
-  const read = (object: Json, position: number): void => {
+  const read = (object: JsonObject, position: number): void => {
     for (const column of wanted) texts[column] = textOf(header.member!(object, column));
     onRow(texts, position + 1);
   };
@@ -123,8 +123,8 @@ export async function readJsonRows(
 async function readJson(
   path: string,
   { json, list = '', parseLine }: JsonTable,
-  onElement: (object: Json, position: number) => void,
-  faults: FaultList,
+  onElement: (object: JsonObject, position: number) => void,
+  faults: RowErrorList,
   onProgress?: OnProgress,
 ): Promise<void> {
   if (json === 'array') {
@@ -154,14 +154,15 @@ async function readJson(
   read(rest);
 }
 
-function parsed(line: string, where: string, faults: FaultList): Json | undefined {
+function parsed(line: string, where: string, faults: RowErrorList): JsonObject | undefined {
   try {
     const value = parseJson(line);
-    if (typeof value === 'object' && value !== null) return value as Json;
+    if (typeof value === 'object' && value !== null) return value as JsonObject;
   } catch (error) {
-    if ((error as Error).message === TOO_DEEP) throw corruptLine(where, TOO_DEEP);
+    if ((error as Error).message === JSON_TOO_DEEP_TEXT)
+      throw corruptLine(where, JSON_TOO_DEEP_TEXT);
   }
-  faults.take(new RowFault('file-corrupt', where, 'expected a JSON object, as on the other lines'));
+  faults.take(new RowError('file-corrupt', where, 'expected a JSON object, as on the other lines'));
   return undefined;
 }
 

@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { kindOf, type OnProgress } from '../files/input.ts';
+import { type OnProgress, pathKindOf } from '../files/input.ts';
 
 const MAGIC = 'PAR1';
 /** A group of rows is unpacked as a whole, and a few bytes can stand for millions of equal values. */
@@ -12,7 +12,7 @@ const MAX_GROUP_BYTES = 2e9;
  * @throws NbosError file-not-found
  */
 export async function isParquet(path: string): Promise<boolean> {
-  if (kindOf(path) === 'folder') return false;
+  if (pathKindOf(path) === 'folder') return false;
   const start: Buffer[] = [];
   const end = MAGIC.length - 1;
   for await (const chunk of createReadStream(path, { end })) start.push(chunk as Buffer);

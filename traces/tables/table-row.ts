@@ -1,9 +1,9 @@
 import { isAscii } from 'node:buffer';
 import type { ErrorCode } from '../../core/errors.ts';
-import type { NameList } from '../native/interning.ts';
-import { RowFault } from './faults.ts';
+import type { NameInterner } from '../native/interning.ts';
 import { type DecimalMark, isAmbiguous, parseDecimal } from './numbers.ts';
-import { type DateOrder, parseInstant, parseStamp } from './times.ts';
+import { RowError } from './row-errors.ts';
+import { type DateOrder, parseInstant, parseTimestampBytes } from './times.ts';
 
 const SPACE = 32;
 const MINUS = 45;
@@ -71,7 +71,7 @@ export class TableRow {
 
   /**
    * Reads the field in column `c` as a finite number from `min` to `max`.
-   * @throws RowFault trace-bad-value, also for an empty field
+   * @throws RowError trace-bad-value, also for an empty field
    */
   number(c: number, min = Number.NEGATIVE_INFINITY, max = Number.POSITIVE_INFINITY): number {
     const value = this.#parse(c);
@@ -81,7 +81,7 @@ export class TableRow {
 
   /**
    * Reads the field in column `c` as an integer from `min` to `max`; "3.0" counts as an integer.
-   * @throws RowFault trace-bad-value, also for an empty field
+   * @throws RowError trace-bad-value, also for an empty field
    */
   integer(c: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
     const value = this.#parse(c);
@@ -98,7 +98,7 @@ export class TableRow {
   /**
    * Returns the index in the name list `list` of column `c`'s trimmed text, adding it if it is new.
    */
-  numberIn(c: number, list: NameList): number {
+  numberIn(c: number, list: NameInterner): number {
     const position = this.#positions[c]!;
     if (position < 0) return 0;
     if (this.#texts !== undefined) return list.numberOf(this.#texts[position]!.trim());
@@ -113,7 +113,7 @@ export class TableRow {
   instant(c: number, order?: DateOrder): number {
     const position = this.#positions[c]!;
     if (this.#texts === undefined && position >= 0) {
-      const ms = parseStamp(this.#buffer, this.#starts[position]!, this.#ends[position]!);
+      const ms = parseTimestampBytes(this.#buffer, this.#starts[position]!, this.#ends[position]!);
       if (ms >= 0) return ms;
     }
     return parseInstant(this.text(c).trim(), order);
@@ -135,7 +135,7 @@ export class TableRow {
 
   /**
    * Rejects the row because column `c` is invalid. `expected` describes a valid value.
-   * @throws RowFault trace-bad-value
+   * @throws RowError trace-bad-value
    */
   fail(c: number, expected: string): never {
     const text = this.text(c);
@@ -153,11 +153,11 @@ export class TableRow {
   }
 
   /**
-   * Throws a RowFault with the message `what` for column `c`. Errors in that column with the same
+   * Throws a RowError with the message `what` for column `c`. Errors in that column with the same
    * `code` and `sort` text are counted together.
    */
   refuse(code: ErrorCode, c: number, what: string, sort: string): never {
-    throw new RowFault(code, this.where(c), what, sort);
+    throw new RowError(code, this.where(c), what, sort);
   }
 
   // The methods below are for TableReader (table.ts), which loads each line into this row.
@@ -209,7 +209,7 @@ export class TableRow {
     if (needed === expected) return;
     const at = count < expected ? this.#fileColumns[count]! : 'after the last column';
     const what = `the row has ${count} fields; expected ${expected}`;
-    throw new RowFault('trace-bad-value', `${this.path}:${this.line}:${at}`, what);
+    throw new RowError('trace-bad-value', `${this.path}:${this.line}:${at}`, what);
   }
 
   #grow(): void {

@@ -1,10 +1,10 @@
 import { Readable } from 'node:stream';
 import { CsvError, parse } from 'csv-parse';
 import { NbosError } from '../../core/errors.ts';
-import { FaultList } from './faults.ts';
-import { columnIn, type Header, headersIn, readHead } from './header.ts';
+import { findColumnIndex, type Header, headersIn, readHead } from './header.ts';
 import { readJsonRows } from './json.ts';
 import { isParquet, readParquet } from './parquet.ts';
+import { RowErrorList } from './row-errors.ts';
 import { TableRow } from './table-row.ts';
 import { readText, type TextOptions } from './text.ts';
 
@@ -21,15 +21,15 @@ export interface TableColumns {
   readonly header?: Header | undefined;
 }
 
-export interface TableOptions extends Omit<TextOptions, 'onEncoding'> {
+export interface ReadTableOptions extends Omit<TextOptions, 'onEncoding'> {
   /** receives the errors of unreadable rows; by default, the first such row aborts the read */
-  readonly faults?: FaultList | undefined;
+  readonly faults?: RowErrorList | undefined;
 }
 
 /**
  * The result of reading: the number of data rows, and the file's columns that were not requested.
  */
-export interface Table {
+export interface TableReadResult {
   readonly rows: number;
   readonly ignored: readonly string[];
   /** the text encoding that was assumed; set only if the file is neither UTF-8 nor UTF-16 */
@@ -60,8 +60,8 @@ export async function readTable(
   path: string,
   columns: TableColumns,
   onRow: (row: TableRow) => void,
-  options: TableOptions = {},
-): Promise<Table> {
+  options: ReadTableOptions = {},
+): Promise<TableReadResult> {
   if (await isParquet(path)) {
     const reader = new TableReader(path, columns, onRow, options.faults);
     await readParquet(path, {
@@ -75,7 +75,7 @@ export async function readTable(
   if (columns.header?.json !== undefined) {
     reader.open(columns.header);
     const onTexts = (texts: readonly string[], line: number): void => reader.texts(texts, line);
-    const { faults = new FaultList(false), onProgress } = options;
+    const { faults = new RowErrorList(false), onProgress } = options;
     await readJsonRows(path, columns.header, reader.positions, onTexts, faults, onProgress);
     return reader.finish();
   }
@@ -114,7 +114,7 @@ function headerFor(path: string, columns: TableColumns, head: string): Header {
       'Get the file again.',
     );
   const fits = ({ names }: Header): boolean =>
-    columns.required.every((name) => columnIn(names, name) >= 0);
+    columns.required.every((name) => findColumnIndex(names, name) >= 0);
   return candidates.find(fits) ?? first;
 }
 
@@ -135,7 +135,7 @@ class TableReader {
   readonly #path: string;
   readonly #columns: TableColumns;
   readonly #onRow: (row: TableRow) => void;
-  readonly #faults: FaultList;
+  readonly #faults: RowErrorList;
   readonly #row: TableRow;
   readonly #kinds = new Uint8Array(256);
   #header: Header | undefined;
@@ -147,7 +147,7 @@ class TableReader {
     path: string,
     columns: TableColumns,
     onRow: (row: TableRow) => void,
-    faults = new FaultList(false),
+    faults = new RowErrorList(false),
   ) {
     this.#path = path;
     this.#columns = columns;
@@ -164,7 +164,7 @@ class TableReader {
     const { names, line, separator } = header;
     this.#header = header;
     const { required, optional = [] } = this.#columns;
-    const wanted = [...required, ...optional].map((name) => columnIn(names, name));
+    const wanted = [...required, ...optional].map((name) => findColumnIndex(names, name));
     const missing = required.filter((_, c) => wanted[c]! < 0);
     const text = names.join(',');
     const shown = text.length > 160 ? `${text.slice(0, 160)}…` : text;
@@ -308,7 +308,7 @@ class TableReader {
     this.#accept(fields.length);
   }
 
-  finish(encoding?: string): Table {
+  finish(encoding?: string): TableReadResult {
     const table = { rows: this.#rows, ignored: this.#ignored };
     return encoding === undefined ? table : { ...table, encoding };
   }

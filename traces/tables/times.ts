@@ -19,7 +19,7 @@ const TIME =
 const MONTHS = 'janfebmaraprmayjunjulaugsepoctnovdec';
 
 /** The first two numbers of a date such as 01/02/2024: day and month, in unknown order. */
-export function unorderedDate(text: string): [first: number, second: number] | undefined {
+export function ambiguousDateParts(text: string): [first: number, second: number] | undefined {
   const match = DATE.yearLast.exec(text);
   return match === null || match[2] === '.' ? undefined : [Number(match[1]), Number(match[3])];
 }
@@ -46,7 +46,7 @@ export function parseInstant(text: string, order?: DateOrder): number {
 }
 
 /** Whether a date that `parseInstant` reads says in which time zone it is. */
-export function namesZone(text: string): boolean {
+export function hasTimeZone(text: string): boolean {
   return / *(z|utc|gmt|:\d\d(\.\d+)? *[+-]\d\d(:?\d\d)?)$/i.test(text);
 }
 
@@ -117,7 +117,7 @@ let lastDayMs = Number.NaN;
  * Fast path that parses a timestamp of the form `2024-01-01 09:30:00` directly from bytes, to ms
  * since 1970 in UTC. NaN for any other form.
  */
-export function parseStamp(buffer: Buffer, start: number, end: number): number {
+export function parseTimestampBytes(buffer: Buffer, start: number, end: number): number {
   if (end - start !== STAMP_BYTES || buffer[start + 4] !== DASH || buffer[start + 13] !== COLON)
     return Number.NaN;
   const two = (at: number): number => {
@@ -145,11 +145,13 @@ const LETTERS = /^(?=.*\d[a-z]$)P?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\
  * Parses a duration such as `01:30:00`, `2-03:00:00`, `0 days 01:30:00`, `90 min`, `1h30m` or
  * `PT90M` to ms. NaN for anything else.
  */
-export function parseClock(text: string): number {
+export function parseClockDuration(text: string): number {
   const half = /^(\d+)(:\d\d:\d\d) ([ap])m$/i.exec(text);
   // A spreadsheet takes 00:10:00 for a time of day, and writes it as 12:10:00 AM.
   if (half !== null)
-    return parseClock(`${(Number(half[1]) % 12) + (/p/i.test(half[3]!) ? 12 : 0)}${half[2]}`);
+    return parseClockDuration(
+      `${(Number(half[1]) % 12) + (/p/i.test(half[3]!) ? 12 : 0)}${half[2]}`,
+    );
   const match = CLOCK.exec(text);
   if (match === null) {
     const parts = LETTERS.exec(text);

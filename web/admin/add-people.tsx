@@ -1,15 +1,21 @@
 import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
-import { shellWord } from '../../core/config/shell-word.ts';
+import { shellQuote } from '../../core/config/shell-quote.ts';
 import { NbosError } from '../../core/errors.ts';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import type { TokenRecord } from '../../live/api/admin-types.ts';
 import { type ClassList, isWorkingLink, linksCsv, SEMESTER_DAYS } from '../../live/api/people.ts';
-import { Refused } from '../ask.ts';
-import { Copy } from '../copy.tsx';
-import { askFirst, Dialog } from '../dialog.tsx';
+import { CopyButton } from '../copy.tsx';
+import { askForConfirmation, Dialog } from '../dialog.tsx';
+import { GatewayResponseError } from '../gateway-request.ts';
 import { DownloadCsv } from './download.tsx';
-import { addLink, newLinks, readClassList, releaseWithFiles, siteUrl } from './requests.ts';
+import {
+  addLink,
+  newSignInLinks,
+  readClassList,
+  releaseNameKeepingFiles,
+  siteUrl,
+} from './requests.ts';
 
 interface Failure {
   readonly name: string;
@@ -21,10 +27,13 @@ interface Failure {
 const failures = signal<readonly Failure[]>([]);
 
 // Closing the page loses the links.
-addEventListener('beforeunload', (event) => newLinks.peek().length > 0 && event.preventDefault());
+addEventListener(
+  'beforeunload',
+  (event) => newSignInLinks.peek().length > 0 && event.preventDefault(),
+);
 
 /** The field for how long a sign-in link works. */
-export function Days() {
+export function LinkDaysField() {
   return (
     <label>
       Days for which a link works
@@ -39,7 +48,7 @@ interface AddProps {
 }
 
 /** Adds typed names at once, and the names of a class list after it has shown them. */
-export function AddPeople({ tokens, onClose }: AddProps) {
+export function AddPeopleForm({ tokens, onClose }: AddProps) {
   const [file, setFile] = useState<File>();
   const [list, setList] = useState<ClassList>();
   const hasLink = (name: string): boolean =>
@@ -68,7 +77,7 @@ export function AddPeople({ tokens, onClose }: AddProps) {
   return (
     <Dialog
       title="Add people"
-      action={fresh === undefined ? first : `Add ${counted(fresh.length, 'user')}`}
+      action={fresh === undefined ? first : `Add ${pluralize(fresh.length, 'user')}`}
       isDisabled={fresh?.length === 0}
       onSubmit={submit}
       onClose={onClose}
@@ -89,7 +98,7 @@ export function AddPeople({ tokens, onClose }: AddProps) {
           </label>
         )}
       </div>
-      <Days />
+      <LinkDaysField />
       <div role="status" class="preview">
         {list?.notes.map((note) => (
           <p key={note} class="help">
@@ -123,13 +132,13 @@ async function addAll(names: readonly string[], days: number): Promise<void> {
 
 /** The new sign-in links, and the people who got none. */
 export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
-  const links = newLinks.value;
+  const links = newSignInLinks.value;
   const hide = (): void =>
-    askFirst({
+    askForConfirmation({
       title: 'Hide the links?',
       warning: 'They keep working, but nobody can show them again. Send or download them first.',
       action: 'Hide',
-      run: async () => (newLinks.value = []),
+      run: async () => (newSignInLinks.value = []),
     });
   return (
     <>
@@ -138,7 +147,7 @@ export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
         <section class="listing" aria-labelledby="links">
           <div class="title">
             <h2 id="links">New sign-in links</h2>
-            <Copy text={linksCsv(links)} title="Copy all" />
+            <CopyButton text={linksCsv(links)} title="Copy all" />
             <DownloadCsv name="sign-in-links.csv" text={linksCsv(links)} />
             <button type="button" onClick={hide}>
               Hide
@@ -156,7 +165,7 @@ export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
                     <input readOnly value={link} aria-label={`Sign-in link of ${name}`} />
                   </td>
                   <td class="buttons">
-                    <Copy text={link} label={`Copy the link of ${name}`} />
+                    <CopyButton text={link} label={`Copy the link of ${name}`} />
                   </td>
                 </tr>
               ))}
@@ -169,12 +178,12 @@ export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
 }
 
 function codeOf({ error }: Failure): string {
-  return error instanceof Refused ? error.refusal : '';
+  return error instanceof GatewayResponseError ? error.refusal : '';
 }
 
 function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
   const unknown = failures.value.filter((each) => codeOf(each) === 'account-refused');
-  const names = unknown.map(({ name }) => shellWord(name)).join(' ');
+  const names = unknown.map(({ name }) => shellQuote(name)).join(' ');
   return (
     <section aria-labelledby="not-added">
       <div class="title">
@@ -209,12 +218,12 @@ function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
 
 function readmit(failure: Failure): void {
   const { name, days } = failure;
-  askFirst({
+  askForConfirmation({
     title: `Add ${name} again?`,
     warning: `Whoever gets the new link can read and change all files that ${name} has left.`,
     action: 'Add again',
     run: async () => {
-      await releaseWithFiles(name);
+      await releaseNameKeepingFiles(name);
       await addLink(name, await siteUrl(), days);
       failures.value = failures.value.filter((each) => each !== failure);
     },

@@ -1,18 +1,18 @@
 import { useState } from 'preact/hooks';
-import { counted } from '../../core/text.ts';
+import { pluralize } from '../../core/text.ts';
 import type { HostStatus, SystemStatus } from '../../live/api/admin-types.ts';
 import { stopObstacles } from '../../live/api/stop-obstacles.ts';
-import { ask } from '../ask.ts';
-import { Copy } from '../copy.tsx';
-import { askFirst } from '../dialog.tsx';
+import { CopyButton } from '../copy.tsx';
+import { askForConfirmation } from '../dialog.tsx';
+import { requestGateway } from '../gateway-request.ts';
 
 /** The administrator's page of hosts, with the states of `nbos hosts`. */
-export function Hosts({ status }: { status: SystemStatus }) {
+export function HostsPage({ status }: { status: SystemStatus }) {
   return (
     <main class="admin">
       <section class="listing" aria-labelledby="hosts">
         <h2 id="hosts">
-          Hosts <span class="help">{counted(status.hosts.length, 'host')}</span>
+          Hosts <span class="help">{pluralize(status.hosts.length, 'host')}</span>
         </h2>
         <table>
           <thead>
@@ -48,14 +48,16 @@ function Row({ host, status }: RowProps) {
     host;
   const [trouble, setTrouble] = useState('');
   const change = (verb: 'drain' | 'enable'): Promise<unknown> =>
-    ask(`nbos/hosts/${encodeURIComponent(id)}/${verb}`, 'POST').then(() => setTrouble(''));
+    requestGateway(`nbos/hosts/${encodeURIComponent(id)}/${verb}`, 'POST').then(() =>
+      setTrouble(''),
+    );
   const enable = (): void =>
     void change('enable').catch(({ message }: Error) => setTrouble(message));
   const hasOthers = status.hosts.some(
     (other) => other.id !== id && ['up', 'idle'].includes(other.state),
   );
   const drain = (): void =>
-    askFirst({
+    askForConfirmation({
       title: `Drain ${id}?`,
       warning:
         `${id} takes no new work, and its idle terminals are closed. Running cells and jobs finish. ` +
@@ -80,7 +82,7 @@ function Row({ host, status }: RowProps) {
           <p class="command">
             If its machine is on, run this there:
             <code>{startCommand}</code>
-            <Copy text={startCommand} label={`Copy the command for ${id}`} />
+            <CopyButton text={startCommand} label={`Copy the command for ${id}`} />
           </p>
         )}
         {startCommand === undefined && state === 'down' && !host.isRetired && !host.rental && (

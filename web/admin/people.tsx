@@ -1,21 +1,26 @@
 import { useState } from 'preact/hooks';
-import { counted } from '../../core/text.ts';
-import type { SystemStatus, TokenRecord, Used, UserUsage } from '../../live/api/admin-types.ts';
-import { LINK_LABEL, lastDayOf } from '../../live/api/people.ts';
-import { isShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
-import { askFirst } from '../dialog.tsx';
-import { usePolled } from '../polled.ts';
-import { AddedPeople, AddPeople } from './add-people.tsx';
-import { LinkDialog, type Person, QuotaDialog } from './person-dialogs.tsx';
+import { pluralize } from '../../core/text.ts';
+import type {
+  QuotaUsage,
+  SystemStatus,
+  TokenRecord,
+  UserUsage,
+} from '../../live/api/admin-types.ts';
+import { LINK_LABEL, linkExpiryDay } from '../../live/api/people.ts';
+import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+import { askForConfirmation } from '../dialog.tsx';
+import { usePolled } from '../use-polled.ts';
+import { AddedPeople, AddPeopleForm } from './add-people.tsx';
+import { LinkDialog, type PersonRecord, QuotaDialog } from './person-dialogs.tsx';
 import { removePerson } from './requests.ts';
-import { Usage } from './usage.tsx';
+import { UsagePage } from './usage.tsx';
 
 const ORDER = new Intl.Collator('en', { numeric: true });
 const DIALOGS = { Quotas: QuotaDialog, Link: LinkDialog };
-type Opened = { dialog: keyof typeof DIALOGS; person: Person } | 'add';
+type Opened = { dialog: keyof typeof DIALOGS; person: PersonRecord } | 'add';
 
 /** The administrator's page of users: one table, with each everyday action in its row. */
-export function People({ status }: { status: SystemStatus }) {
+export function PeoplePage({ status }: { status: SystemStatus }) {
   const [users, trouble] = usePolled<UserUsage[]>('nbos/users');
   const [tokens] = usePolled<TokenRecord[]>('nbos/tokens');
   const [wanted, setWanted] = useState('');
@@ -23,10 +28,15 @@ export function People({ status }: { status: SystemStatus }) {
   if (users === undefined || tokens === undefined)
     return <p class="help">{trouble || 'Loading …'}</p>;
   const people = users
-    .map((usage): Person => ({ usage, tokens: tokens.filter(({ name }) => name === usage.name) }))
+    .map(
+      (usage): PersonRecord => ({
+        usage,
+        tokens: tokens.filter(({ name }) => name === usage.name),
+      }),
+    )
     .filter(({ usage }) => usage.name.includes(wanted.trim().toLowerCase()))
     .sort((a, b) => ORDER.compare(a.usage.name, b.usage.name));
-  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isShown(kind, user)));
+  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isQuotaShown(kind, user)));
   const close = (): void => setOpened(undefined);
   const PersonDialog = typeof opened === 'object' && DIALOGS[opened.dialog];
   return (
@@ -35,7 +45,7 @@ export function People({ status }: { status: SystemStatus }) {
       <section class="listing" aria-labelledby="people">
         <div class="title">
           <h2 id="people">
-            People <span class="help">{counted(users.length, 'user')}</span>
+            People <span class="help">{pluralize(users.length, 'user')}</span>
           </h2>
           <input
             type="search"
@@ -80,8 +90,8 @@ export function People({ status }: { status: SystemStatus }) {
         </table>
         {people.length === 0 && <p class="empty">Nobody matches.</p>}
       </section>
-      <Usage />
-      {opened === 'add' && <AddPeople tokens={tokens} onClose={close} />}
+      <UsagePage />
+      {opened === 'add' && <AddPeopleForm tokens={tokens} onClose={close} />}
       {PersonDialog && <PersonDialog person={opened.person} onClose={close} />}
     </main>
   );
@@ -91,10 +101,10 @@ function accessText(token: TokenRecord): string {
   const { label, endsAt } = token;
   const what = label === LINK_LABEL ? 'link' : (label ?? 'token');
   if (endsAt === undefined) return what;
-  return `${what} ${Date.parse(endsAt) > Date.now() ? 'until' : 'that expired on'} ${lastDayOf(token)}`;
+  return `${what} ${Date.parse(endsAt) > Date.now() ? 'until' : 'that expired on'} ${linkExpiryDay(token)}`;
 }
 
-function UsedOf({ used, most }: Used) {
+function UsedOf({ used, most }: QuotaUsage) {
   const text = (value: number): string =>
     value.toLocaleString(
       'en-US',
@@ -109,7 +119,7 @@ function UsedOf({ used, most }: Used) {
 }
 
 interface ButtonsProps {
-  person: Person;
+  person: PersonRecord;
   status: SystemStatus;
   open: (opened: Opened) => void;
 }
@@ -124,7 +134,7 @@ function Buttons({ person, status, open }: ButtonsProps) {
     .filter(({ state, isRetired }) => state === 'down' && !isRetired)
     .map(({ id }) => id);
   const remove = (): void =>
-    askFirst({
+    askForConfirmation({
       title: `Remove ${name}?`,
       warning:
         `${name} is signed out for good. Running cells, terminals and jobs end, and all variables and secrets are deleted. The files stay.` +

@@ -1,19 +1,19 @@
 import type { QuotaChange, TokenRecord, UserUsage } from '../../live/api/admin-types.ts';
-import { LINK_LABEL, lastDayOf } from '../../live/api/people.ts';
+import { LINK_LABEL, linkExpiryDay } from '../../live/api/people.ts';
 import { QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
-import { ask } from '../ask.ts';
 import { Dialog } from '../dialog.tsx';
-import { Days } from './add-people.tsx';
-import { addLink, newLinks, renewLink, revokeLink, siteUrl } from './requests.ts';
+import { requestGateway } from '../gateway-request.ts';
+import { LinkDaysField } from './add-people.tsx';
+import { addLink, newSignInLinks, renewLink, revokeLink, siteUrl } from './requests.ts';
 
-export interface Person {
+export interface PersonRecord {
   readonly usage: UserUsage;
   /** empty for a removed user whose variables remain */
   readonly tokens: readonly TokenRecord[];
 }
 
 interface PersonProps {
-  person: Person;
+  person: PersonRecord;
   onClose: () => void;
 }
 
@@ -45,7 +45,7 @@ export function QuotaDialog({ person: { usage }, onClose }: PersonProps) {
       const text = form.get(kind);
       if (text !== String(value)) change[kind] = text === '' ? null : Number(text);
     }
-    return ask(`nbos/users/${encodeURIComponent(usage.name)}`, 'PUT', change);
+    return requestGateway(`nbos/users/${encodeURIComponent(usage.name)}`, 'PUT', change);
   };
   return (
     <Dialog title={`Quotas of ${usage.name}`} action="Save" onSubmit={submit} onClose={onClose}>
@@ -76,8 +76,8 @@ export function LinkDialog({ person: { usage, tokens }, onClose }: PersonProps) 
   const submit = async (form: FormData): Promise<void> => {
     const days = Number(form.get('days'));
     if (form.get('change') === 'renew') {
-      const until = lastDayOf(await renewLink(name, days));
-      newLinks.value = newLinks.value.map((each) =>
+      const until = linkExpiryDay(await renewLink(name, days));
+      newSignInLinks.value = newSignInLinks.value.map((each) =>
         each.name === name ? { ...each, until } : each,
       );
       return;
@@ -107,7 +107,7 @@ export function LinkDialog({ person: { usage, tokens }, onClose }: PersonProps) 
           </label>
         </>
       )}
-      <Days />
+      <LinkDaysField />
     </Dialog>
   );
 }

@@ -8,13 +8,13 @@ import {
   signInLinkOf,
   siteUrlOf,
 } from '../../live/api/people.ts';
-import { ask } from '../ask.ts';
+import { requestGateway } from '../gateway-request.ts';
 
 /** In base64, a larger class list exceeds the gateway's limit on the body of a request. */
 const MAX_LIST_BYTES = 750_000;
 
 /** The sign-in links that this page has made. The gateway cannot show them again. */
-export const newLinks = signal<readonly SignInLink[]>([]);
+export const newSignInLinks = signal<readonly SignInLink[]>([]);
 
 function tokensOf(name: string): string {
   return `nbos/tokens/${encodeURIComponent(name)}`;
@@ -33,7 +33,7 @@ export async function readClassList(
     );
   const bytes = new Uint8Array((await file?.arrayBuffer()) ?? []);
   const data = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
-  return ask('nbos/class-list', 'POST', {
+  return requestGateway('nbos/class-list', 'POST', {
     names,
     file: file && { name: file.name, data },
     column: column || undefined,
@@ -42,7 +42,7 @@ export async function readClassList(
 
 export async function siteUrl(): Promise<string> {
   const ownUrl = new URL('.', location.href).href;
-  return siteUrlOf(await ask<EffectiveSettings>('nbos/settings'), ownUrl);
+  return siteUrlOf(await requestGateway<EffectiveSettings>('nbos/settings'), ownUrl);
 }
 
 /** Creates a sign-in link, and its user if needed. */
@@ -52,37 +52,37 @@ export async function addLink(
   days: number,
   admin = false,
 ): Promise<void> {
-  const record = await ask<TokenRecord>('nbos/tokens', 'POST', {
+  const record = await requestGateway<TokenRecord>('nbos/tokens', 'POST', {
     name,
     days,
     admin,
     label: LINK_LABEL,
   });
   forgetLink(record.name);
-  newLinks.value = [...newLinks.value, signInLinkOf(record, url)];
+  newSignInLinks.value = [...newSignInLinks.value, signInLinkOf(record, url)];
 }
 
 export async function revokeLink(name: string): Promise<void> {
-  await ask(`${tokensOf(name)}?label=${LINK_LABEL}`, 'DELETE');
+  await requestGateway(`${tokensOf(name)}?label=${LINK_LABEL}`, 'DELETE');
   forgetLink(name);
 }
 
 export function renewLink(name: string, days: number): Promise<TokenRecord> {
-  return ask(`${tokensOf(name)}/renew`, 'POST', { label: LINK_LABEL, days });
+  return requestGateway(`${tokensOf(name)}/renew`, 'POST', { label: LINK_LABEL, days });
 }
 
 /** Frees a removed user's name, and leaves the files to its next holder. */
-export function releaseWithFiles(name: string): Promise<void> {
-  return ask(`${tokensOf(name)}/release`, 'POST', { keepFiles: true });
+export function releaseNameKeepingFiles(name: string): Promise<void> {
+  return requestGateway(`${tokensOf(name)}/release`, 'POST', { keepFiles: true });
 }
 
 export async function removePerson(name: string, hasAccess: boolean): Promise<void> {
-  if (hasAccess) await ask(tokensOf(name), 'DELETE');
+  if (hasAccess) await requestGateway(tokensOf(name), 'DELETE');
   forgetLink(name);
-  for (const { id, user } of await ask<ClosedNotebook[]>('nbos/closed'))
-    if (user === name) await ask(`nbos/closed/${id}`, 'DELETE');
+  for (const { id, user } of await requestGateway<ClosedNotebook[]>('nbos/closed'))
+    if (user === name) await requestGateway(`nbos/closed/${id}`, 'DELETE');
 }
 
 function forgetLink(name: string): void {
-  newLinks.value = newLinks.value.filter((each) => each.name !== name);
+  newSignInLinks.value = newSignInLinks.value.filter((each) => each.name !== name);
 }

@@ -1,11 +1,11 @@
 import { useState } from 'preact/hooks';
 import type { MonthlyUsage } from '../../live/api/admin-types.ts';
 import { usageCsv } from '../../live/api/people.ts';
-import { usePolled } from '../polled.ts';
+import { usePolled } from '../use-polled.ts';
 import { DownloadCsv } from './download.tsx';
 
 /** GPU-hours by user and month, as `nbos usage` prints them. */
-export function Usage() {
+export function UsagePage() {
   const [dates, setDates] = useState({ from: '', to: '' });
   const query = new URLSearchParams(Object.entries(dates).filter(([, date]) => date !== ''));
   const [rows = [], trouble] = usePolled<MonthlyUsage[]>(`nbos/usage?${query}`);

@@ -1,11 +1,11 @@
-import type { Lab } from './jupyterlab.ts';
+import type { LabModules } from './jupyterlab.ts';
 
 /**
  * Shows `text` in a dialog. If `action` is given, the dialog has Cancel and a button with that
  * label, and the result says whether the user clicked that button.
  */
-export async function dialog(
-  lab: Lab,
+export async function showLabDialog(
+  lab: LabModules,
   title: string,
   text: string | Node,
   action?: string,

@@ -1,10 +1,10 @@
-import { addIndicator, kernelOf } from './indicator.ts';
-import type { Application, FileBrowser, Lab, Launcher, MainMenu } from './jupyterlab.ts';
-import { addServedCommands } from './served/commands.ts';
-import { waitingExecutor } from './served/early-cells.ts';
-import { followFiles } from './served/merging/follow-files.ts';
+import type { Application, FileBrowser, LabModules, Launcher, MainMenu } from './jupyterlab.ts';
+import { kernelAwaitingExecutor } from './served/cells-before-kernel.ts';
+import { addGatewayCommands } from './served/commands.ts';
+import { mergeExternalChanges } from './served/merging/external-changes.ts';
 import { explainMissingRenderers } from './served/missing-renderers.ts';
-import { STYLE } from './style.ts';
+import { addStatusButton, notebookosKernelOf } from './status-button.ts';
+import { EXTENSION_CSS } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
 
 /**
@@ -33,36 +33,36 @@ const SERVED_PACKAGES = [
   '@jupyterlab/rendermime',
 ];
 
-function pluginOf(lab: Lab) {
+function pluginOf(lab: LabModules) {
   return {
     id: 'notebookos:toolbar',
     description: 'Shows the GPUs and the saved state of a NotebookOS kernel.',
     autoStart: true,
     activate: (app: Application): void => {
-      document.head.appendChild(document.createElement('style')).textContent = STYLE;
+      document.head.appendChild(document.createElement('style')).textContent = EXTENSION_CSS;
       app.docRegistry.addWidgetExtension('Notebook', {
-        createNew: (panel) => addIndicator(lab, app, panel),
+        createNew: (panel) => addStatusButton(lab, app, panel),
       });
-      addRestoreCommand(lab, app, kernelOf);
+      addRestoreCommand(lab, app, notebookosKernelOf);
     },
   };
 }
 
-function servedPluginsOf(lab: Lab): object[] {
+function servedPluginsOf(lab: LabModules): object[] {
   const commands = {
     id: 'notebookos:served',
     description: 'Adds jobs, terminals with a GPU and the trash.',
     autoStart: true,
     requires: [lab.IDefaultFileBrowser, lab.ILauncher, lab.IMainMenu],
     activate: (app: Application, browser: FileBrowser, launcher: Launcher, menu: MainMenu): void =>
-      addServedCommands(lab, app, browser, launcher, menu),
+      addGatewayCommands(lab, app, browser, launcher, menu),
   };
   // The last provider wins. JupyterLab's own stays enabled, so that notebooks work without ours.
   const executor = {
     id: 'notebookos:cell-executor',
     description: 'Runs cells that were started before their kernel.',
     provides: lab.INotebookCellExecutor,
-    activate: (app: Application) => waitingExecutor(lab, app),
+    activate: (app: Application) => kernelAwaitingExecutor(lab, app),
   };
   const connectionLost = {
     id: 'notebookos:connection-lost',
@@ -80,12 +80,12 @@ function servedPluginsOf(lab: Lab): object[] {
     id: 'notebookos:merging',
     description: "Shows others' changes to a notebook's file in its open tab.",
     autoStart: true,
-    activate: (app: Application) => followFiles(lab, app),
+    activate: (app: Application) => mergeExternalChanges(lab, app),
   };
   return [commands, merging, executor, connectionLost, renderers];
 }
 
-async function load(packages: readonly string[]): Promise<Lab> {
+async function load(packages: readonly string[]): Promise<LabModules> {
   const loaded = packages.map(async (name) => (await Object.values(shared[name]!)[0]!.get())());
   return Object.assign({}, ...(await Promise.all(loaded)));
 }

@@ -8,7 +8,7 @@ export interface Signal<Value = unknown> {
   disconnect(slot: (sender: unknown, value: Value) => void): void;
 }
 
-export interface Message {
+export interface LabKernelMessage {
   readonly header: { readonly msg_type: string };
   readonly parent_header: { readonly msg_id?: string };
   readonly metadata?: Record<string, unknown>;
@@ -28,24 +28,24 @@ export interface Widget {
 }
 
 /** JupyterLab's WebSocket to a kernel or a terminal. */
-export interface Connection {
+export interface LabConnection {
   readonly connectionStatus: string;
   reconnect(): Promise<void>;
 }
 
-export interface Kernel extends Connection {
+export interface Kernel extends LabConnection {
   readonly id: string;
   readonly clientId: string;
   readonly status: string;
   readonly info: Promise<{ supported_features?: string[] }>;
-  readonly iopubMessage: Signal<Message>;
+  readonly iopubMessage: Signal<LabKernelMessage>;
   readonly statusChanged: Signal<string>;
   requestExecute(
     content: object,
     disposeOnDone: boolean,
     metadata: object,
   ): {
-    onIOPub: (message: Message) => void;
+    onIOPub: (message: LabKernelMessage) => void;
     readonly done: Promise<{
       content: { status: string; evalue?: string; nbos_needs_force?: string };
     }>;
@@ -116,11 +116,11 @@ export interface NotebookPanel extends Widget {
 /** A notebook, console, terminal or other widget in JupyterLab's main area. */
 interface OpenWidget extends Partial<Pick<NotebookPanel, 'context' | 'sessionContext'>> {
   /** Only a terminal's content has a session. */
-  readonly content?: { readonly session?: Connection };
+  readonly content?: { readonly session?: LabConnection };
 }
 
 /** What a notebook passes to its cell executor. */
-export interface CellRun {
+export interface CellExecutorOptions {
   readonly cell: CodeCell;
   readonly sessionContext?: NotebookPanel['sessionContext'];
 }
@@ -203,7 +203,7 @@ export interface Menu extends Widget {
 }
 
 /** The classes and functions that the extension loads from JupyterLab's and Lumino's packages. */
-export interface Lab {
+export interface LabModules {
   Widget: new () => Widget;
   MenuSvg: new (options: { commands: Commands }) => Menu;
   CommandRegistry: new () => Commands;
@@ -236,7 +236,7 @@ export interface Lab {
   IMainMenu: object;
   /** since JupyterLab 4.2, as is `runCell` */
   INotebookCellExecutor?: object;
-  runCell(run: CellRun): Promise<boolean>;
+  runCell(run: CellExecutorOptions): Promise<boolean>;
   terminalIcon: object;
   showErrorMessage(title: string, message: string): Promise<void>;
 }

@@ -1,7 +1,7 @@
 import { gpusText } from '../../core/text.ts';
 import type { NotebookRequest, NotebookStatus } from '../../live/api/notebook-status.ts';
-import type { Command, Lab, Menu } from './jupyterlab.ts';
-import { detailsOf } from './wording.ts';
+import type { Command, LabModules, Menu } from './jupyterlab.ts';
+import { statusDetailLines } from './status-text.ts';
 
 type Change = (request: NotebookRequest) => Promise<void>;
 
@@ -17,7 +17,7 @@ const OFFERED = [0, 0.25, 0.5, 1, 2, 4, 8];
  * Opens the menu of the toolbar button. The kernel status in the menu is not updated while open.
  */
 export function openMenu(
-  lab: Lab,
+  lab: LabModules,
   status: NotebookStatus,
   [x, y]: [number, number],
   change: Change,
@@ -29,7 +29,7 @@ export function openMenu(
   menu.addClass('jp-ThemedContainer');
   const { shutdownState } = status;
   const groups = [
-    detailsOf(status).map(text),
+    statusDetailLines(status).map(text),
     choices(status, change),
     [
       ...(shutdownState === undefined
@@ -106,7 +106,7 @@ function choices(
   ];
 }
 
-function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
+function actions(lab: LabModules, status: NotebookStatus, change: Change): Command[] {
   const { noHibernation, page, variables, keepsRunning } = status;
   const hibernate = async (): Promise<void> => {
     if (variables.pin === '') return change({ hibernate: true });

@@ -1,18 +1,18 @@
 import type { NotebookStatus, RecentCell } from '../../live/api/notebook-status.ts';
-import { ask } from './ask.ts';
-import { FollowedCell } from './followed-cell.ts';
-import type { CodeCell, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
+import type { CodeCell, Kernel, LabModules, NotebookPanel } from './jupyterlab.ts';
+import { sendNotebookRequest } from './notebook-request.ts';
+import { ReattachedCell } from './reattached-cell.ts';
 
 const ANSWER_MS = 30_000;
 const ASK_AGAIN_MS = 3_000;
 
 /** Restores the outputs of cells that were started before the notebook was reloaded or reopened. */
-export class Reattachment {
-  readonly #lab: Lab;
+export class CellReattacher {
+  readonly #lab: LabModules;
   readonly #panel: NotebookPanel;
   readonly #kernel: Kernel;
   /** cells whose outputs are being restored, by msg_id; undefined until the gateway lists them */
-  #followed: Map<string, FollowedCell> | undefined;
+  #followed: Map<string, ReattachedCell> | undefined;
   #askAgainAt = 0;
   #isClosed = false;
   /** All cells with a sequence number below this have finished, as of the latest kernel status. */
@@ -23,7 +23,7 @@ export class Reattachment {
    */
   #saving = 0;
 
-  constructor(lab: Lab, panel: NotebookPanel, kernel: Kernel) {
+  constructor(lab: LabModules, panel: NotebookPanel, kernel: Kernel) {
     this.#lab = lab;
     this.#panel = panel;
     this.#kernel = kernel;
@@ -43,7 +43,8 @@ export class Reattachment {
     try {
       if (this.#followed === undefined) await this.#list();
       for (const [outputs, cell] of this.#pending())
-        if ((await ask(this.#kernel, { outputs }, ANSWER_MS))?.status === 'error') cell.end();
+        if ((await sendNotebookRequest(this.#kernel, { outputs }, ANSWER_MS))?.status === 'error')
+          cell.end();
     } finally {
       this.#askAgainAt = Date.now() + ASK_AGAIN_MS;
     }
@@ -56,7 +57,7 @@ export class Reattachment {
     for (const each of this.#followed?.values() ?? []) each.end();
   }
 
-  #pending(): [string, FollowedCell][] {
+  #pending(): [string, ReattachedCell][] {
     return [...(this.#followed ?? [])].filter(([, each]) => !each.isAttached && !each.isDisposed);
   }
 
@@ -73,12 +74,12 @@ export class Reattachment {
     const showsAll = this.#followed !== undefined && this.#pending().length === 0;
     if (state === 'started') this.#saving = showsAll ? this.#finished : 0;
     else if (state === 'completed')
-      ask(this.#kernel, { saved: this.#saving }, ANSWER_MS).catch(() => undefined);
+      sendNotebookRequest(this.#kernel, { saved: this.#saving }, ANSWER_MS).catch(() => undefined);
   };
 
   async #list(): Promise<void> {
     await this.#panel.context.ready;
-    const reply = await ask(this.#kernel, { cells: true }, ANSWER_MS);
+    const reply = await sendNotebookRequest(this.#kernel, { cells: true }, ANSWER_MS);
     if (reply?.status !== 'ok' || this.#isClosed) return;
     this.#followed = new Map();
     // Keep only the latest execution of each cell. Gateways of version 0.2 do not send `cells`.
@@ -113,7 +114,7 @@ export class Reattachment {
 
   #follow(cell: CodeCell, { msgId, code }: RecentCell): void {
     if (sourceOf(cell) === '') cell.model.sharedModel.setSource(code);
-    this.#followed!.set(msgId, new FollowedCell(this.#kernel, cell, msgId));
+    this.#followed!.set(msgId, new ReattachedCell(this.#kernel, cell, msgId));
   }
 
   /**

@@ -2,7 +2,7 @@
  * The extension's CSS, inlined so that the extension is one file. Colours come from Jupyter's
  * theme.
  */
-export const STYLE = `
+export const EXTENSION_CSS = `
 .jp-Toolbar > .jp-Toolbar-item.nbos-Indicator {
   flex: 1000 1 0;
   justify-content: flex-end;

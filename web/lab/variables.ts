@@ -1,6 +1,6 @@
-import { ask, CHANGE_MS } from './ask.ts';
-import { dialog } from './dialog.ts';
-import type { Application, CodeCell, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
+import { showLabDialog } from './dialog.ts';
+import type { Application, CodeCell, Kernel, LabModules, NotebookPanel } from './jupyterlab.ts';
+import { KERNEL_CHANGE_TIMEOUT_MS, sendNotebookRequest } from './notebook-request.ts';
 
 /**
  * This file implements the JupyterLab commands "Restore variables to before this cell" and
@@ -16,7 +16,7 @@ const BUSY = 'Restoring waits for the running and queued cells, and undoes their
  * returns a notebook's kernel if it is a NotebookOS kernel.
  */
 export function addRestoreCommand(
-  lab: Lab,
+  lab: LabModules,
   app: Application,
   kernelOf: (panel: NotebookPanel | null) => Kernel | undefined,
 ): void {
@@ -30,8 +30,13 @@ export function addRestoreCommand(
       const clicked = app.contextMenuHitTest((node) => node.classList.contains('jp-CodeCell'));
       const cell = panel.content.widgets.find(({ node }) => node === clicked);
       if (cell === undefined)
-        return dialog(lab, 'Variables not restored', 'Right-click the cell again.');
-      return undo(lab, kernelOf(panel)!, `--before ${cell.model.id}`, `Before ${nameOf(cell)}\n\n`);
+        return showLabDialog(lab, 'Variables not restored', 'Right-click the cell again.');
+      return runUndo(
+        lab,
+        kernelOf(panel)!,
+        `--before ${cell.model.id}`,
+        `Before ${nameOf(cell)}\n\n`,
+      );
     },
   });
   contextMenu.addItem({ command: RESTORE, selector: '.jp-Notebook .jp-CodeCell', rank: 11 });
@@ -45,15 +50,20 @@ function nameOf({ model }: CodeCell): string {
 }
 
 /** Runs `%undo TARGET`, and shows the result in a dialog. Each dialog begins with `lead`. */
-export async function undo(lab: Lab, kernel: Kernel, target: string, lead = ''): Promise<void> {
+export async function runUndo(
+  lab: LabModules,
+  kernel: Kernel,
+  target: string,
+  lead = '',
+): Promise<void> {
   if (
     kernel.status !== 'busy' ||
-    (await dialog(lab, 'A cell is running', lead + BUSY, 'Restore afterwards'))
+    (await showLabDialog(lab, 'A cell is running', lead + BUSY, 'Restore afterwards'))
   )
     await restore(lab, kernel, `%undo ${target}`, lead);
 }
 
-async function restore(lab: Lab, kernel: Kernel, code: string, lead: string): Promise<void> {
+async function restore(lab: LabModules, kernel: Kernel, code: string, lead: string): Promise<void> {
   const future = kernel.requestExecute({ code, stop_on_error: false }, true, {
     nbos: { isFromMenu: true },
   });
@@ -64,15 +74,15 @@ async function restore(lab: Lab, kernel: Kernel, code: string, lead: string): Pr
   const { content } = await future.done;
   const { status, evalue = 'An earlier cell failed.' } = content;
   const needsForce = content.nbos_needs_force;
-  if (status === 'ok') await dialog(lab, 'Variables restored', lead + printed);
-  else if (!needsForce) await dialog(lab, 'Variables not restored', lead + evalue);
-  else if (await dialog(lab, 'Restore anyway?', lead + needsForce, 'Restore'))
+  if (status === 'ok') await showLabDialog(lab, 'Variables restored', lead + printed);
+  else if (!needsForce) await showLabDialog(lab, 'Variables not restored', lead + evalue);
+  else if (await showLabDialog(lab, 'Restore anyway?', lead + needsForce, 'Restore'))
     await restore(lab, kernel, `${code} --force`, lead);
 }
 
 /** Saves and copies the notebook, forks its kernel for the copy, and opens the copy. */
-export async function duplicate(
-  lab: Lab,
+export async function duplicateWithVariables(
+  lab: LabModules,
   { serviceManager: { contents }, commands }: Application,
   { context }: NotebookPanel,
   kernel: Kernel,
@@ -80,11 +90,15 @@ export async function duplicate(
   await context.save();
   const directory = context.path.replace(/\/?[^/:]*$/, '');
   const { name, path } = await contents.copy(context.path, directory);
-  let reply = await ask(kernel, { fork: { name } }, CHANGE_MS);
+  let reply = await sendNotebookRequest(kernel, { fork: { name } }, KERNEL_CHANGE_TIMEOUT_MS);
   if (reply?.status === 'error' && reply.ename === 'change-refused') {
-    if (!(await dialog(lab, 'Duplicate anyway?', reply.evalue, 'Duplicate')))
+    if (!(await showLabDialog(lab, 'Duplicate anyway?', reply.evalue, 'Duplicate')))
       return contents.delete(path);
-    reply = await ask(kernel, { fork: { name, force: true } }, CHANGE_MS);
+    reply = await sendNotebookRequest(
+      kernel,
+      { fork: { name, force: true } },
+      KERNEL_CHANGE_TIMEOUT_MS,
+    );
   }
   if (reply?.status !== 'ok' || reply.fork === undefined) {
     await contents.delete(path);
@@ -92,5 +106,5 @@ export async function duplicate(
     return lab.showErrorMessage('The notebook was not duplicated', why);
   }
   await commands.execute('docmanager:open', { path });
-  if (reply.fork.notes.length > 0) await dialog(lab, name, reply.fork.notes.join('\n'));
+  if (reply.fork.notes.length > 0) await showLabDialog(lab, name, reply.fork.notes.join('\n'));
 }

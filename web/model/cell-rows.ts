@@ -1,21 +1,21 @@
-import { refusalOf } from '../../core/hosts/admission.ts';
-import { REFUSALS, type Refusal } from '../../core/reasons.ts';
+import { hostRefusalOf } from '../../core/hosts/admission.ts';
+import { HOST_REFUSALS, type HostRefusal } from '../../core/reasons.ts';
 import {
+  CELL_STEP_INDEX,
+  CELL_STEPS,
   type Execution,
   enterStep,
   isUnderWay,
-  STEP,
-  STEPS,
-  stoodStillMs,
+  totalSuspendedMs,
 } from '../../core/state/execution.ts';
-import type { State } from '../../core/state/state.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 import {
   cellState,
-  type KernelFacts,
+  type GatewayKernelFacts,
   type NotebookState,
   scheduledCell,
 } from '../../core/status/notebook-state.ts';
-import type { Outcome } from '../../core/status/outcome.ts';
+import type { WorkOutcome } from '../../core/status/outcome.ts';
 import type { CellView } from './view.ts';
 
 /** The dashboard's data on one cell execution. Times are in ms on the scheduler's clock. */
@@ -31,39 +31,39 @@ export interface CellRow {
   readonly host: number;
   readonly migrations: number;
   readonly attempt: number;
-  /** ms that the cell spent in each phase (queue, run, …), in the order of `STEPS` */
+  /** ms that the cell spent in each phase (queue, run, …), in the order of `CELL_STEPS` */
   readonly steps: readonly number[];
-  readonly refused: Refused;
+  readonly refused: HostRefusalCodes;
   /** present until the cell has ended */
   readonly state?: NotebookState | undefined;
   /** Present once the cell has ended. The journal may have it just after the scheduler's reply. */
-  outcome?: Outcome | undefined;
+  outcome?: WorkOutcome | undefined;
 }
 
 /**
  * Why each host could not run a cell, one code per host id; undefined if hosts were not checked.
  */
-export type Refused = Uint8Array | undefined;
+export type HostRefusalCodes = Uint8Array | undefined;
 
-const CODES = Object.keys(REFUSALS) as Refusal[];
+const CODES = Object.keys(HOST_REFUSALS) as HostRefusal[];
 const HAS_REPLICA = 128;
 
 /** Records why each host refuses a cell, as `nbos explain` does. Call it when the wait begins. */
-export function refusedBy(state: State, execution: Execution): Refused {
+export function hostRefusalCodesOf(state: SchedulerState, execution: Execution): HostRefusalCodes {
   const session = state.sessions[execution.session];
   if (session === undefined) return undefined;
   const refused = new Uint8Array(state.hosts.length);
   for (const host of state.hosts) {
     if (host.state === 'gone' || host.state === 'pending') continue;
     const holds = session.replicas.some((replica) => replica.host === host.id);
-    const why = refusalOf(state, host, session, execution, state.keepsKernels && !holds);
+    const why = hostRefusalOf(state, host, session, execution, state.keepsKernels && !holds);
     if (why === null) continue;
     refused[host.id] = 1 + CODES.indexOf(why) + (holds ? HAS_REPLICA : 0);
   }
   return refused;
 }
 
-function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
+function refusalsIn(refused: HostRefusalCodes, nameOf: (host: number) => string) {
   return Array.from(refused ?? [], (code, host) => ({ code, host }))
     .filter(({ code }) => code !== 0)
     .map(({ code, host }) => ({
@@ -77,20 +77,21 @@ function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
  * Converts the scheduler's state of a cell into a CellRow as of time `at`. The row's durations
  * include the time spent so far in the cell's current phase.
  */
-export function rowOf(
+export function cellRowOf(
   execution: Readonly<Execution>,
   status: CellView['status'],
   at: number,
-  refused: Refused,
+  refused: HostRefusalCodes,
 ): CellRow {
   const steps = execution.steps.slice();
   if (status === 'running') {
     // Once a cell has started, its step durations are reported only when it ends. Until then, count
     // the elapsed time, minus suspensions, as run time.
-    const stoodMs = stoodStillMs(execution, at);
-    if (execution.state !== 'replying') steps[STEP.run]! += at - execution.executedAt - stoodMs;
-    steps[STEP.suspended]! += stoodMs;
-  } else if (status === 'waiting') enterStep({ ...execution, steps }, STEP.queue, at);
+    const stoodMs = totalSuspendedMs(execution, at);
+    if (execution.state !== 'replying')
+      steps[CELL_STEP_INDEX.run]! += at - execution.executedAt - stoodMs;
+    steps[CELL_STEP_INDEX.suspended]! += stoodMs;
+  } else if (status === 'waiting') enterStep({ ...execution, steps }, CELL_STEP_INDEX.queue, at);
   // Explicit fields are faster than a spread, and this runs for every cell of a journal.
   return {
     session: execution.session,
@@ -110,30 +111,30 @@ export function rowOf(
 }
 
 /** What the gateway has recorded of a notebook's first unanswered cell. */
-export interface OnHost {
-  readonly cell: KernelFacts['cell'];
+export interface CellProgressOnHost {
+  readonly cell: GatewayKernelFacts['cell'];
   /** when the host last finished preparing a cell of the notebook, on the scheduler's clock */
   readonly preparedAt: number;
 }
 
 /** The row of a cell that has not ended. */
-export function openRowOf(
+export function unfinishedCellRow(
   execution: Readonly<Execution>,
   at: number,
-  refused: Refused,
-  { cell, preparedAt }: OnHost,
+  refused: HostRefusalCodes,
+  { cell, preparedAt }: CellProgressOnHost,
 ): CellRow {
   const state = cellState(scheduledCell(execution), cell);
   const isStarted = isUnderWay(execution) || execution.state === 'replying';
-  const row = rowOf(execution, isStarted ? 'running' : 'waiting', at, refused);
+  const row = cellRowOf(execution, isStarted ? 'running' : 'waiting', at, refused);
   const isPreparing = cell?.number === row.cell && cell.stage === 'preparing';
   const steps = [...row.steps];
   if (isUnderWay(execution)) {
     // The scheduler learns only at the cell's end how much of its run was preparation.
     const preparedMs = (isPreparing ? at : preparedAt) - execution.executedAt;
-    const ms = Math.max(0, Math.min(preparedMs, steps[STEP.run]!));
-    steps[row.gpuMillis > 0 ? STEP.device_load : STEP.state_read]! += ms;
-    steps[STEP.run]! -= ms;
+    const ms = Math.max(0, Math.min(preparedMs, steps[CELL_STEP_INDEX.run]!));
+    steps[row.gpuMillis > 0 ? CELL_STEP_INDEX.device_load : CELL_STEP_INDEX.state_read]! += ms;
+    steps[CELL_STEP_INDEX.run]! -= ms;
   }
   return { ...row, state, steps, status: state.is === 'running' ? 'running' : 'waiting' };
 }
@@ -144,7 +145,7 @@ export function isLastRunLost({ status }: CellRow): boolean {
 }
 
 function stepsIn(row: CellRow): CellView['steps'] {
-  return STEPS.flatMap((step, index) => {
+  return CELL_STEPS.flatMap((step, index) => {
     const ms = row.steps[index]!;
     return ms > 0 ? [{ step: step === 'lost' && isLastRunLost(row) ? 'run' : step, ms }] : [];
   });

@@ -1,5 +1,5 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { Summary } from '../../sim/record/summary.ts';
+import type { RunSummary } from '../../sim/record/summary.ts';
 import type { CellView } from './view.ts';
 
 /** The layers of the chart of GPU memory, from its bottom to its top. */
@@ -7,7 +7,7 @@ export const MEMORY_LAYERS = ['running', 'waiting', 'idle', 'outside', 'parked',
 export type MemoryLayer = (typeof MEMORY_LAYERS)[number];
 
 /** The series of the time chart, all sampled at `times`. */
-export interface Chart {
+export interface ChartData {
   /** end of each chart interval, in seconds since the epoch, ascending */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
@@ -22,7 +22,7 @@ export interface Chart {
   readonly memory: Readonly<Record<MemoryLayer | 'total', readonly number[]>> | undefined;
   readonly totals: ChartTotals;
   /** the longest waits in the chart's time range, longest first */
-  readonly waits: readonly Wait[];
+  readonly waits: readonly LongWait[];
   /** false if the time range lies around a past moment, and ends before the journal does */
   readonly reachesEnd: boolean;
   /** true while older history is still being fetched, so that the chart is incomplete */
@@ -30,7 +30,7 @@ export interface Chart {
 }
 
 /** A cell that the cluster has kept waiting. `id`, `path` and `user` are those of its notebook. */
-export interface Wait {
+export interface LongWait {
   readonly id: string;
   readonly path: string;
   readonly user: string;
@@ -62,7 +62,7 @@ export interface ChartTotals {
 }
 
 /** A what-if scenario: a changed cluster on which to simulate the recorded work. */
-export interface WhatIf {
+export interface WhatIfScenario {
   readonly policy: string;
   /** maximum number of hosts; 0 keeps that of the real cluster */
   readonly hosts: number;
@@ -75,15 +75,15 @@ export type WhatIfAnswer =
   | { readonly kind: 'refused'; readonly trouble: string }
   | {
       readonly kind: 'simulated';
-      readonly changed: Simulated;
+      readonly changed: WhatIfSimulation;
       /** simulation of the unchanged cluster, or the reason why that failed */
-      readonly unchanged: Simulated | string;
+      readonly unchanged: WhatIfSimulation | string;
       /** the stored summary of a finished run */
-      readonly recorded: Summary | undefined;
+      readonly recorded: RunSummary | undefined;
     };
 
 /** The result of one simulation of the recorded work. */
-export interface Simulated {
+export interface WhatIfSimulation {
   readonly policy: string;
   /** the most hosts that the simulated cluster could have */
   readonly hosts: number;
@@ -92,7 +92,7 @@ export interface Simulated {
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
   /** the row of summary.csv, as `nbos simulate` writes it */
-  readonly summary: Summary;
+  readonly summary: RunSummary;
   /** what `nbos simulate` would warn of, such as work that no host can hold */
   readonly warnings: readonly string[];
 }

@@ -1,10 +1,10 @@
 import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
-import type { Stretch } from './lines.ts';
+import type { HistorySegment } from './chart-series.ts';
 import type { CellView } from './view.ts';
 
-export function viewInStretch(
+export function cellViewInSegment(
   row: CellRow,
-  { epochMs, hostNames }: Stretch,
+  { epochMs, hostNames }: HistorySegment,
   notebook: string,
 ): CellView {
   return cellViewOf(row, { epochMs, notebook, hostName: (host) => hostNameIn(hostNames, host) });
@@ -17,7 +17,7 @@ export function viewInStretch(
 export function withEarlierCells(
   cells: readonly CellView[],
   notebook: string,
-  stretches: Iterable<Stretch>,
+  stretches: Iterable<HistorySegment>,
   atMs: number,
 ): CellView[] {
   const keyOf = ({ submittedAt, cell }: CellView): string => `${submittedAt} ${cell}`;
@@ -27,7 +27,7 @@ export function withEarlierCells(
     if (own.length === 0) return [];
     return stretch.cells
       .filter(({ session, endedAt }) => own.includes(session) && stretch.epochMs + endedAt <= atMs)
-      .map((row) => viewInStretch(row, stretch, notebook))
+      .map((row) => cellViewInSegment(row, stretch, notebook))
       .filter((cell) => !shown.has(keyOf(cell)));
   });
   return [...cells, ...earlier].sort((a, b) => b.submittedAt - a.submittedAt || b.cell - a.cell);

@@ -1,7 +1,7 @@
 import type { JournalKernel } from '../../core/record/journal.ts';
-import type { Happening } from './view.ts';
+import type { ActivityEvent } from './view.ts';
 
-export type KernelChange = Pick<Happening, 'kind' | 'detail'>;
+export type KernelChange = Pick<ActivityEvent, 'kind' | 'detail'>;
 
 /** The events for the activity log that lie between two lines of the journal about one kernel. */
 export function changesBetween(
@@ -12,7 +12,7 @@ export function changesBetween(
   if (before === undefined) return [];
   const [was, is] = [before.facts, after.facts];
   const changes: KernelChange[] = [];
-  const add = (kind: Happening['kind'], detail = ''): number => changes.push({ kind, detail });
+  const add = (kind: ActivityEvent['kind'], detail = ''): number => changes.push({ kind, detail });
   const wasShutDown = was.life === 'closing' || was.life === 'closed';
   if (is.life !== was.life && !is.isJob) {
     if (is.life === 'closing' && !wasShutDown) add('closing');

@@ -1,23 +1,23 @@
-import type { Chart, WhatIf, WhatIfAnswer } from './chart.ts';
-import type { View } from './view.ts';
+import type { ChartData, WhatIfAnswer, WhatIfScenario } from './chart.ts';
+import type { DashboardView } from './view.ts';
 
 /** A message from the page to its worker. Only changed fields are set. */
-export interface ToWorker {
+export interface PageToWorkerMessage {
   readonly chosen?: string;
   /** the moment that the page should show, in ms since the epoch; -1 follows the present */
   readonly moment?: number;
   /** the length of the chart's time range in ms; 0 for the default */
   readonly span?: number;
-  readonly wanted?: WhatIf;
+  readonly wanted?: WhatIfScenario;
   /** true when the browser tab becomes hidden, false when it becomes visible again */
   readonly isHidden?: boolean;
 }
 
 /** A message from the worker to the page. Only changed fields are set. */
-export interface FromWorker {
-  readonly view?: View;
+export interface WorkerToPageMessage {
+  readonly view?: DashboardView;
   readonly trouble?: string;
-  readonly chart?: Chart;
+  readonly chart?: ChartData;
   readonly answer?: WhatIfAnswer;
   /** the run has ended, so no more journal lines will arrive */
   readonly isOver?: boolean;

@@ -4,10 +4,10 @@ import type { Policy } from '../../core/policies/policy.ts';
 /**
  * Scheduling policies that the page can run, by name. Custom policies are also keyed by file path.
  */
-export const policies = new Map<string, Policy>(Object.entries(POLICIES));
+export const knownPolicies = new Map<string, Policy>(Object.entries(POLICIES));
 
 /** Registers a custom policy that the gateway has served. */
-export function learnPolicy(file: string, policy: Policy): void {
-  policies.set(file, policy);
-  policies.set(policy.name, policy);
+export function registerPolicy(file: string, policy: Policy): void {
+  knownPolicies.set(file, policy);
+  knownPolicies.set(policy.name, policy);
 }

@@ -1,29 +1,40 @@
 import {
-  isThere,
+  existsAt,
+  type HistoryLine,
   type PastCell,
   type PastHost,
   type PastSession,
-  type RecordLine,
   runSpan,
 } from '../../core/record/history.ts';
-import { STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { notebookState } from '../../core/status/notebook-state.ts';
-import type { Outcome } from '../../core/status/outcome.ts';
-import type { NamedGpu, NamedHolder } from '../../live/api/gpu-usage.ts';
+import type { WorkOutcome } from '../../core/status/outcome.ts';
+import type { NamedGpu, NamedGpuHolder } from '../../live/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
 import { changesBetween } from './kernel-changes.ts';
-import { recentOf } from './recent.ts';
-import { outcomeOfRecord, rowOfRecord, scheduledAt } from './recorded.ts';
-import type { Wanted } from './replay-view.ts';
-import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
+import { recentActivityOf } from './recent-activity.ts';
+import { outcomeOfRecord, recordedStageAt, rowOfRecord } from './recorded.ts';
+import type { ViewRequest } from './replay-view.ts';
+import type {
+  ActivityEvent,
+  CellView,
+  DashboardHost,
+  DashboardNotebook,
+  DashboardView,
+} from './view.ts';
 
 /** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
-export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): View {
+export function viewFromRecord(
+  record: HistoryLine,
+  { at, isPast, chosen }: ViewRequest,
+): DashboardView {
   const builder = new RecordViewBuilder(record, at);
   const { history, note } = record;
-  const hosts = history.hosts.filter(({ requestedAt, endAt }) => isThere(requestedAt, endAt, at));
-  const up = hosts.filter(({ upAt }) => isThere(upAt, -1, at));
-  const open = history.sessions.filter(({ openedAt, closedAt }) => isThere(openedAt, closedAt, at));
+  const hosts = history.hosts.filter(({ requestedAt, endAt }) => existsAt(requestedAt, endAt, at));
+  const up = hosts.filter(({ upAt }) => existsAt(upAt, -1, at));
+  const open = history.sessions.filter(({ openedAt, closedAt }) =>
+    existsAt(openedAt, closedAt, at),
+  );
   const notebooks = open
     .map((session) => builder.notebook(session))
     .filter(({ state }) => state.is !== 'closed');
@@ -34,7 +45,7 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
   const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
   const gpus = sum(up.map(({ gpuMillis }) => gpuMillis)) / 1000;
   // Hide the host or notebook list if the run did not record its data: it would wrongly look idle.
-  const unrecorded: View['unrecorded'][number][] = [];
+  const unrecorded: DashboardView['unrecorded'][number][] = [];
   if (level !== undefined || running.some(({ host }) => host === '')) unrecorded.push('hosts');
   if (level !== undefined && history.cells.length === 0) unrecorded.push('notebooks');
   return {
@@ -64,12 +75,12 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
 }
 
 /** A record has no memory, so its running cells fill whole GPUs in order. */
-function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: NotebookView[]): NamedGpu[] {
-  const holders = Array.from({ length: gpuMillis / 1000 }, (): NamedHolder[] => []);
+function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: DashboardNotebook[]): NamedGpu[] {
+  const holders = Array.from({ length: gpuMillis / 1000 }, (): NamedGpuHolder[] => []);
   let held = 0;
   for (const { id, isKnown, user, path, cell } of notebooks) {
     if (cell?.status !== 'running' || cell.host !== host) continue;
-    const holder: NamedHolder = {
+    const holder: NamedGpuHolder = {
       ...(isKnown && { kernel: id, user, name: path }),
       state: 'running',
       memoryMb: 0,
@@ -84,14 +95,14 @@ function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: NotebookView[]):
 }
 
 class RecordViewBuilder {
-  readonly #history: RecordLine['history'];
+  readonly #history: HistoryLine['history'];
   readonly #at: number;
   readonly #sessions: ReadonlyMap<number, PastSession>;
   readonly #hostNames: ReadonlyMap<number, string>;
   /** cells submitted up to the shown moment, by session, oldest first */
   readonly #cells = new Map<number, PastCell[]>();
 
-  constructor({ history }: RecordLine, at: number) {
+  constructor({ history }: HistoryLine, at: number) {
     this.#history = history;
     this.#at = at;
     this.#sessions = new Map(history.sessions.map((each) => [each.session, each]));
@@ -109,24 +120,24 @@ class RecordViewBuilder {
     return hostNameIn(this.#hostNames, host);
   }
 
-  host({ name, upAt, gpuType }: PastHost): HostView {
-    const state = isThere(upAt, -1, this.#at) ? 'up' : 'coming';
+  host({ name, upAt, gpuType }: PastHost): DashboardHost {
+    const state = existsAt(upAt, -1, this.#at) ? 'up' : 'coming';
     return { id: name, state, isSuspect: false, gpuType, replicas: [] };
   }
 
-  notebook(past: PastSession): NotebookView {
+  notebook(past: PastSession): DashboardNotebook {
     const { session, id, isKnown, path, user, need, openedAt, isAdopted, kernelLines } = past;
     const facts = kernelLines?.findLast(({ at }) => at <= this.#at)?.facts ?? { life: 'awake' };
     const cells = this.#cells.get(session) ?? [];
     const [active, ...queued] = cells.filter(({ endedAt }) => endedAt === -1 || endedAt > this.#at);
-    const done = cells.filter(({ endedAt }) => isThere(endedAt, -1, this.#at));
+    const done = cells.filter(({ endedAt }) => existsAt(endedAt, -1, this.#at));
     const cell = active && this.#cell(active);
     return {
       id,
       isKnown,
       path,
       user,
-      state: notebookState(facts, active && scheduledAt(active, this.#at)),
+      state: notebookState(facts, active && recordedStageAt(active, this.#at)),
       isAdopted,
       gpus: need.gpuMillis / 1000,
       replicas: [],
@@ -156,10 +167,10 @@ class RecordViewBuilder {
   }
 
   /** The activity log's events up to the shown moment, newest first. */
-  happenings(): Happening[] {
+  happenings(): ActivityEvent[] {
     const { hosts, sessions, epochMs, fromMs } = this.#history;
-    const all: ({ at: number; kind: Happening['kind'] } & About)[] = [];
-    const add = (at: number, kind: Happening['kind'], about: About): void => {
+    const all: ({ at: number; kind: ActivityEvent['kind'] } & About)[] = [];
+    const add = (at: number, kind: ActivityEvent['kind'], about: About): void => {
       if (at >= fromMs && at <= this.#at) all.push({ at, kind, ...about });
     };
     for (const { host, upAt, endAt, end } of hosts) {
@@ -174,8 +185,12 @@ class RecordViewBuilder {
     }
     for (const past of [...this.#cells.values()].flat()) {
       const { session, ranOn: host, steps, submittedAt } = past;
-      if (steps[STEP.queue]! + steps[STEP.provisioning]! > 0)
-        add(submittedAt + steps[STEP.gateway]!, 'wait', { session, past, detail: past.reason });
+      if (steps[CELL_STEP_INDEX.queue]! + steps[CELL_STEP_INDEX.provisioning]! > 0)
+        add(submittedAt + steps[CELL_STEP_INDEX.gateway]!, 'wait', {
+          session,
+          past,
+          detail: past.reason,
+        });
       add(runSpan(past)?.[0] ?? -1, 'start', { session, past, host });
       add(past.endedAt, 'reply', {
         session,
@@ -186,7 +201,7 @@ class RecordViewBuilder {
     }
     for (const { session, closedAt, kernelLines } of sessions)
       if (kernelLines?.at(-1)?.facts.life !== 'closed') add(closedAt, 'closed', { session });
-    return recentOf(all.sort((a, b) => a.at - b.at))
+    return recentActivityOf(all.sort((a, b) => a.at - b.at))
       .map(({ at, kind, host = -1, session = -1, past, detail = '', outcome }, number) => {
         const named = this.#sessions.get(session);
         return {
@@ -211,5 +226,5 @@ interface About {
   readonly session?: number;
   readonly past?: PastCell;
   readonly detail?: string;
-  readonly outcome?: Outcome;
+  readonly outcome?: WorkOutcome;
 }

@@ -1,10 +1,15 @@
-import { type History, isThere, type PastCell, runSpan } from '../../core/record/history.ts';
-import { STEP } from '../../core/state/execution.ts';
+import {
+  existsAt,
+  type PastCell,
+  type RecordedHistory,
+  runSpan,
+} from '../../core/record/history.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { cellState, type ScheduledCell } from '../../core/status/notebook-state.ts';
-import { type Outcome, outcomeOf } from '../../core/status/outcome.ts';
+import { type WorkOutcome, workOutcomeOf } from '../../core/status/outcome.ts';
 import type { CellRow } from './cell-rows.ts';
-import type { Stretch } from './lines.ts';
-import type { Sample } from './samples.ts';
+import type { HistorySegment } from './chart-series.ts';
+import type { GpuTimeSample } from './samples.ts';
 
 const SAMPLES = 1_200;
 const SUMS = ['provisionedGpuMs', 'boundGpuMs', 'allocatedGpuMs', 'demandedGpuMs'] as const;
@@ -22,10 +27,10 @@ interface Change {
 /**
  * Computes chart and what-if data from a run's recorded outcomes, without running the scheduler.
  */
-export function stretchOfRecord(history: History): Stretch {
+export function segmentFromRecord(history: RecordedHistory): HistorySegment {
   const { epochMs, hosts, sessions, levels, fromMs, untilMs } = history;
   const upAt = (at: number): number =>
-    hosts.filter((host) => isThere(host.upAt, host.endAt, at)).length;
+    hosts.filter((host) => existsAt(host.upAt, host.endAt, at)).length;
   const counts = [...hosts.map((host) => upAt(host.upAt)), ...levels.map((level) => level.hosts)];
   const cells = [...history.cells];
   // Count only cells that end in this time range, so that no cell is counted in two ranges.
@@ -49,7 +54,7 @@ export function stretchOfRecord(history: History): Stretch {
 export function rowOfRecord(
   past: PastCell,
   at: number,
-  history: Pick<History, 'isSimulated'>,
+  history: Pick<RecordedHistory, 'isSimulated'>,
 ): CellRow {
   const isOver = past.endedAt !== -1 && past.endedAt <= at;
   const hasStarted = (runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at;
@@ -68,18 +73,18 @@ export function rowOfRecord(
     attempt: past.attempt,
     steps: isOver ? past.steps : stepsWithin(past.steps, at - past.submittedAt),
     refused: undefined,
-    state: isOver ? undefined : cellState(scheduledAt(past, at), undefined),
+    state: isOver ? undefined : cellState(recordedStageAt(past, at), undefined),
     outcome: isOver ? outcomeOfRecord(past, history) : undefined,
   };
 }
 
 /** A cell's stage at the time `at`, as far as the sums of its steps tell; see `stepsWithin`. */
-export function scheduledAt(past: PastCell, at: number): ScheduledCell {
+export function recordedStageAt(past: PastCell, at: number): ScheduledCell {
   const cell = { number: past.cell, hasGpus: past.need.gpuMillis > 0 };
   if ((runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at) return { ...cell, stage: 'running' };
   const steps = stepsWithin(past.steps, at - past.submittedAt);
-  if (steps[STEP.suspended]! > 0) return { ...cell, stage: 'suspended' };
-  if (steps[STEP.container_start]! + steps[STEP.migration]! > 0)
+  if (steps[CELL_STEP_INDEX.suspended]! > 0) return { ...cell, stage: 'suspended' };
+  if (steps[CELL_STEP_INDEX.container_start]! + steps[CELL_STEP_INDEX.migration]! > 0)
     return { ...cell, stage: 'container-wait' };
   if (past.reason === 'waited-for-quota') return { ...cell, stage: 'quota-wait' };
   return { ...cell, stage: past.reason === 'kernel-starting' ? 'kernel-wait' : 'gpu-wait' };
@@ -87,20 +92,20 @@ export function scheduledAt(past: PastCell, at: number): ScheduledCell {
 
 export function outcomeOfRecord(
   { outcome, status, reason }: PastCell,
-  { isSimulated = false }: Pick<History, 'isSimulated'>,
-): Outcome {
+  { isSimulated = false }: Pick<RecordedHistory, 'isSimulated'>,
+): WorkOutcome {
   if (status === 'unfinished' || status === 'unknown') return { is: 'unknown' };
-  return outcome ?? outcomeOf({ of: 'decision', status, reason, isSimulated });
+  return outcome ?? workOutcomeOf({ of: 'decision', status, reason, isSimulated });
 }
 
 const WAITS = [
-  STEP.gateway,
-  STEP.queue,
-  STEP.provisioning,
-  STEP.container_start,
-  STEP.migration,
-  STEP.lost,
-  STEP.suspended,
+  CELL_STEP_INDEX.gateway,
+  CELL_STEP_INDEX.queue,
+  CELL_STEP_INDEX.provisioning,
+  CELL_STEP_INDEX.container_start,
+  CELL_STEP_INDEX.migration,
+  CELL_STEP_INDEX.lost,
+  CELL_STEP_INDEX.suspended,
 ];
 
 /**
@@ -117,7 +122,7 @@ function stepsWithin(steps: readonly number[], ms: number): number[] {
   return within;
 }
 
-function changesOf({ hosts, sessions, cells, levels }: History): Change[] {
+function changesOf({ hosts, sessions, cells, levels }: RecordedHistory): Change[] {
   const changes: Change[] = [];
   const add = (sum: Change['sum'], since: number, until: number, by: number): void => {
     if (since !== -1) changes.push({ at: since, sum, by });
@@ -144,7 +149,7 @@ function changesOf({ hosts, sessions, cells, levels }: History): Change[] {
 }
 
 /** Integrates changes in GPU use into cumulative GPU time, sampled at evenly spaced moments. */
-function samplesOf(changes: Change[], fromMs: number, untilMs: number): Sample[] {
+function samplesOf(changes: Change[], fromMs: number, untilMs: number): GpuTimeSample[] {
   changes.sort((a, b) => a.at - b.at);
   const zero = () => ({
     provisionedGpuMs: 0,

@@ -1,19 +1,25 @@
 import { clusterUsage } from '../../core/gpus/usage.ts';
 import type { Execution } from '../../core/state/execution.ts';
-import { devicesIn } from '../../core/state/gpu.ts';
+import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import type { Host } from '../../core/state/host.ts';
 import type { Session } from '../../core/state/session.ts';
-import { isHeldUp, type NotebookState } from '../../core/status/notebook-state.ts';
-import { type NamedUsage, namedUsage } from '../../live/api/gpu-usage.ts';
+import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
+import { addNamesToUsage, type NamedGpuUsage } from '../../live/api/gpu-usage.ts';
 import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
-import { recentOf } from './recent.ts';
-import type { RawHappening, Replay } from './replay.ts';
-import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
+import { recentActivityOf } from './recent-activity.ts';
+import type { JournalReplay, RawActivityEvent } from './replay.ts';
+import type {
+  ActivityEvent,
+  CellView,
+  DashboardHost,
+  DashboardNotebook,
+  DashboardView,
+} from './view.ts';
 
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
 /** A request for a view of the cluster: the moment to show, and the selected notebook. */
-export interface Wanted {
+export interface ViewRequest {
   /**
    * The moment to show, in ms on the scheduler's clock; must not precede the last replayed event.
    */
@@ -24,7 +30,10 @@ export interface Wanted {
 }
 
 /** Builds the view from the replayed scheduler's state. */
-export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View {
+export function viewFromReplay(
+  replay: JournalReplay,
+  { at, isPast, chosen }: ViewRequest,
+): DashboardView {
   const { state } = replay.core;
   const { totals, queue } = state;
   const builder = new ReplayViewBuilder(replay, at);
@@ -39,7 +48,7 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
   // with `gpusPerHost` GPUs, of which the missing ones are excluded.
   const excluded = state.hosts
     .filter((host) => host.state === 'up' || host.state === 'draining')
-    .reduce((sum, host) => sum + devicesIn(host.excludedDevices).length, 0);
+    .reduce((sum, host) => sum + deviceIdsInBits(host.excludedDevices).length, 0);
   return {
     at: builder.moment(at),
     isPast,
@@ -53,7 +62,7 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
       hosts: totals.hosts,
       notebooks: totals.sessionsOpen,
       running: totals.running,
-      waiting: notebooks.filter((notebook) => isHeldUp(notebook.state)).length,
+      waiting: notebooks.filter((notebook) => isNotebookStalled(notebook.state)).length,
     },
     // Hide a fixed cluster's pending hosts: they are only placeholders for hosts that may join.
     hosts: state.hosts
@@ -64,17 +73,17 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
     notebooks,
     waiting: queue.inOrder().map((execution) => builder.execution(execution)),
     cells: builder.cellsOf(chosen),
-    happenings: recentOf(replay.happenings)
+    happenings: recentActivityOf(replay.happenings)
       .map((each) => builder.happening(each))
       .reverse(),
   };
 }
 
 class ReplayViewBuilder {
-  readonly #replay: Replay;
+  readonly #replay: JournalReplay;
   readonly #at: number;
 
-  constructor(replay: Replay, at: number) {
+  constructor(replay: JournalReplay, at: number) {
     this.#replay = replay;
     this.#at = at;
   }
@@ -83,8 +92,8 @@ class ReplayViewBuilder {
     return this.#replay.core.state;
   }
 
-  usage(states: ReadonlyMap<number, NotebookState>): NamedUsage {
-    const usage = namedUsage(
+  usage(states: ReadonlyMap<number, NotebookState>): NamedGpuUsage {
+    const usage = addNamesToUsage(
       clusterUsage(this.#state, this.#at),
       {
         host: this.hostId,
@@ -110,7 +119,7 @@ class ReplayViewBuilder {
 
   readonly hostId = (host: number): string => hostNameIn(this.#replay.hostNames, host);
 
-  host(host: Host): HostView {
+  host(host: Host): DashboardHost {
     const { containers } = this.#state;
     const sessions = host.containers.map((id) => containers.get(id)?.session ?? -1);
     return {
@@ -122,7 +131,7 @@ class ReplayViewBuilder {
     };
   }
 
-  notebook(session: Session): NotebookView {
+  notebook(session: Session): DashboardNotebook {
     const { id, replicas, lastReplica, need, queue, openedAt, executed, migrated } = session;
     const told = this.#replay.names.get(id);
     const active = this.#state.executions.slots[session.active];
@@ -173,7 +182,7 @@ class ReplayViewBuilder {
     ];
   }
 
-  happening(raw: RawHappening): Happening {
+  happening(raw: RawActivityEvent): ActivityEvent {
     const { number, at, kind, host, session, cell, gpuMillis, detail, outcome } = raw;
     const told = this.#replay.names.get(session);
     return {

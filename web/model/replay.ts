@@ -1,8 +1,8 @@
 import { recordedConfig } from '../../core/config/config.ts';
-import type { Effect, Fact, Reply } from '../../core/effects.ts';
+import type { ReplyToCell, ReportFact, SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { Event } from '../../core/events.ts';
-import { ParkingWatch } from '../../core/gpus/parking-watch.ts';
+import type { SchedulerEvent } from '../../core/events.ts';
+import { ParkingChangeDetector } from '../../core/gpus/parking-watch.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { PastSession } from '../../core/record/history.ts';
 import {
@@ -12,10 +12,10 @@ import {
   type JournalOutcome,
   type JournalSession,
   type JournalStart,
-  WHOLE_JOB,
+  WHOLE_JOB_CELL,
 } from '../../core/record/journal.ts';
-import { Core } from '../../core/scheduler.ts';
-import { type Execution, stoodStillMs } from '../../core/state/execution.ts';
+import { SchedulerCore } from '../../core/scheduler.ts';
+import { type Execution, totalSuspendedMs } from '../../core/state/execution.ts';
 import type { Session } from '../../core/state/session.ts';
 import {
   factsFromScheduler,
@@ -23,34 +23,40 @@ import {
   type NotebookState,
   notebookState,
 } from '../../core/status/notebook-state.ts';
-import { type Outcome, outcomeOf } from '../../core/status/outcome.ts';
+import { type WorkOutcome, workOutcomeOf } from '../../core/status/outcome.ts';
 import { jobIdOf } from '../../live/api/job-name.ts';
-import { GpuMemoryWatch } from '../../sim/recorded/gpu-memory.ts';
-import { type CellRow, openRowOf, type Refused, refusedBy, rowOf } from './cell-rows.ts';
+import { GpuMemoryCollector } from '../../sim/recorded/gpu-memory.ts';
+import {
+  type CellRow,
+  cellRowOf,
+  type HostRefusalCodes,
+  hostRefusalCodesOf,
+  unfinishedCellRow,
+} from './cell-rows.ts';
+import type { Resumption } from './chart-series.ts';
 import { changesBetween } from './kernel-changes.ts';
-import type { Resumption } from './lines.ts';
-import { policies } from './policies.ts';
-import { recentOf } from './recent.ts';
-import { Samples } from './samples.ts';
-import type { Happening, HappeningKind } from './view.ts';
+import { knownPolicies } from './policies.ts';
+import { recentActivityOf } from './recent-activity.ts';
+import { GpuTimeSampler } from './samples.ts';
+import type { ActivityEvent, ActivityEventKind } from './view.ts';
 
 /**
  * An event for the activity log, before the scheduler's numeric host and session ids are replaced
  * by names, and its time is converted to wall-clock time.
  */
-export interface RawHappening {
+export interface RawActivityEvent {
   readonly number: number;
   readonly at: number;
-  readonly kind: HappeningKind;
+  readonly kind: ActivityEventKind;
   readonly host: number;
   readonly session: number;
   readonly cell: number;
   readonly gpuMillis: number;
-  readonly detail: Happening['detail'];
-  outcome?: Outcome;
+  readonly detail: ActivityEvent['detail'];
+  outcome?: WorkOutcome;
 }
 
-const FACTS: Partial<Record<Fact['fact'], HappeningKind>> = {
+const FACTS: Partial<Record<ReportFact['fact'], ActivityEventKind>> = {
   'host-up': 'host-up',
   'host-down': 'host-down',
   wait: 'wait',
@@ -69,27 +75,27 @@ const WITH_OUTCOMES = 3;
  * Also collects what the scheduler does not keep: finished cells, activity events and chart
  * samples.
  */
-export class Replay {
+export class JournalReplay {
   /** ms since the epoch at which the scheduler's time is 0 */
   readonly epochMs: number;
   readonly policy: Policy;
   readonly isSimulated: boolean;
-  readonly core: Core;
-  readonly samples: Samples;
-  readonly gpuMemory: GpuMemoryWatch;
+  readonly core: SchedulerCore;
+  readonly samples: GpuTimeSampler;
+  readonly gpuMemory: GpuMemoryCollector;
   readonly cells: CellRow[] = [];
   readonly resumptions: Resumption[] = [];
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
-  happenings: RawHappening[] = [];
+  happenings: RawActivityEvent[] = [];
   #happened = 0;
   readonly #hasOutcomes: boolean;
   /** the gateway's latest line about each session */
   readonly #kernels = new Map<number, JournalKernel>();
   readonly #preparedAt = new Map<number, number>();
   /** A cell's outcome and the scheduler's reply come in either order. The first waits here. */
-  readonly #outcomes = new Map<string, Outcome>();
-  readonly #replies = new Map<string, { outcome?: Outcome | undefined }[]>();
+  readonly #outcomes = new Map<string, WorkOutcome>();
+  readonly #replies = new Map<string, { outcome?: WorkOutcome | undefined }[]>();
   /** by session: the number of the cell that the scheduler answered last */
   readonly #answered = new Map<number, number>();
   /** by session: the id of its latest cell that has waited for a quota */
@@ -97,9 +103,9 @@ export class Replay {
   /** the time of the latest line, which may be later than the scheduler's latest event */
   #lineAt = 0;
   events = 0;
-  readonly #parkings: ParkingWatch;
+  readonly #parkings: ParkingChangeDetector;
   readonly #closedAt = new Map<number, number>();
-  readonly #refused = new Map<number, Refused>();
+  readonly #refused = new Map<number, HostRefusalCodes>();
 
   /**
    * Creates the scheduler from a journal file's first line, restoring its snapshot if there is one.
@@ -112,7 +118,7 @@ export class Replay {
         'this page is older than the gateway',
         'Reload the page.',
       );
-    const policy = policies.get(start.policy);
+    const policy = knownPolicies.get(start.policy);
     if (policy === undefined)
       throw new NbosError(
         'policy-unknown',
@@ -125,11 +131,11 @@ export class Replay {
     const config = recordedConfig(start.config);
     this.core =
       snapshot === undefined
-        ? Core.create(config, policy, { facts: true })
-        : Core.restore(snapshot, config, policy, { facts: true });
-    this.samples = new Samples(this.core.state);
-    this.gpuMemory = new GpuMemoryWatch(this.core.state);
-    this.#parkings = new ParkingWatch(this.core.state);
+        ? SchedulerCore.create(config, policy, { facts: true })
+        : SchedulerCore.restore(snapshot, config, policy, { facts: true });
+    this.samples = new GpuTimeSampler(this.core.state);
+    this.gpuMemory = new GpuMemoryCollector(this.core.state);
+    this.#parkings = new ParkingChangeDetector(this.core.state);
     // Every gateway that knows GPU memory records its decisions.
     this.isSimulated = start.hasDecisions === undefined;
     this.#hasOutcomes = !this.isSimulated && start.v >= WITH_OUTCOMES;
@@ -181,7 +187,7 @@ export class Replay {
     for (const each of replied ?? []) each.outcome = outcome;
     if (replied !== undefined) return;
     // A job can end before the scheduler has had its cell.
-    if (cell === WHOLE_JOB && (this.core.state.sessions[session]?.active ?? -1) === -1)
+    if (cell === WHOLE_JOB_CELL && (this.core.state.sessions[session]?.active ?? -1) === -1)
       this.#notify({ ...NO_DETAILS, at, session, kind: 'reply', outcome });
     else this.#outcomes.set(key, outcome);
   }
@@ -191,7 +197,7 @@ export class Replay {
   }
 
   #outcomeKey(session: number, cell: number): string {
-    return `${session} ${this.#isJob(session) ? WHOLE_JOB : cell}`;
+    return `${session} ${this.#isJob(session) ? WHOLE_JOB_CELL : cell}`;
   }
 
   stateOf(session: Session): NotebookState {
@@ -214,7 +220,7 @@ export class Replay {
     const { id, session } = execution;
     const cell = this.#kernels.get(session)?.facts.cell;
     const preparedAt = this.#preparedAt.get(session) ?? 0;
-    return openRowOf(execution, at, this.#refused.get(id), { cell, preparedAt });
+    return unfinishedCellRow(execution, at, this.#refused.get(id), { cell, preparedAt });
   }
 
   /** The notebooks that were open at any time in the journal lines replayed so far. */
@@ -230,7 +236,7 @@ export class Replay {
     });
   }
 
-  #step(event: Event, more: boolean): void {
+  #step(event: SchedulerEvent, more: boolean): void {
     this.samples.before(event.at);
     const { slots } = this.core.state.executions;
     const wasPaused = event.kind === 'execution-resumed' && !!slots[event.execution]?.turn?.pause;
@@ -262,7 +268,7 @@ export class Replay {
   }
 
   /** Notes what the scheduler has no fact for: a wait for a quota, and a resumption that is done. */
-  #noteCellEvent(event: Event, wasPaused: boolean): void {
+  #noteCellEvent(event: SchedulerEvent, wasPaused: boolean): void {
     const { executions, sessions, hasQuotas } = this.core.state;
     const { at } = event;
     if (event.kind === 'execution-resumed') {
@@ -278,7 +284,7 @@ export class Replay {
           gpuMillis: need.gpuMillis,
           detail: '',
         });
-        this.resumptions.push({ session, cell, at, suspendedMs: stoodStillMs(execution, at) });
+        this.resumptions.push({ session, cell, at, suspendedMs: totalSuspendedMs(execution, at) });
       }
     }
     if (!hasQuotas) return;
@@ -291,7 +297,7 @@ export class Replay {
     }
   }
 
-  #effect(effect: Effect, cause: Event): void {
+  #effect(effect: SchedulerEffect, cause: SchedulerEvent): void {
     const { at } = cause;
     if (effect.kind === 'execute') {
       const { host, session, cell, gpuMillis } = effect;
@@ -304,15 +310,15 @@ export class Replay {
     else if (effect.kind === 'fact') this.#fact(effect, at);
   }
 
-  #reply({ execution, status, session, cell }: Reply, at: number): void {
+  #reply({ execution, status, session, cell }: ReplyToCell, at: number): void {
     const { id, ranOn: host, need, reason } = execution;
-    const row = rowOf(execution, status, at, this.#refused.get(id));
+    const row = cellRowOf(execution, status, at, this.#refused.get(id));
     this.cells.push(row);
     this.#refused.delete(id);
     const key = this.#hasOutcomes ? this.#outcomeKey(session, cell) : '';
     const recorded = this.#outcomes.get(key);
     const outcome =
-      recorded ?? outcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
+      recorded ?? workOutcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
     row.outcome = outcome;
     const about = { host, session, cell, gpuMillis: need.gpuMillis };
     const happening = this.#notify({ at, kind: 'reply', ...about, detail: '', outcome });
@@ -321,20 +327,20 @@ export class Replay {
     if (!this.#outcomes.delete(key)) this.#replies.set(key, [row, happening]);
   }
 
-  #fact({ fact, host, session, cell, gpuMillis, detail }: Fact, at: number): void {
+  #fact({ fact, host, session, cell, gpuMillis, detail }: ReportFact, at: number): void {
     const kind = FACTS[fact];
     if (kind === undefined) return;
     this.#notify({ at, kind, host, session, cell, gpuMillis, detail });
     const { state } = this.core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (kind === 'wait' && execution?.cell === cell && !this.#refused.has(execution.id))
-      this.#refused.set(execution.id, refusedBy(state, execution));
+      this.#refused.set(execution.id, hostRefusalCodesOf(state, execution));
   }
 
-  #notify(told: Omit<RawHappening, 'number'>): RawHappening {
+  #notify(told: Omit<RawActivityEvent, 'number'>): RawActivityEvent {
     const happening = { ...told, number: this.#happened++ };
     if (this.happenings.push(happening) > MAX_HAPPENINGS)
-      this.happenings = recentOf(this.happenings);
+      this.happenings = recentActivityOf(this.happenings);
     return happening;
   }
 }

@@ -1,6 +1,6 @@
 import { clusterUsage, type MemoryTotals, memoryTotals } from '../../core/gpus/usage.ts';
-import type { State } from '../../core/state/state.ts';
-import { advanceTotals, type Totals } from '../../core/state/totals.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
+import { advanceTotals, type ClusterTotals } from '../../core/state/totals.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */
@@ -9,7 +9,7 @@ const MAX = 1_200;
 /**
  * Cumulative GPU time at one moment. Subtracting any two samples gives the exact use between them.
  */
-export interface Sample {
+export interface GpuTimeSample {
   /** time of the sample, in ms on the scheduler's clock */
   readonly at: number;
   readonly provisionedGpuMs: number;
@@ -21,13 +21,13 @@ export interface Sample {
 }
 
 /** Samples the scheduler's cumulative GPU time at regular intervals, thinned to fit a chart. */
-export class Samples {
-  readonly #state: State;
-  list: Sample[];
+export class GpuTimeSampler {
+  readonly #state: SchedulerState;
+  list: GpuTimeSample[];
   #interval = FIRST_INTERVAL_MS;
   #next: number;
 
-  constructor(state: State) {
+  constructor(state: SchedulerState) {
     this.#state = state;
     this.list = [sampleOf(state.totals)];
     this.#next = state.now + this.#interval;
@@ -48,7 +48,7 @@ export class Samples {
   }
 
   /** The cumulative GPU time extrapolated to `at`, assuming no further scheduler events. */
-  upTo(at: number, memory = this.#memory()): Sample {
+  upTo(at: number, memory = this.#memory()): GpuTimeSample {
     const totals = { ...this.#state.totals };
     advanceTotals(totals, at, this.#state.config.replicas);
     return { ...sampleOf(totals), memory };
@@ -60,7 +60,7 @@ export class Samples {
   }
 }
 
-function sampleOf(totals: Totals): Sample {
+function sampleOf(totals: ClusterTotals): GpuTimeSample {
   const { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs } = totals;
   return { at, provisionedGpuMs, boundGpuMs, allocatedGpuMs, demandedGpuMs };
 }

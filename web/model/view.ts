@@ -1,14 +1,14 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
-import type { Refusal } from '../../core/reasons.ts';
+import type { HostRefusal } from '../../core/reasons.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
-import type { Outcome } from '../../core/status/outcome.ts';
-import type { NamedUsage } from '../../live/api/gpu-usage.ts';
+import type { WorkOutcome } from '../../core/status/outcome.ts';
+import type { NamedGpuUsage } from '../../live/api/gpu-usage.ts';
 
 /**
  * The whole cluster at one moment, as plain data for the page to render. It is built from the
  * replayed scheduler's state, or else from the run's record. Times are ms since the epoch.
  */
-export interface View {
+export interface DashboardView {
   /** the moment that is shown */
   readonly at: number;
   /** true for a past moment; false while following the live system */
@@ -20,20 +20,20 @@ export interface View {
   readonly policy: string;
   readonly totals: ViewTotals;
   /** the cluster's hosts in the order in which they were added, without those that have left */
-  readonly hosts: readonly HostView[];
-  readonly gpuUsage: NamedUsage;
+  readonly hosts: readonly DashboardHost[];
+  readonly gpuUsage: NamedGpuUsage;
   /** 1,000 in a simulation, whose sizes are given so; 1,024 on real GPUs */
   readonly mbPerGb: number;
   /** open notebooks, in order of opening */
-  readonly notebooks: readonly NotebookView[];
+  readonly notebooks: readonly DashboardNotebook[];
   /** waiting cells, in queue order */
   readonly waiting: readonly CellView[];
   /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
   /** the selected notebook, if it was closed before this moment */
-  readonly closed?: Pick<NotebookView, 'id' | 'path' | 'user'> | undefined;
+  readonly closed?: Pick<DashboardNotebook, 'id' | 'path' | 'user'> | undefined;
   /** the latest events for the activity log up to the shown moment, newest first */
-  readonly happenings: readonly Happening[];
+  readonly happenings: readonly ActivityEvent[];
 }
 
 /** Totals over all users, including notebooks that this user may not see. */
@@ -50,7 +50,7 @@ export interface ViewTotals {
 }
 
 /** One host at the shown moment, with the notebooks that have replicas on it. */
-export interface HostView {
+export interface DashboardHost {
   readonly id: string;
   readonly state: 'coming' | 'up' | 'draining' | 'leaving';
   /**
@@ -63,7 +63,7 @@ export interface HostView {
 }
 
 /** One open notebook at the shown moment, with its kernel's replicas and its current cell. */
-export interface NotebookView {
+export interface DashboardNotebook {
   /** kernel id; `#N` for another user's notebook, whose identity is hidden */
   readonly id: string;
   /** whether this user may see the notebook's id, path and owner */
@@ -74,7 +74,7 @@ export interface NotebookView {
   /** set if the notebook was opened before the gateway's last start */
   readonly isAdopted?: boolean | undefined;
   readonly gpus: number;
-  readonly replicas: readonly ReplicaView[];
+  readonly replicas: readonly DashboardReplica[];
   /** host of the notebook's running or latest cell; '' before the first cell */
   readonly host: string;
   /** the running cell, or the first waiting one */
@@ -89,7 +89,7 @@ export interface NotebookView {
 }
 
 /** One replica of a notebook's kernel: where it runs, and whether it is ready. */
-export interface ReplicaView {
+export interface DashboardReplica {
   /** id of the replica's host; '' while the replica waits for a host */
   readonly host: string;
   readonly state: 'missing' | 'starting' | 'joining' | 'recovering' | 'ready';
@@ -103,7 +103,7 @@ export interface CellView {
   /** present until the cell has ended */
   readonly state?: NotebookState | undefined;
   /** present once the cell has ended */
-  readonly outcome?: Outcome | undefined;
+  readonly outcome?: WorkOutcome | undefined;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
   /** code that says why the cell waited or started at once; `reasonText` turns it into words */
   readonly reason: string;
@@ -130,17 +130,17 @@ export interface StepView {
 /** A host that could not run a waiting cell, and the reason. */
 export interface RefusalView {
   readonly host: string;
-  readonly why: Refusal;
+  readonly why: HostRefusal;
   /** the host has a replica of the notebook */
   readonly hasReplica: boolean;
 }
 
 /** An event of the activity log. Fields that do not apply are '' or -1. */
-export interface Happening {
+export interface ActivityEvent {
   /** the event's sequence number in its journal file */
   readonly number: number;
   readonly at: number;
-  readonly kind: HappeningKind;
+  readonly kind: ActivityEventKind;
   readonly host: string;
   readonly notebook: string;
   /** the notebook's path; omitted if this user may not see it */
@@ -149,14 +149,14 @@ export interface Happening {
   readonly user?: string;
   readonly cell: number;
   readonly gpus: number;
-  /** extra information that depends on `kind`, such as a wait's reason code; see HappeningKind */
+  /** extra information that depends on `kind`, such as a wait's reason code; see ActivityEventKind */
   readonly detail: string;
   /** set for a `reply` */
-  readonly outcome?: Outcome | undefined;
+  readonly outcome?: WorkOutcome | undefined;
 }
 
 /** The types of events in the dashboard's activity log. */
-export type HappeningKind =
+export type ActivityEventKind =
   | 'host-up'
   /** a host has left the cluster; `detail` is `released` or `lost` */
   | 'host-down'

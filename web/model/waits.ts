@@ -1,16 +1,21 @@
-import { STEP } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { type CellRow, isLastRunLost } from './cell-rows.ts';
-import type { Wait } from './chart.ts';
-import { viewInStretch } from './earlier-cells.ts';
-import { ClusterDelays, type Resumption, type Stretch, startOf } from './lines.ts';
+import type { LongWait } from './chart.ts';
+import {
+  ClusterDelays,
+  type HistorySegment,
+  type Resumption,
+  segmentStartMs,
+} from './chart-series.ts';
+import { cellViewInSegment } from './earlier-cells.ts';
 
 const MAX_WAITS = 10;
 /** Nobody looks for a shorter wait. */
 const MIN_WAIT_MS = 1_000;
-const ON_HOST = [STEP.state_read, STEP.election, STEP.device_load];
+const ON_HOST = [CELL_STEP_INDEX.state_read, CELL_STEP_INDEX.election, CELL_STEP_INDEX.device_load];
 
 interface Found {
-  readonly stretch: Stretch;
+  readonly stretch: HistorySegment;
   readonly row: CellRow;
   readonly delayMs: number;
   readonly waitedMs: number;
@@ -22,8 +27,12 @@ interface Found {
  * The longest waits of the cells that were open in a time range, among the notebooks that this user
  * may see. Time behind an earlier cell of the same notebook is no wait for the cluster.
  */
-export function longestWaits(all: readonly Stretch[], fromMs: number, untilMs: number): Wait[] {
-  const stretches = all.toSorted((a, b) => startOf(a) - startOf(b));
+export function longestWaits(
+  all: readonly HistorySegment[],
+  fromMs: number,
+  untilMs: number,
+): LongWait[] {
+  const stretches = all.toSorted((a, b) => segmentStartMs(a) - segmentStartMs(b));
   const delays = new ClusterDelays();
   const endedAt = new Map<string, number>();
   const found: Found[] = [];
@@ -42,9 +51,9 @@ export function longestWaits(all: readonly Stretch[], fromMs: number, untilMs: n
       const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? 0);
       const freeAt = Math.max(firstAt, end);
       endedAt.set(key, freeAt);
-      const ranMs = isLastRunLost(row) ? row.steps[STEP.lost]! : 0;
+      const ranMs = isLastRunLost(row) ? row.steps[CELL_STEP_INDEX.lost]! : 0;
       const delayMs = Math.max(0, delays.of(key, row, freeAt) - ranMs);
-      const waitedMs = delayMs + row.steps[STEP.suspended]!;
+      const waitedMs = delayMs + row.steps[CELL_STEP_INDEX.suspended]!;
       const isInRange = epochMs + firstAt <= untilMs && epochMs + end >= fromMs;
       if (waitedMs >= MIN_WAIT_MS && isInRange && known.has(row.session))
         found.push({ stretch, row, delayMs, waitedMs, firstAt });
@@ -56,7 +65,7 @@ export function longestWaits(all: readonly Stretch[], fromMs: number, untilMs: n
     .map((each) => waitOf(each, stretches));
 }
 
-function waitOf(found: Found, stretches: readonly Stretch[]): Wait {
+function waitOf(found: Found, stretches: readonly HistorySegment[]): LongWait {
   const { stretch, row, waitedMs } = found;
   const { id, path, user } = stretch.sessions.find(({ session }) => session === row.session)!;
   const resumptions = stretches
@@ -64,7 +73,7 @@ function waitOf(found: Found, stretches: readonly Stretch[]): Wait {
     .flatMap((each) => each.resumptions ?? [])
     .filter(({ session, cell }) => session === row.session && cell === row.cell);
   const at = Math.floor(stretch.epochMs + lastMomentOf(found, resumptions));
-  return { id, path, user, waitedMs, at, cell: viewInStretch(row, stretch, id) };
+  return { id, path, user, waitedMs, at, cell: cellViewInSegment(row, stretch, id) };
 }
 
 /** The last moment of the longest part of a cell's wait: its delay, or one of its suspensions. */
@@ -73,7 +82,7 @@ function lastMomentOf(found: Found, resumptions: readonly Resumption[]): number 
   // A record has no times of suspensions, and shows all waiting before the run.
   if (stretch.resumptions === undefined) return firstAt + waitedMs - 1;
   const end = row.endedAt === -1 ? stretch.samples.at(-1)!.at : row.endedAt;
-  const pauses = [...resumptions, { at: end, suspendedMs: row.steps[STEP.suspended]! }];
+  const pauses = [...resumptions, { at: end, suspendedMs: row.steps[CELL_STEP_INDEX.suspended]! }];
   // The scheduler counts a cell as running while its host prepares it.
   const queuedMs = ON_HOST.reduce((ms, step) => ms - row.steps[step]!, delayMs);
   let longest = { at: firstAt + (queuedMs >= MIN_WAIT_MS ? queuedMs : delayMs), ms: delayMs };

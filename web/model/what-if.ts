@@ -1,36 +1,36 @@
 import { hostBoundsOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { State } from '../../core/state/state.ts';
+import type { SchedulerState } from '../../core/state/state.ts';
 import type { RecorderTargets } from '../../sim/record/recorder.ts';
 import type { EndedRun } from '../../sim/record/reports.ts';
-import { likeLargestHost } from '../../sim/recorded/gpu-memory.ts';
+import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
 import { recordedWork } from '../../sim/recorded/work.ts';
-import { workloadOf } from '../../sim/recorded/workload.ts';
+import { recordedWorkToTrace } from '../../sim/recorded/workload.ts';
 import {
-  changedOptions,
-  configFor,
+  applyOptionChanges,
+  buildRunConfig,
   mergeOptions,
   nonDefaultOptions,
 } from '../../sim/run-config.ts';
 import { type RunOutput, runSimulation } from '../../sim/simulation.ts';
-import { noteText } from '../../traces/native/notes.ts';
-import type { Simulated, WhatIf, WhatIfAnswer } from './chart.ts';
-import { linesOf, type Stretch, startOf } from './lines.ts';
-import { policies } from './policies.ts';
-import { type Sample, Samples } from './samples.ts';
+import { importNoteText } from '../../traces/native/import-notes.ts';
+import type { WhatIfAnswer, WhatIfScenario, WhatIfSimulation } from './chart.ts';
+import { chartSeriesOf, type HistorySegment, segmentStartMs } from './chart-series.ts';
+import { knownPolicies } from './policies.ts';
+import { type GpuTimeSample, GpuTimeSampler } from './samples.ts';
 
 /**
  * The basis of a what-if on a running site: the work of its journal from `fromMs` on, and its
  * cluster. Undefined if no cell has ended since then.
  */
-export function basisOfJournal(
-  stretches: readonly Stretch[],
+export function whatIfBasisOfJournal(
+  stretches: readonly HistorySegment[],
   fromMs: number,
   { policy, config }: { readonly policy: string; readonly config: Config },
 ): WhatIfBasis | undefined {
-  const parts = stretches.toSorted((a, b) => startOf(a) - startOf(b));
+  const parts = stretches.toSorted((a, b) => segmentStartMs(a) - segmentStartMs(b));
   const recordings = parts.map((part) => ({
     ...part,
     untilMs: part.samples.at(-1)?.at ?? 0,
@@ -39,14 +39,16 @@ export function basisOfJournal(
   // The times of a trace are whole milliseconds.
   const epochMs = Math.floor(fromMs);
   const work = recordedWork(recordings, epochMs);
-  const workload = workloadOf({ ...work, endMs: Math.floor(work.endMs) }, 'the journal');
+  const workload = recordedWorkToTrace({ ...work, endMs: Math.floor(work.endMs) }, 'the journal');
   if (workload === undefined) return undefined;
   const hosts = Math.max(1, ...parts.map(({ mostHosts = 0 }) => mostHosts));
   const options = mergeOptions(
-    nonDefaultOptions(config, policies.get(policy)),
+    nonDefaultOptions(config, knownPolicies.get(policy)),
     config.fixed ? { hosts } : {},
     // On a site without `gpusPerHost`, hosts have described themselves.
-    config.gpusPerHost === 0 ? likeLargestHost(parts.flatMap((part) => part.hostSizes ?? [])) : {},
+    config.gpusPerHost === 0
+      ? largestHostOptions(parts.flatMap((part) => part.hostSizes ?? []))
+      : {},
     parts.at(-1)?.sharedMemory?.config ?? {},
     workload.options,
   );
@@ -59,8 +61,8 @@ export function basisOfJournal(
  * newer scheduler.
  * @throws NbosError interrupted
  */
-export async function tryOut(
-  { policy, hosts, options }: WhatIf,
+export async function simulateWhatIf(
+  { policy, hosts, options }: WhatIfScenario,
   basis: WhatIfBasis,
   signal?: AbortSignal,
 ): Promise<WhatIfAnswer> {
@@ -77,19 +79,19 @@ async function simulated(
   changes: PartialConfig,
   { trace, options, epochMs, note }: WhatIfBasis,
   signal: AbortSignal | undefined,
-): Promise<Simulated | string> {
-  const policy = policies.get(name);
+): Promise<WhatIfSimulation | string> {
+  const policy = knownPolicies.get(name);
   if (policy === undefined) return `This page does not have the policy ${name}.`;
   const chart = new ChartOutput();
   const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
   try {
-    const config = configFor(policy, changedOptions(policy, options, changes));
+    const config = buildRunConfig(policy, applyOptionChanges(policy, options, changes));
     const result = await runSimulation({ trace, policy, config, signal, pause }, () => chart);
     const { samples } = chart;
     const stretch = { epochMs, samples, cells: [], sessions: [] };
     const untilMs = epochMs + Math.max(1, samples.at(-1)?.at ?? 0);
-    const { times, provisioned, bound } = linesOf([stretch], epochMs, untilMs);
-    const aboutWork = result.notes.filter(({ share }) => share !== undefined).map(noteText);
+    const { times, provisioned, bound } = chartSeriesOf([stretch], epochMs, untilMs);
+    const aboutWork = result.notes.filter(({ share }) => share !== undefined).map(importNoteText);
     return {
       policy: policy.name,
       hosts: hostBoundsOf(config).max,
@@ -107,12 +109,12 @@ async function simulated(
 
 /** Samples a simulation for the chart, in the place of timeline.csv. */
 class ChartOutput implements RunOutput {
-  samples: readonly Sample[] = [];
-  #sampler: Samples | undefined;
+  samples: readonly GpuTimeSample[] = [];
+  #sampler: GpuTimeSampler | undefined;
 
   open(): RecorderTargets {
-    const before = (at: number, state: State | undefined): void => {
-      this.#sampler ??= state && new Samples(state);
+    const before = (at: number, state: SchedulerState | undefined): void => {
+      this.#sampler ??= state && new GpuTimeSampler(state);
       this.#sampler?.before(at);
     };
     return { timeline: { before, finish: () => undefined, warnings: () => [] } };

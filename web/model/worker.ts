@@ -2,16 +2,16 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { basisFromJson } from '../../sim/recorded/what-if-basis.ts';
-import { Follower } from './follower.ts';
-import type { FromWorker, ToWorker } from './messages.ts';
-import type { PageLine } from './part.ts';
-import type { PartInfo } from './past.ts';
-import { learnPolicy, policies } from './policies.ts';
+import { JournalFollower } from './journal-follower.ts';
+import type { DashboardJournalLine } from './journal-part.ts';
+import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
+import type { JournalPartInfo } from './past-views.ts';
+import { knownPolicies, registerPolicy } from './policies.ts';
 
 /** The parts of the worker's global scope that this file uses. */
 interface Surroundings {
-  postMessage(message: FromWorker): void;
-  onmessage: ((event: MessageEvent<ToWorker>) => void) | null;
+  postMessage(message: WorkerToPageMessage): void;
+  onmessage: ((event: MessageEvent<PageToWorkerMessage>) => void) | null;
 }
 
 const TICK_MS = 100;
@@ -20,7 +20,7 @@ const SILENT_MS = 25_000;
 const AGAIN_MS = 2_000;
 
 const page = self as unknown as Surroundings;
-const notify = (message: FromWorker): void => page.postMessage(message);
+const notify = (message: WorkerToPageMessage): void => page.postMessage(message);
 
 async function asked(path: string): Promise<Response> {
   const response = await fetch(`../nbos/${path}`).catch(() => undefined);
@@ -37,12 +37,12 @@ function sentence(error: unknown): string {
   return `${message[0]!.toUpperCase()}${message.slice(1)}. ${hint}`;
 }
 
-const follower = new Follower({
-  list: async () => (await (await asked('parts')).json()) as PartInfo[],
+const follower = new JournalFollower({
+  list: async () => (await (await asked('parts')).json()) as JournalPartInfo[],
   lines: async (part) => {
     const text = await (await asked(`parts/${part}`)).text();
     // Parsing one array is faster than parsing each line.
-    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as PageLine[];
+    return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as DashboardJournalLine[];
   },
   basis: async () => {
     const response = await fetch('../nbos/what-if-basis');
@@ -131,7 +131,7 @@ async function rememberCode(): Promise<void> {
  */
 async function take(part: string, data: string): Promise<void> {
   try {
-    const lines = JSON.parse(data) as PageLine[];
+    const lines = JSON.parse(data) as DashboardJournalLine[];
     for (const line of lines)
       if (line.t === 'start') {
         await learn(line.policy);
@@ -148,10 +148,10 @@ async function take(part: string, data: string): Promise<void> {
 }
 
 async function learn(policy: string): Promise<void> {
-  if (policies.has(policy)) return;
+  if (knownPolicies.has(policy)) return;
   const place = new URL('policy.js', location.href).href;
   const { default: found } = (await import(place)) as { default: Policy };
-  learnPolicy(policy, found);
+  registerPolicy(policy, found);
 }
 
 page.onmessage = ({ data }) => {

@@ -1,10 +1,10 @@
 import {
   CHART_COLUMNS,
-  LETTERS,
+  SESSION_STATE_LETTERS,
   type SessionRow,
   type Workload,
 } from '../../live/api/workload-types.ts';
-import { runsOf } from './runs.ts';
+import { timelinePathOf } from './timeline-path.ts';
 
 const HEIGHT = 40;
 
@@ -32,7 +32,7 @@ export function GpuChart({ live, simulated }: Workload) {
   );
 }
 
-export function hours(ms: number): string {
+export function formatHours(ms: number): string {
   const minutes = Math.round(ms / 60_000);
   return minutes < 120 ? `${minutes} min` : `${Math.round(minutes / 6) / 10} h`;
 }
@@ -43,7 +43,7 @@ const SHOWN = ['thinking', 'waiting', 'running', 'moved'] as const;
  * Draws a timeline for each session of a replayed trace, which shows when the session's user was
  * thinking, and when its cells waited or ran.
  */
-export function Sessions({ rows = {}, sessions }: Workload) {
+export function SessionTimelines({ rows = {}, sessions }: Workload) {
   const all = Object.entries(rows);
   const opened = all.filter(([, { letters }]) => letters.trim() !== '');
   const hidden = sessions.total - all.length;
@@ -71,7 +71,7 @@ export function Sessions({ rows = {}, sessions }: Workload) {
 
 function Session({ id, row }: { id: string; row: SessionRow }) {
   const { letters, reason, host } = row;
-  const now = SHOWN.find((state) => LETTERS[state] === letters.at(-1));
+  const now = SHOWN.find((state) => SESSION_STATE_LETTERS[state] === letters.at(-1));
   const where = host === '' ? '' : ` on ${host}`;
   const text = now === undefined ? 'closed' : now === 'moved' ? `moved${where}` : now;
   return (
@@ -80,7 +80,11 @@ function Session({ id, row }: { id: string; row: SessionRow }) {
       <svg viewBox={`0 0 ${CHART_COLUMNS} 1`} preserveAspectRatio="none">
         <title>{`session ${id}: ${text}`}</title>
         {SHOWN.map((state) => (
-          <path key={state} class={state} d={runsOf(letters, LETTERS[state])} />
+          <path
+            key={state}
+            class={state}
+            d={timelinePathOf(letters, SESSION_STATE_LETTERS[state])}
+          />
         ))}
       </svg>
       <span class="help">

@@ -18,7 +18,7 @@ export function workloadNameOf(trace: string, taken: ReadonlySet<string>): strin
 }
 
 /** The value of `--columns` in what the user has typed, which may be the whole flag of a hint. */
-export function columnsOf(typed: string): string {
+export function parseTypedColumns(typed: string): string {
   return typed
     .trim()
     .replace(/^--columns[ =]+/, '')

@@ -1,8 +1,8 @@
 import { signal } from '@preact/signals';
 import type {
-  ChangeWorkload,
-  StartWorkload,
-  SyntheticTrace,
+  ChangeWorkloadRequest,
+  StartWorkloadRequest,
+  SyntheticTraceRequest,
   TraceCheck,
   TraceFile,
   Workload,
@@ -11,20 +11,20 @@ import { traceNameOf } from './names.ts';
 
 const EVERY_MS = 1_000;
 
-export const list = signal<readonly Workload[]>([]);
-export const traces = signal<readonly TraceFile[]>([]);
+export const workloadList = signal<readonly Workload[]>([]);
+export const traceList = signal<readonly TraceFile[]>([]);
 /** name of the trace replay (workload) whose details are shown; '' for none */
-export const shown = signal('');
-export const details = signal<Workload | undefined>(undefined);
+export const shownWorkloadName = signal('');
+export const shownWorkload = signal<Workload | undefined>(undefined);
 /** error message of the last request; '' if it succeeded */
-export const refusal = signal('');
+export const lastRequestError = signal('');
 /** result of `nbos trace check` for the chosen trace; a status string until it arrives */
-export const check = signal<TraceCheck | string>('');
+export const traceCheckResult = signal<TraceCheck | string>('');
 
 let isFollowing = false;
 
 /** Starts polling the workloads every second. */
-export function followWorkloads(): void {
+export function pollWorkloads(): void {
   if (isFollowing) return;
   isFollowing = true;
   void poll();
@@ -36,20 +36,20 @@ export function followWorkloads(): void {
 async function poll(): Promise<void> {
   const all = await fetch('nbos/workloads').catch(() => undefined);
   if (!all?.ok) return;
-  list.value = (await all.json()) as Workload[];
+  workloadList.value = (await all.json()) as Workload[];
   // Show the newest workload unless an existing one is selected.
-  if (!list.value.some(({ name }) => name === shown.value))
-    shown.value = list.value.at(-1)?.name ?? '';
-  const { value: name } = shown;
+  if (!workloadList.value.some(({ name }) => name === shownWorkloadName.value))
+    shownWorkloadName.value = workloadList.value.at(-1)?.name ?? '';
+  const { value: name } = shownWorkloadName;
   const answer = name === '' ? undefined : await fetch(at(name)).catch(() => undefined);
-  details.value = answer?.ok ? ((await answer.json()) as Workload) : undefined;
+  shownWorkload.value = answer?.ok ? ((await answer.json()) as Workload) : undefined;
 }
 
 function at(name: string): string {
   return `nbos/workloads/${encodeURIComponent(name)}`;
 }
 
-/** Sends a request. Returns undefined when the gateway refuses it; `refusal` then says why. */
+/** Sends a request. Returns undefined when the gateway refuses it; `lastRequestError` then says why. */
 async function ask<T>(method: string, path: string, body?: object): Promise<T | undefined> {
   const isFile = body instanceof Blob;
   const sent = isFile ? body : JSON.stringify(body);
@@ -60,27 +60,30 @@ async function ask<T>(method: string, path: string, body?: object): Promise<T | 
   const told = await answer?.json().catch(() => undefined);
   const isTaken = answer !== undefined && (answer.ok || answer.status === 422);
   const { message = 'The gateway is not responding.', reason = '' } = told ?? {};
-  refusal.value = isTaken ? '' : reason ? `${message}. ${reason}` : message;
+  lastRequestError.value = isTaken ? '' : reason ? `${message}. ${reason}` : message;
   return isTaken ? (told as T) : undefined;
 }
 
 /** Asks the gateway to start replaying a trace. Resolves with false if the request fails. */
-export async function start(wanted: StartWorkload): Promise<boolean> {
+export async function requestWorkloadStart(wanted: StartWorkloadRequest): Promise<boolean> {
   const workload = await ask<Workload>('POST', 'nbos/workloads', wanted);
   if (workload === undefined) return false;
-  shown.value = workload.name;
-  list.value = [...list.value, workload];
+  shownWorkloadName.value = workload.name;
+  workloadList.value = [...workloadList.value, workload];
   return true;
 }
 
 /** Asks the gateway to pause, resume, stop or change the speed of a trace replay. */
-export async function change(name: string, wanted: ChangeWorkload): Promise<void> {
+export async function requestWorkloadChange(
+  name: string,
+  wanted: ChangeWorkloadRequest,
+): Promise<void> {
   const changed = await ask<Workload>('PATCH', at(name), wanted);
   if (changed === undefined) return;
-  list.value = list.value.map((each) => (each.name === name ? changed : each));
+  workloadList.value = workloadList.value.map((each) => (each.name === name ? changed : each));
 }
 
-export async function remove(name: string): Promise<void> {
+export async function requestWorkloadRemoval(name: string): Promise<void> {
   await ask('DELETE', at(name));
 }
 
@@ -90,7 +93,7 @@ export async function remove(name: string): Promise<void> {
  */
 export async function listTraces(): Promise<void> {
   const answer = await fetch('nbos/traces').catch(() => undefined);
-  if (answer?.ok) traces.value = (await answer.json()) as TraceFile[];
+  if (answer?.ok) traceList.value = (await answer.json()) as TraceFile[];
 }
 
 function trace(name: string): string {
@@ -98,19 +101,19 @@ function trace(name: string): string {
 }
 
 async function checked(answer: Promise<TraceCheck | undefined>): Promise<boolean> {
-  check.value = 'Checking the trace …';
-  check.value = (await answer) ?? '';
-  return typeof check.value !== 'string' && check.value.usable;
+  traceCheckResult.value = 'Checking the trace …';
+  traceCheckResult.value = (await answer) ?? '';
+  return typeof traceCheckResult.value !== 'string' && traceCheckResult.value.usable;
 }
 
-export function checkTrace(name: string): Promise<boolean> {
+export function requestTraceCheck(name: string): Promise<boolean> {
   return checked(ask('GET', `${trace(name)}/check`));
 }
 
 /**
  * Uploads a trace file. Resolves with the trace's name, or undefined if it was refused or unusable.
  */
-export async function upload(file: File, columns: string): Promise<string | undefined> {
+export async function uploadTrace(file: File, columns: string): Promise<string | undefined> {
   const name = traceNameOf(file.name);
   const query = columns === '' ? '' : `?${new URLSearchParams({ columns })}`;
   const isUsable = await checked(ask('PUT', trace(name) + query, file));
@@ -118,7 +121,10 @@ export async function upload(file: File, columns: string): Promise<string | unde
   return isUsable ? name : undefined;
 }
 
-export async function synthesize(name: string, wanted: SyntheticTrace): Promise<boolean> {
+export async function requestSyntheticTrace(
+  name: string,
+  wanted: SyntheticTraceRequest,
+): Promise<boolean> {
   const isUsable = await checked(ask('POST', trace(name), wanted));
   await listTraces();
   return isUsable;

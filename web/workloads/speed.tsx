@@ -8,7 +8,7 @@ interface SpeedProps {
 }
 
 /** A speed slider from 1 to 1,000. */
-export function Speed({ speed, set }: SpeedProps) {
+export function SpeedSlider({ speed, set }: SpeedProps) {
   // The user's choice until the gateway has taken it, so that updates do not move the slider back.
   const chosen = useSignal<number | undefined>(undefined);
   const at = chosen.value ?? speed;

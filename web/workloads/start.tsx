@@ -1,22 +1,31 @@
 import { signal, useSignal } from '@preact/signals';
-import type { Oversize, SyntheticTrace, TraceCheck } from '../../live/api/workload-types.ts';
-import { columnsOf, workloadNameOf } from './names.ts';
+import type {
+  OversizeHandling,
+  SyntheticTraceRequest,
+  TraceCheck,
+} from '../../live/api/workload-types.ts';
+import { parseTypedColumns, workloadNameOf } from './names.ts';
 import {
-  check,
-  checkTrace,
-  list,
   listTraces,
-  start,
-  synthesize,
-  traces,
-  upload,
+  requestSyntheticTrace,
+  requestTraceCheck,
+  requestWorkloadStart,
+  traceCheckResult,
+  traceList,
+  uploadTrace,
+  workloadList,
 } from './requests.ts';
-import { Speed } from './speed.tsx';
+import { SpeedSlider } from './speed.tsx';
 
-const wanted = signal({ trace: '', name: '', speed: 60, oversize: 'clip' as Oversize });
+const wanted = signal({ trace: '', name: '', speed: 60, oversize: 'clip' as OversizeHandling });
 /** 0 while the field is empty */
 const modelGb = signal(0);
-const LESSON: SyntheticTrace = { sessions: 6, hours: 24, pauses: 1, profile: 'class-lesson' };
+const LESSON: SyntheticTraceRequest = {
+  sessions: 6,
+  hours: 24,
+  pauses: 1,
+  profile: 'class-lesson',
+};
 const madeUp = signal(LESSON);
 
 const PRESETS = {
@@ -43,21 +52,21 @@ function choose(trace: string): void {
     wanted.value = { ...wanted.value, trace };
     return;
   }
-  const taken = new Set(list.value.map(({ name }) => name));
+  const taken = new Set(workloadList.value.map(({ name }) => name));
   wanted.value = { ...wanted.value, trace, name: workloadNameOf(trace, taken) };
 }
 
 /** The form that starts a workload. */
-export function Start() {
+export function StartWorkloadForm() {
   const { trace, name, speed, oversize } = wanted.value;
-  const isUsable = typeof check.value !== 'string' && check.value.usable;
+  const isUsable = typeof traceCheckResult.value !== 'string' && traceCheckResult.value.usable;
   const begin = async (event: Event): Promise<void> => {
     event.preventDefault();
     const form = event.currentTarget as HTMLElement;
     const size = modelGb.value > 0 ? { modelGb: modelGb.value } : {};
     if (isStarting || wanted.value.trace === '') return;
     isStarting = true;
-    const hasStarted = await start({ ...wanted.value, ...size });
+    const hasStarted = await requestWorkloadStart({ ...wanted.value, ...size });
     isStarting = false;
     if (!hasStarted) return;
     isNamed = false;
@@ -70,7 +79,7 @@ export function Start() {
       <form onSubmit={(event) => void begin(event)}>
         <Chosen />
         <MadeUp />
-        {check.value !== '' && <Checked />}
+        {traceCheckResult.value !== '' && <Checked />}
         <label>
           Name
           <input
@@ -90,7 +99,7 @@ export function Start() {
             value={oversize}
             onChange={({ currentTarget }) => {
               const { value } = currentTarget;
-              wanted.value = { ...wanted.value, oversize: value as Oversize };
+              wanted.value = { ...wanted.value, oversize: value as OversizeHandling };
             }}
           >
             <option value="clip">take a whole host</option>
@@ -111,7 +120,7 @@ export function Start() {
             }}
           />
         </label>
-        <Speed
+        <SpeedSlider
           speed={speed}
           set={(value) => {
             wanted.value = { ...wanted.value, speed: value };
@@ -133,13 +142,13 @@ function Chosen() {
   const send = async (file: File, named: string): Promise<void> => {
     // Deselect the previous trace: the validation result shown next is for the upload.
     choose('');
-    const name = await upload(file, named);
+    const name = await uploadTrace(file, named);
     refused.value = name === undefined ? file : undefined;
     if (name !== undefined) choose(name);
   };
   const sendAgain = (event: Event): void => {
     event.preventDefault();
-    void send(refused.value!, columnsOf(columns.value));
+    void send(refused.value!, parseTypedColumns(columns.value));
   };
   return (
     <>
@@ -149,11 +158,11 @@ function Chosen() {
           value={wanted.value.trace}
           onChange={({ currentTarget }) => {
             choose(currentTarget.value);
-            if (currentTarget.value !== '') void checkTrace(currentTarget.value);
+            if (currentTarget.value !== '') void requestTraceCheck(currentTarget.value);
           }}
         >
           <option value="">choose one</option>
-          {traces.value.map((each) => (
+          {traceList.value.map((each) => (
             <option key={each.name} value={each.name}>
               {each.name}
             </option>
@@ -198,7 +207,7 @@ function MadeUp() {
     if (![...fields.querySelectorAll('input')].every((each) => each.reportValidity())) return;
     const { sessions, hours, pauses, profile = 'synthetic' } = madeUp.value;
     const name = `${profile}-${sessions}-${hours}-${pauses}`;
-    if (await synthesize(name, madeUp.value)) choose(name);
+    if (await requestSyntheticTrace(name, madeUp.value)) choose(name);
   };
   return (
     <fieldset>
@@ -245,7 +254,7 @@ function MadeUp() {
 
 /** The result of `nbos trace check`. */
 function Checked() {
-  const { value } = check;
+  const { value } = traceCheckResult;
   if (typeof value === 'string') return <p class="help">{value}</p>;
   return (
     <div class="check" role="status">

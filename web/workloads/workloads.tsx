@@ -1,34 +1,42 @@
 import { Fragment } from 'preact';
 import type { Workload } from '../../live/api/workload-types.ts';
-import { askFirst } from '../dialog.tsx';
-import { status } from '../follow.ts';
-import { GpuChart, hours, Sessions } from './charts.tsx';
-import { change, details, followWorkloads, list, refusal, remove, shown } from './requests.ts';
-import { Speed } from './speed.tsx';
-import { Start } from './start.tsx';
+import { askForConfirmation } from '../dialog.tsx';
+import { systemStatus } from '../status-polling.ts';
+import { formatHours, GpuChart, SessionTimelines } from './charts.tsx';
+import {
+  lastRequestError,
+  pollWorkloads,
+  requestWorkloadChange,
+  requestWorkloadRemoval,
+  shownWorkload,
+  shownWorkloadName,
+  workloadList,
+} from './requests.ts';
+import { SpeedSlider } from './speed.tsx';
+import { StartWorkloadForm } from './start.tsx';
 
 /**
  * The dashboard section in which administrators start and watch replays of traces on the cluster.
  */
-export function Workloads() {
-  if (status.value?.user?.admin !== true) return null;
-  followWorkloads();
+export function WorkloadsSection() {
+  if (systemStatus.value?.user?.admin !== true) return null;
+  pollWorkloads();
   return (
     <section class="wide workloads">
       <h2>Workloads</h2>
       <p class="help">
         A workload opens notebooks on this cluster and runs their cells as recorded in a trace.
       </p>
-      <Start />
-      <p role="alert" class={refusal.value === '' ? 'hidden' : 'trouble'}>
-        {refusal.value}
+      <StartWorkloadForm />
+      <p role="alert" class={lastRequestError.value === '' ? 'hidden' : 'trouble'}>
+        {lastRequestError.value}
       </p>
       <ul class="played">
-        {list.value.map((workload) => (
+        {workloadList.value.map((workload) => (
           <Row key={workload.name} {...workload} />
         ))}
       </ul>
-      {details.value !== undefined && <Details {...details.value} />}
+      {shownWorkload.value !== undefined && <Details {...shownWorkload.value} />}
     </section>
   );
 }
@@ -38,7 +46,7 @@ export function isActive({ state }: Pick<Workload, 'state'>): boolean {
 }
 
 /** A workload's state, for display. */
-export function stateText({ state, isPaused, reason, speed }: Workload): string {
+export function workloadStateText({ state, isPaused, reason, speed }: Workload): string {
   if (state === 'running') return isPaused ? 'paused' : `runs ${speed} times as fast as the trace`;
   if (state === 'starting' || state === 'stopping') return state;
   return reason === '' || state === 'stopped' ? state : `${state}: ${reason}`;
@@ -48,18 +56,18 @@ function Row(workload: Workload) {
   const { name, cells, state, isPaused } = workload;
   const done = cells.ok + cells.error + cells.lost;
   return (
-    <li class={shown.value === name ? 'marked' : ''}>
+    <li class={shownWorkloadName.value === name ? 'marked' : ''}>
       <button
         type="button"
         class="plain"
-        aria-pressed={shown.value === name}
+        aria-pressed={shownWorkloadName.value === name}
         onClick={() => {
-          shown.value = name;
+          shownWorkloadName.value = name;
         }}
       >
         <b>{name}</b>
       </button>
-      <span class={state === 'failed' ? 'trouble' : ''}>{stateText(workload)}</span>
+      <span class={state === 'failed' ? 'trouble' : ''}>{workloadStateText(workload)}</span>
       <span class="help">
         {cells.total === 0 ? '' : `${done} of ${cells.total} cells`}
         {cells.error > 0 && `, ${cells.error} failed`}
@@ -68,7 +76,10 @@ function Row(workload: Workload) {
       <span class="actions">
         {isActive(workload) && state !== 'stopping' && (
           <>
-            <button type="button" onClick={() => void change(name, { isPaused: !isPaused })}>
+            <button
+              type="button"
+              onClick={() => void requestWorkloadChange(name, { isPaused: !isPaused })}
+            >
               {isPaused ? 'Resume' : 'Pause'}
             </button>
             <button type="button" onClick={() => askToStop(name)}>
@@ -87,27 +98,29 @@ function Row(workload: Workload) {
 }
 
 function askToStop(name: string): void {
-  askFirst({
+  askForConfirmation({
     title: `Stop ${name}?`,
     warning: 'Its notebooks are shut down, and it cannot be resumed. The results so far are kept.',
     action: 'Stop',
-    run: () => change(name, { isStopped: true }),
+    run: () => requestWorkloadChange(name, { isStopped: true }),
   });
 }
 
 function askToDelete(name: string): void {
-  askFirst({
+  askForConfirmation({
     title: `Delete ${name}?`,
     warning: 'Its report and CSV files are deleted for good. Download those that you need first.',
     action: 'Delete',
-    run: () => remove(name),
+    run: () => requestWorkloadRemoval(name),
   });
 }
 
 function playedText(workload: Workload): string {
   const { trace, played } = workload;
   const what = `${isActive(workload) ? 'replaying' : 'replayed'} ${trace}`;
-  return played === undefined ? what : `${what}: ${hours(played.ms)} of ${hours(played.totalMs)}`;
+  return played === undefined
+    ? what
+    : `${what}: ${formatHours(played.ms)} of ${formatHours(played.totalMs)}`;
 }
 
 function Details(workload: Workload) {
@@ -123,10 +136,14 @@ function Details(workload: Workload) {
         </p>
       ))}
       {isActive(workload) && (
-        <Speed key={name} speed={speed} set={(value) => change(name, { speed: value })} />
+        <SpeedSlider
+          key={name}
+          speed={speed}
+          set={(value) => requestWorkloadChange(name, { speed: value })}
+        />
       )}
       <GpuChart {...workload} />
-      <Sessions {...workload} />
+      <SessionTimelines {...workload} />
       {files.length > 0 && (
         <p>
           Download:

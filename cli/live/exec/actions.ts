@@ -2,22 +2,27 @@ import { randomBytes } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
-import { signed } from '../../../live/jupyter/notes.ts';
+import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
 import {
-  type Arguments,
-  demandedText,
-  isSet,
+  getString,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../../arguments.ts';
-import { connect, connectToKernel } from '../inspect/inspect-actions.ts';
-import { isUnfinished, readOutputs } from '../inspect/kept-outputs.ts';
+import { connectAdminClient, connectToKernel } from '../inspect/inspect-actions.ts';
+import { isCellUnfinished, readOutputs } from '../inspect/stored-outputs.ts';
 import { CellPrinter } from './cell-printer.ts';
 import { CellQueue } from './cell-queue.ts';
-import { CellRunner, logsCommand, type Result, resultOf } from './cell-runner.ts';
-import { type ChosenCell, choiceOf } from './chosen-cells.ts';
-import { kernelOf } from './notebook-kernel.ts';
+import {
+  buildCellResult,
+  CellRunner,
+  type ExecCellResult,
+  logsCommandText,
+} from './cell-runner.ts';
+import { formatCellSelection, type SelectedCell } from './cell-selection.ts';
+import { findOrStartKernel } from './notebook-kernel.ts';
 import { NotebookWriter } from './notebook-writer.ts';
 
 /** EX_TEMPFAIL of sysexits.h: the cell has not ended yet. */
@@ -30,7 +35,7 @@ const EXCLUSIVE_FLAGS = [
   ['cells', 'interrupt'],
   ['append', 'interrupt'],
 ] as const;
-const STOPS: Record<Result['state'], string> = {
+const STOPS: Record<ExecCellResult['state'], string> = {
   ok: 'has ended',
   error: 'has failed',
   aborted: 'was cancelled',
@@ -39,35 +44,38 @@ const STOPS: Record<Result['state'], string> = {
 };
 
 /** `nbos exec`: runs code or a notebook's cells in the notebook's kernel, and prints outputs. */
-export async function execCode(given: Arguments): Promise<void> {
+export async function execCode(given: ParsedArguments): Promise<void> {
   // Remove the signal handlers, so that a signal ends this command at once until a cell is sent.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
   checkFlags(given);
   const code = await codeOf(given);
-  const client = connect();
-  const name = demandedText(given, 'notebook');
+  const client = connectAdminClient();
+  const name = requireString(given, 'notebook');
   const firstId = newCellId();
   const printer = new CellPrinter(given, firstId);
   const onNote = (text: string): void => printer.note(text);
-  const kernel = await kernelOf(client, name, { mayCreate: isSet(given, 'create'), onNote });
-  if (isSet(given, 'interrupt')) {
-    const running = (await client.cells(kernel)).find(isUnfinished);
+  const kernel = await findOrStartKernel(client, name, {
+    mayCreate: isFlagSet(given, 'create'),
+    onNote,
+  });
+  if (isFlagSet(given, 'interrupt')) {
+    const running = (await client.cells(kernel)).find(isCellUnfinished);
     await client.send(`/api/kernels/${kernel}/interrupt`, { method: 'POST' });
     const text = running ? 'the cell is being interrupted' : 'no cell is running';
     return printResult(given, text, { kernel, id: running?.msgId ?? null });
   }
-  const choice = textOf(given, 'cells');
-  const writes = choice !== undefined || isSet(given, 'append');
+  const choice = getString(given, 'cells');
+  const writes = choice !== undefined || isFlagSet(given, 'append');
   const writer = new NotebookWriter(client, kernel, isFile(name) ? name : undefined, onNote);
   if (writes) await writer.catchUp();
   const file = writer.open(name);
   // Read the notebook now, so that a damaged file is rejected before any code runs.
   const notebook = writes ? await file.read() : undefined;
   const queue = choice === undefined ? undefined : new CellQueue(file, notebook!, choice, onNote);
-  let cell: ChosenCell | undefined = queue ? queue.take() : { code };
+  let cell: SelectedCell | undefined = queue ? queue.take() : { code };
   if (cell === undefined) printer.note(`--cells ${choice}: ${name} has no code to run there.`);
   const run = new CellRunner({ given, client, kernel, printer, writer, writes });
-  const results: (Result & { cell: number | undefined })[] = [];
+  const results: (ExecCellResult & { cell: number | undefined })[] = [];
   let stop = '';
   try {
     for (; cell !== undefined; cell = queue?.take()) {
@@ -95,7 +103,7 @@ export async function execCode(given: Arguments): Promise<void> {
   if (stop !== '') printer.note(stop);
   if (run.isInterrupted && (process.exitCode === 1 || queue?.rest.length))
     process.exitCode = INTERRUPTED;
-  if (isSet(given, 'detach') && isUnfinished(last)) process.exitCode = 0;
+  if (isFlagSet(given, 'detach') && isCellUnfinished(last)) process.exitCode = 0;
 }
 
 function newCellId(): string {
@@ -106,30 +114,30 @@ function isFile(name: string): boolean {
   return name.endsWith('.ipynb');
 }
 
-function checkFlags(given: Arguments): void {
+function checkFlags(given: ParsedArguments): void {
   const has = (flag: string): boolean => given[flag] !== undefined && given[flag] !== false;
   for (const [one, other] of EXCLUSIVE_FLAGS)
     if (has(one) && has(other))
       throw new NbosError('usage', `expected either --${one} or --${other}`);
   const writing = ['cells', 'append'].find(has);
-  if (writing !== undefined && !isFile(demandedText(given, 'notebook')))
+  if (writing !== undefined && !isFile(requireString(given, 'notebook')))
     throw new NbosError('usage', `--${writing} needs an .ipynb file, not the id of a kernel`);
 }
 
-async function codeOf(given: Arguments): Promise<string> {
+async function codeOf(given: ParsedArguments): Promise<string> {
   // yargs reads a lone "-" as ''.
-  const typed = textOf(given, 'code') || undefined;
-  if (isSet(given, 'interrupt') || given['cells'] !== undefined) {
+  const typed = getString(given, 'code') || undefined;
+  if (isFlagSet(given, 'interrupt') || given['cells'] !== undefined) {
     if (typed === undefined) return '';
     throw new NbosError(
       'usage',
-      `--${isSet(given, 'interrupt') ? 'interrupt' : 'cells'} takes no code`,
+      `--${isFlagSet(given, 'interrupt') ? 'interrupt' : 'cells'} takes no code`,
     );
   }
   const isPiped = !process.stdin.isTTY && !process.argv.includes('');
   const code = typed ?? (isPiped ? await readAll(process.stdin) : '');
   // Drop a here-document's final line break, which would add an empty line to the notebook's cell.
-  if (code.trim() !== '') return isSet(given, 'append') ? code.replace(/\r?\n$/, '') : code;
+  if (code.trim() !== '') return isFlagSet(given, 'append') ? code.replace(/\r?\n$/, '') : code;
   const hint = `Give it as an argument or on standard input: nbos exec NOTEBOOK 'print(1)'`;
   throw new NbosError('usage', 'there is no code to run', hint);
 }
@@ -139,26 +147,26 @@ async function codeOf(given: Arguments): Promise<string> {
  */
 function stopText(
   name: string,
-  { place }: ChosenCell,
-  { state, hasExited }: Result,
-  rest: readonly ChosenCell[],
+  { place }: SelectedCell,
+  { state, hasExited }: ExecCellResult,
+  rest: readonly SelectedCell[],
 ): string {
   if (place === undefined) return '';
   const why = hasExited ? 'has called exit()' : STOPS[state];
-  const next = rest.length === 0 ? '' : ` Not run: --cells ${choiceOf(rest)}`;
+  const next = rest.length === 0 ? '' : ` Not run: --cells ${formatCellSelection(rest)}`;
   return `cell ${place.at + 1} of ${name} ${why}.${next}`;
 }
 
 /** `nbos logs KERNEL --id ID`: prints a cell from its start, as `nbos exec` would have. */
-export async function showCell(given: Arguments): Promise<void> {
+export async function showCellOutput(given: ParsedArguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
-  const id = demandedText(given, 'id');
+  const id = requireString(given, 'id');
   const printer = new CellPrinter(given, encodeURIComponent(id).replaceAll('.', '_'));
   const cell = await readOutputs(client, kernel.id, id, {
-    follows: isSet(given, 'follow'),
+    follows: isFlagSet(given, 'follow'),
     onOutput: (output) => printer.add(output),
   });
-  conclude(given, { kernel: kernel.id, ...resultOf(id, cell, printer) }, printer);
+  conclude(given, { kernel: kernel.id, ...buildCellResult(id, cell, printer) }, printer);
   const writer = new NotebookWriter(client, kernel.id, undefined, (text) => printer.note(text));
   await writer.update().catch((error: unknown) => {
     if (!(error instanceof NbosError)) throw error;
@@ -167,20 +175,27 @@ export async function showCell(given: Arguments): Promise<void> {
 }
 
 function conclude(
-  given: Arguments,
-  { kernel, id, state, count, cells }: Result & { kernel: string; cells?: readonly object[] },
+  given: ParsedArguments,
+  {
+    kernel,
+    id,
+    state,
+    count,
+    cells,
+  }: ExecCellResult & { kernel: string; cells?: readonly object[] },
   printer: CellPrinter,
 ): void {
   const printed = printer.close();
-  if (isSet(given, 'json')) printResult(given, '', { kernel, id, state, count, ...printed, cells });
-  else if (isUnfinished({ state })) {
-    const command = logsCommand(kernel, id);
-    printNote(given, signed(`the cell is still ${state}. To see its output: ${command}`));
+  if (isFlagSet(given, 'json'))
+    printResult(given, '', { kernel, id, state, count, ...printed, cells });
+  else if (isCellUnfinished({ state })) {
+    const command = logsCommandText(kernel, id);
+    printNote(given, withSenderPrefix(`the cell is still ${state}. To see its output: ${command}`));
   } else if (state === 'aborted' && !printer.hasError)
     printer.note(
       'the cell was cancelled: a cell before it failed, or its kernel or server was stopped.',
     );
   else if (state === 'error' && !printer.hasError)
     printer.note('the cell has failed or was interrupted. Its output is gone, as after a restart.');
-  process.exitCode = isUnfinished({ state }) ? UNFINISHED : Number(state !== 'ok');
+  process.exitCode = isCellUnfinished({ state }) ? UNFINISHED : Number(state !== 'ok');
 }

@@ -1,20 +1,24 @@
-import { type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
-import { type AppendedEntry, isInEffect, type Journal } from './cell-journal.ts';
+import { cellSourceText, type NotebookJsonEditor } from '../inspect/notebook-text.ts';
+import { type AppendedCellEntry, type ExecJournal, isCellInEffect } from './cell-journal.ts';
 
 /** Keeps the cells that `--append` has added to a notebook in step with undos. */
 
-export interface Arranged {
+export interface AppendedCellChanges {
   /** the journal's new entries */
-  appended: AppendedEntry[];
-  added: AppendedEntry[];
+  appended: AppendedCellEntry[];
+  added: AppendedCellEntry[];
   removed: number;
   /** undone cells that stay, because somebody has edited them */
   edited: number;
 }
 
 /** Whether a cell must be added or removed to match the variables after the cell `now`. */
-export function isMisplaced(journal: Journal, entry: AppendedEntry, now: number): boolean {
-  const belongs = entry.restarts !== journal.restarts || isInEffect(journal, entry.count, now);
+export function isAppendedCellOutOfSync(
+  journal: ExecJournal,
+  entry: AppendedCellEntry,
+  now: number,
+): boolean {
+  const belongs = entry.restarts !== journal.restarts || isCellInEffect(journal, entry.count, now);
   return belongs === (entry.outside !== undefined);
 }
 
@@ -22,18 +26,22 @@ export function isMisplaced(journal: Journal, entry: AppendedEntry, now: number)
  * Adds and removes appended cells, so that the notebook has exactly the cells that are in effect
  * after the cell `now`. A cell that somebody has edited or deleted is left alone.
  */
-export function arrange(notebook: NotebookText, journal: Journal, now: number): Arranged {
-  const result: Arranged = { appended: [], added: [], removed: 0, edited: 0 };
+export function syncAppendedCells(
+  notebook: NotebookJsonEditor,
+  journal: ExecJournal,
+  now: number,
+): AppendedCellChanges {
+  const result: AppendedCellChanges = { appended: [], added: [], removed: 0, edited: 0 };
   for (const entry of journal.appended) {
-    if (!isMisplaced(journal, entry, now)) {
+    if (!isAppendedCellOutOfSync(journal, entry, now)) {
       result.appended.push(entry);
       continue;
     }
-    const at = indexOfAppended(notebook, entry);
+    const at = findAppendedCellIndex(notebook, entry);
     if (entry.outside !== undefined) {
       const later = journal.appended
         .filter(({ count, restarts }) => restarts === entry.restarts && count > entry.count)
-        .map((each) => indexOfAppended(notebook, each))
+        .map((each) => findAppendedCellIndex(notebook, each))
         .filter((index) => index >= 0);
       // A command that was killed, or plain Jupyter, may have saved a version with the cell.
       if (at < 0) {
@@ -41,7 +49,7 @@ export function arrange(notebook: NotebookText, journal: Journal, now: number): 
         result.added.push(entry);
       }
       result.appended.push({ ...entry, outside: undefined, lacksOutputs: undefined });
-    } else if (at >= 0 && sourceOf(notebook.cells[at]!) !== entry.code) result.edited++;
+    } else if (at >= 0 && cellSourceText(notebook.cells[at]!) !== entry.code) result.edited++;
     else if (at >= 0) {
       result.appended.push({ ...entry, outside: notebook.cellWithOutputs(at) });
       notebook.remove(at);
@@ -52,13 +60,16 @@ export function arrange(notebook: NotebookText, journal: Journal, now: number): 
 }
 
 /** A cell without an id is found by its source and its execution count. */
-export function indexOfAppended({ cells }: NotebookText, entry: AppendedEntry): number {
+export function findAppendedCellIndex(
+  { cells }: NotebookJsonEditor,
+  entry: AppendedCellEntry,
+): number {
   const byId = cells.findLastIndex(({ id }) => id === entry.id);
   if (byId >= 0) return byId;
   return cells.findLastIndex(
     (cell) =>
       cell.id === undefined &&
       cell.execution_count === entry.count &&
-      sourceOf(cell) === entry.code,
+      cellSourceText(cell) === entry.code,
   );
 }

@@ -11,23 +11,23 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { runningFolder } from '../../../live/client/running.ts';
-import { makeFolder, unwritable, writeWholeFile } from '../../../traces/files/output.ts';
+import { runningSystemsFolder } from '../../../live/client/running-systems.ts';
+import { makeFolder, unwritableError, writeWholeFile } from '../../../traces/files/output.ts';
 import type { NotebookCell } from '../inspect/notebook-text.ts';
 
 /**
  * The state that `nbos exec` keeps on disk between commands: the cells that were sent to one
  * kernel, and whose results belong in a notebook.
  */
-export interface Journal {
+export interface ExecJournal {
   v: 1;
-  /** the notebook's name, as returned by `fullName` */
+  /** the notebook's name, as returned by `absoluteNotebookName` */
   notebook: string;
   /** The restart count in the kernel's latest reply. Each restart resets the execution counts. */
   restarts?: number | undefined;
   /** cells that were sent, and whose results are not in the notebook yet */
-  sent: SentEntry[];
-  appended: AppendedEntry[];
+  sent: SentCellEntry[];
+  appended: AppendedCellEntry[];
   /**
    * For each undo: its own execution count, and the execution count whose state it restored. A
    * `%restore` has its own count in `to`, and the one cell that it took back in `without`.
@@ -49,7 +49,7 @@ export interface DisplayEntry {
   at: number;
 }
 
-export interface SentEntry {
+export interface SentCellEntry {
   /** the message id of the execute request; also the id of the cell that `--append` adds */
   id: string;
   code: string;
@@ -58,7 +58,7 @@ export interface SentEntry {
   place?: { at: number; id?: string | undefined } | undefined;
 }
 
-export interface AppendedEntry {
+export interface AppendedCellEntry {
   id: string;
   code: string;
   count: number;
@@ -87,7 +87,7 @@ const LOCK_POLL_MS = 20;
 function journalPaths(kernel: string): [usual: string, temporary: string] {
   const name = `${encodeURIComponent(kernel)}.json`;
   const temporary = join(tmpdir(), `nbos-cells-${process.getuid?.() ?? 0}`);
-  return [join(dirname(runningFolder()), 'cells', name), join(temporary, name)];
+  return [join(dirname(runningSystemsFolder()), 'cells', name), join(temporary, name)];
 }
 
 /**
@@ -98,7 +98,7 @@ function isInOwnFolder(path: string): boolean {
   return folder?.isDirectory() === true && folder.uid === (process.getuid?.() ?? folder.uid);
 }
 
-export function hasJournal(kernel: string): boolean {
+export function hasExecJournal(kernel: string): boolean {
   const [usual, temporary] = journalPaths(kernel);
   return existsSync(usual) || (existsSync(temporary) && isInOwnFolder(temporary));
 }
@@ -111,7 +111,7 @@ export function kernelsWithSentCells(notebook: string): string[] {
     return readdirSync(folder).flatMap((name) => {
       if (!name.endsWith('.json')) return [];
       try {
-        const journal = JSON.parse(readFileSync(join(folder, name), 'utf8')) as Journal;
+        const journal = JSON.parse(readFileSync(join(folder, name), 'utf8')) as ExecJournal;
         const hasSent = journal.notebook === notebook && journal.sent.length > 0;
         return hasSent ? decodeURIComponent(basename(name, '.json')) : [];
       } catch {
@@ -139,9 +139,9 @@ async function lockJournal(kernel: string): Promise<[string, () => Promise<void>
  * Locks a kernel's journal, lets `use` change it, and saves it even if `use` fails.
  * @throws NbosError file-unwritable, file-corrupt, data-locked
  */
-export async function withJournal(
+export async function withExecJournal(
   kernel: string,
-  use: (journal: Journal) => Promise<void> | void,
+  use: (journal: ExecJournal) => Promise<void> | void,
 ): Promise<void> {
   const [path, unlock] = await lockJournal(kernel);
   try {
@@ -160,7 +160,7 @@ export async function withJournal(
 }
 
 /** Keeps the outputs of the latest cells that fit. */
-function dropLargeOutputs({ appended }: Journal): void {
+function dropLargeOutputs({ appended }: ExecJournal): void {
   let room = MAX_OUTPUT_CHARS;
   for (const entry of appended.toReversed()) {
     if (!entry.outside?.outputs?.length) continue;
@@ -170,13 +170,13 @@ function dropLargeOutputs({ appended }: Journal): void {
   }
 }
 
-function readJournal(path: string): Journal {
+function readJournal(path: string): ExecJournal {
   if (!existsSync(path)) {
     removeOld(dirname(path));
     return { v: 1, notebook: '', sent: [], appended: [], undos: [] };
   }
   try {
-    const journal = JSON.parse(readFileSync(path, 'utf8')) as Journal;
+    const journal = JSON.parse(readFileSync(path, 'utf8')) as ExecJournal;
     if (journal.v === 1) return journal;
   } catch {
     // Invalid JSON gets the same error as an unknown version, below.
@@ -199,14 +199,14 @@ function removeOld(folder: string): void {
  */
 async function lock(path: string): Promise<() => Promise<void>> {
   const folder = `${path}.lock`;
-  const { isHeld, openLock } = await import('../../../live/files/folder-lock.ts');
+  const { isLockHeldError, lockFolder } = await import('../../../live/files/folder-lock.ts');
   for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline; ) {
     try {
       mkdirSync(dirname(folder), { recursive: true, mode: 0o700 });
-      const held = await openLock(folder);
+      const held = await lockFolder(folder);
       return () => held.close();
     } catch (error) {
-      if (!isHeld(error)) throw unwritable(folder, (error as Error).cause ?? error);
+      if (!isLockHeldError(error)) throw unwritableError(folder, (error as Error).cause ?? error);
     }
     await sleep(LOCK_POLL_MS);
   }
@@ -218,7 +218,11 @@ async function lock(path: string): Promise<() => Promise<void>> {
  * Whether the cell with execution count `count` contributes to the variables as they are after the
  * cell `now`. False if an undo has reverted the cell, or if the cell ran later.
  */
-export function isInEffect({ undos }: Pick<Journal, 'undos'>, count: number, now: number): boolean {
+export function isCellInEffect(
+  { undos }: Pick<ExecJournal, 'undos'>,
+  count: number,
+  now: number,
+): boolean {
   let last = now;
   for (const undo of undos.toSorted((a, b) => b.count - a.count)) {
     if (count >= undo.count || undo.count > last) continue;

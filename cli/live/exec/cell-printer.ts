@@ -1,11 +1,17 @@
 import { stripVTControlCharacters } from 'node:util';
-import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
-import { signed } from '../../../live/jupyter/notes.ts';
-import { type Arguments, isSet, textOf as optionOf, printNote, switchOf } from '../../arguments.ts';
-import { ended, outputsText, textOf } from '../inspect/outputs-text.ts';
-import { FoldedText } from './folded-text.ts';
+import type { NotebookOutput } from '../../../live/jupyter/output-collector.ts';
+import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import {
+  getBoolean,
+  isFlagSet,
+  getString as optionOf,
+  type ParsedArguments,
+  printNote,
+} from '../../arguments.ts';
+import { joinMultilineText, outputsText, withTrailingNewline } from '../inspect/outputs-text.ts';
 import { OutputFolder } from './output-folder.ts';
-import { ShortenedText } from './shortened-text.ts';
+import { OutputTruncator } from './output-truncator.ts';
+import { RedrawnLineFilter } from './redrawn-line-filter.ts';
 
 type Stream = 'stdout' | 'stderr';
 type Bundle = Record<string, unknown>;
@@ -27,7 +33,7 @@ const PLACEHOLDER = /^<IPython\.[\w.]+ object>$/;
 const MAX_VALUE_CHARS = 1_000;
 
 /** What `--json` reports of a cell's outputs. The texts are those that would be printed. */
-export interface Printed extends Record<Stream, string> {
+export interface PrintedOutputs extends Record<Stream, string> {
   error: { name: string; value: string } | null;
   /** images, in the order in which the cell showed them */
   files: string[];
@@ -37,21 +43,27 @@ export interface Printed extends Record<Stream, string> {
 
 /** Prints a cell's outputs: text on stdout, errors on stderr, and images as paths of files. */
 export class CellPrinter {
-  readonly #given: Arguments;
+  readonly #given: ParsedArguments;
   readonly #folder: OutputFolder;
-  readonly #shortened: Partial<Record<Stream, ShortenedText>> = {};
-  readonly #folded: Partial<Record<Stream, FoldedText>> = {};
-  readonly #printed: Printed = { stdout: '', stderr: '', error: null, files: [], shortened: {} };
+  readonly #shortened: Partial<Record<Stream, OutputTruncator>> = {};
+  readonly #folded: Partial<Record<Stream, RedrawnLineFilter>> = {};
+  readonly #printed: PrintedOutputs = {
+    stdout: '',
+    stderr: '',
+    error: null,
+    files: [],
+    shortened: {},
+  };
 
-  constructor(given: Arguments, cell: string) {
+  constructor(given: ParsedArguments, cell: string) {
     this.#given = given;
     this.#folder = new OutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
     for (const stream of ['stdout', 'stderr'] as const) {
-      if (switchOf(given, 'full') !== false || this.#isTerminal(stream)) continue;
+      if (getBoolean(given, 'full') !== false || this.#isTerminal(stream)) continue;
       const print = (text: string): void => this.#print(stream, text);
-      const shortened = new ShortenedText(`${stream}.txt`, this.#folder, print);
+      const shortened = new OutputTruncator(`${stream}.txt`, this.#folder, print);
       this.#shortened[stream] = shortened;
-      this.#folded[stream] = new FoldedText((text) => shortened.write(text));
+      this.#folded[stream] = new RedrawnLineFilter((text) => shortened.write(text));
     }
   }
 
@@ -66,7 +78,7 @@ export class CellPrinter {
   }
 
   note(text: string): void {
-    printNote(this.#given, signed(text));
+    printNote(this.#given, withSenderPrefix(text));
   }
 
   add(output: NotebookOutput): void {
@@ -78,7 +90,7 @@ export class CellPrinter {
     } else this.#writeColoured('stdout', this.#displayed(output.data));
   }
 
-  close(): Printed {
+  close(): PrintedOutputs {
     for (const stream of ['stdout', 'stderr'] as const) {
       this.#folded[stream]?.close();
       this.#shortened[stream]?.close();
@@ -90,16 +102,16 @@ export class CellPrinter {
   #displayed(data: Bundle): string {
     const picture = Object.entries(PICTURES).find(([type]) => type in data);
     if (picture !== undefined) return this.#saved(data[picture[0]], picture[1]);
-    const plain = textOf(data['text/plain']);
+    const plain = joinMultilineText(data['text/plain']);
     const richer = data['text/markdown'] ?? data['text/html'] ?? data['text/latex'];
     if (richer !== undefined && (plain === '' || PLACEHOLDER.test(plain)))
-      return ended(textOf(richer));
+      return withTrailingNewline(joinMultilineText(richer));
     return outputsText([{ output_type: 'display_data', data }]);
   }
 
   #saved(value: unknown, ending: string): string {
     const { files } = this.#printed;
-    const text = ending.endsWith('json') ? JSON.stringify(value) : textOf(value);
+    const text = ending.endsWith('json') ? JSON.stringify(value) : joinMultilineText(value);
     const isText = ending === 'svg' || ending.endsWith('json');
     const name = `${files.length + 1}.${ending}`;
     const path = this.#folder.write(name, isText ? text : Buffer.from(text, 'base64'));
@@ -121,11 +133,11 @@ export class CellPrinter {
   }
 
   #print(stream: Stream, text: string): void {
-    if (isSet(this.#given, 'json')) this.#printed[stream] += text;
+    if (isFlagSet(this.#given, 'json')) this.#printed[stream] += text;
     else process[stream].write(text);
   }
 
   #isTerminal(stream: Stream): boolean {
-    return process[stream].isTTY === true && !isSet(this.#given, 'json');
+    return process[stream].isTTY === true && !isFlagSet(this.#given, 'json');
   }
 }

@@ -1,23 +1,23 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { historyCommandOf } from '../../../live/log/history-command.ts';
-import { type Arguments, isSet, numberOf } from '../../arguments.ts';
-import { isUnfinished } from '../inspect/kept-outputs.ts';
+import { getNumber, isFlagSet, type ParsedArguments } from '../../arguments.ts';
+import { isCellUnfinished } from '../inspect/stored-outputs.ts';
 import { BatchedWrites } from './batched-writes.ts';
-import { hasJournal } from './cell-journal.ts';
+import { hasExecJournal } from './cell-journal.ts';
 import type { CellPrinter } from './cell-printer.ts';
-import type { ChosenCell } from './chosen-cells.ts';
+import type { SelectedCell } from './cell-selection.ts';
 import type { NotebookWriter } from './notebook-writer.ts';
-import { type Outcome, SentCell } from './sent-cell.ts';
+import { SentCell, type SentCellOutcome } from './sent-cell.ts';
 
 const KERNEL_ID_CHARS = 8;
 /** The longest delay that `setTimeout` supports. With a longer delay, the timer fires at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-export type Result = Outcome & { id: string };
+export type ExecCellResult = SentCellOutcome & { id: string };
 
 interface RunnerParts {
-  given: Arguments;
+  given: ParsedArguments;
   client: AdminClient;
   kernel: string;
   printer: CellPrinter;
@@ -45,7 +45,7 @@ export class CellRunner {
         ?.interrupt()
         .catch((error: Error) => printer.note(`not interrupted: ${error.message}`));
     });
-    const waitMs = isSet(given, 'detach') ? 0 : numberOf(given, 'wait');
+    const waitMs = isFlagSet(given, 'detach') ? 0 : getNumber(given, 'wait');
     this.#leaving = new Promise((resolve) => {
       // SIGTERM detaches from the cell without interrupting it, so that a caller's command timeout
       // does not abort a training run.
@@ -54,7 +54,7 @@ export class CellRunner {
     });
   }
 
-  async run({ code, place }: ChosenCell, id: string): Promise<Result> {
+  async run({ code, place }: SelectedCell, id: string): Promise<ExecCellResult> {
     const { client, kernel, printer, writer, writes } = this.#parts;
     const command = historyCommandOf(code)?.name;
     const isAppended = writes && place === undefined && command === undefined;
@@ -65,23 +65,23 @@ export class CellRunner {
     const outcome = await this.#current.run(cell, this.#leaving).catch((error: unknown) => {
       printer.close();
       if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
-      const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommand(kernel, id)}`;
+      const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommandText(kernel, id)}`;
       throw new NbosError(error.code, error.message, hint);
     });
-    const result = resultOf(id, outcome, printer);
+    const result = buildCellResult(id, outcome, printer);
     if (result.hasExited) printer.note('exit() has ended the cell. The variables are kept.');
     if (writes && !isAppended && place === undefined)
       printer.note(`%${command} is not added to the notebook, because plain Jupyter lacks it.`);
-    if (writes && isUnfinished(result))
+    if (writes && isCellUnfinished(result))
       printer.note(
         'the next nbos exec or nbos logs --id after its end writes the cell to the file.',
       );
     const isUnseenUndo = command === 'undo' && result.state !== 'error' && !result.guest;
-    if (isUnseenUndo && hasJournal(kernel))
+    if (isUnseenUndo && hasExecJournal(kernel))
       printer.note(
         'the result of this undo is not known here, so appended cells stay in the file.',
       );
-    const isBatched = place !== undefined && !isUnfinished(result) && command === undefined;
+    const isBatched = place !== undefined && !isCellUnfinished(result) && command === undefined;
     if (!isBatched) await this.finish();
     await this.#written(isBatched ? this.#batch.add(result) : writer.update(result));
     return result;
@@ -108,11 +108,15 @@ export class CellRunner {
  * Builds a cell's result. A cell with an error output counts as failed even if IPython reports
  * success, as it does after a failed `%run`.
  */
-export function resultOf(id: string, outcome: Outcome, printer: CellPrinter): Result {
+export function buildCellResult(
+  id: string,
+  outcome: SentCellOutcome,
+  printer: CellPrinter,
+): ExecCellResult {
   const hasFailed = outcome.state === 'ok' && printer.hasError;
   return { ...outcome, id, ...(hasFailed && { state: 'error' }) };
 }
 
-export function logsCommand(kernel: string, id: string): string {
+export function logsCommandText(kernel: string, id: string): string {
   return `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
 }

@@ -1,36 +1,46 @@
 import {
   addCommand,
-  duration,
-  flag,
-  type OptionTable,
-  type Program,
-  word,
+  booleanOption,
+  type CommandParser,
+  durationOption,
+  type FlagTable,
+  stringOption,
 } from '../../arguments.ts';
 
 /** Flags of `nbos exec` and `nbos logs --id`. */
-export const OUTPUT_FLAGS: OptionTable = {
-  full: flag('print all output (default); --no-full shortens long output, except in a terminal'),
-  out: word('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
+export const OUTPUT_FLAGS: FlagTable = {
+  full: booleanOption(
+    'print all output (default); --no-full shortens long output, except in a terminal',
+  ),
+  out: stringOption('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
 };
 
 const NOTEBOOK = {
-  notebook: word('an .ipynb file here, server:PATH for one on the server, or the id of a kernel', {
-    demandOption: true,
-  }),
+  notebook: stringOption(
+    'an .ipynb file here, server:PATH for one on the server, or the id of a kernel',
+    {
+      demandOption: true,
+    },
+  ),
 };
 
-export function addExecCommands(program: Program): void {
+export function addExecCommands(program: CommandParser): void {
   addCommand(
     program,
     'exec <notebook> [code]',
     "run code in a notebook's kernel, with its variables",
     {
-      create: flag('make an empty notebook if the file does not exist'),
-      cells: word("run the file's cells and write their outputs: all, or numbers such as 3-5"),
-      append: flag('add the code to the file with its output or its error'),
-      wait: duration('wait', 'return after this time with exit code 75, while the cell continues'),
-      detach: flag('return at once, while the cell continues'),
-      interrupt: flag("run no code, and interrupt the kernel's running cell"),
+      create: booleanOption('make an empty notebook if the file does not exist'),
+      cells: stringOption(
+        "run the file's cells and write their outputs: all, or numbers such as 3-5",
+      ),
+      append: booleanOption('add the code to the file with its output or its error'),
+      wait: durationOption(
+        'wait',
+        'return after this time with exit code 75, while the cell continues',
+      ),
+      detach: booleanOption('return at once, while the cell continues'),
+      interrupt: booleanOption("run no code, and interrupt the kernel's running cell"),
       ...OUTPUT_FLAGS,
     },
     async (given) => (await import('./actions.ts')).execCode(given),
@@ -43,8 +53,8 @@ export function addExecCommands(program: Program): void {
     program,
     'shutdown <notebook>',
     "stop a notebook's kernel and its cells; its variables are kept as those of a closed notebook",
-    { delete: flag('delete its variables for good, to free their disk space') },
-    async (given) => (await import('./shutdown-action.ts')).shutDown(given),
+    { delete: booleanOption('delete its variables for good, to free their disk space') },
+    async (given) => (await import('./shutdown-action.ts')).runShutdownCommand(given),
     NOTEBOOK,
   );
 }

@@ -1,18 +1,21 @@
 import { createHash } from 'node:crypto';
-import type { NotebookOutput, OutputForFile } from '../../../live/jupyter/folded-outputs.ts';
-import { isWidgetBar, WIDGET_VIEW } from '../../../live/jupyter/widget-bars.ts';
-import { type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import type { NotebookOutput, OutputForFile } from '../../../live/jupyter/output-collector.ts';
+import {
+  isWidgetProgressBar,
+  WIDGET_VIEW_MIME_TYPE,
+} from '../../../live/jupyter/widget-progress-bars.ts';
+import { cellSourceText, type NotebookJsonEditor } from '../inspect/notebook-text.ts';
 import type { DisplayEntry } from './cell-journal.ts';
 
 /** A cell that has run, with its outputs as the gateway has them. */
-export interface RunCell {
+export interface ExecutedCell {
   code: string;
   count: number;
   outputs: readonly OutputForFile[];
 }
 
 /** The outputs that go into the cell itself. */
-export function ownOutputs(outputs: readonly OutputForFile[]): NotebookOutput[] {
+export function outputsForCell(outputs: readonly OutputForFile[]): NotebookOutput[] {
   return outputs.flatMap(({ display_id: _, ...output }) =>
     output.output_type === 'update_display_data' ? [] : withBarAsText(output),
   );
@@ -23,8 +26,8 @@ export function ownOutputs(outputs: readonly OutputForFile[]): NotebookOutput[] 
  * would show an error in place of the widget.
  */
 function withBarAsText(output: NotebookOutput): NotebookOutput {
-  if (output.output_type !== 'display_data' || !isWidgetBar(output.data)) return output;
-  const { [WIDGET_VIEW]: _view, ...data } = output.data;
+  if (output.output_type !== 'display_data' || !isWidgetProgressBar(output.data)) return output;
+  const { [WIDGET_VIEW_MIME_TYPE]: _view, ...data } = output.data;
   return { ...output, data };
 }
 
@@ -33,9 +36,9 @@ function withBarAsText(output: NotebookOutput): NotebookOutput {
  * Returns them together with the displays of `cell`, which must be in the notebook.
  */
 export function updateDisplays(
-  notebook: NotebookText,
+  notebook: NotebookJsonEditor,
   known: readonly DisplayEntry[],
-  { code, count, outputs }: RunCell,
+  { code, count, outputs }: ExecutedCell,
 ): DisplayEntry[] {
   const latest = new Map(outputs.map((output) => [output.display_id, output]));
   for (const display of known) {
@@ -43,7 +46,7 @@ export function updateDisplays(
     if (update === undefined || !('data' in update)) continue;
     const index = notebook.cells.findIndex(
       (cell) =>
-        cell.execution_count === display.count && hashOf(sourceOf(cell)) === display.codeHash,
+        cell.execution_count === display.count && hashOf(cellSourceText(cell)) === display.codeHash,
     );
     const shown = index < 0 ? [] : [...(notebook.cellWithOutputs(index).outputs ?? [])];
     const old = shown[display.at] as NotebookOutput | undefined;

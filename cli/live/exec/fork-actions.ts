@@ -4,22 +4,22 @@ import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import {
-  type Arguments,
-  demandedText,
-  isSet,
+  getString,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
+  requireString,
 } from '../../arguments.ts';
 import { connectToKernel } from '../inspect/inspect-actions.ts';
-import { REMOTE } from './named-notebook.ts';
 import { NotebookWriter } from './notebook-writer.ts';
+import { SERVER_PATH_PREFIX } from './open-notebook.ts';
 
 /** Deletes the copied notebook file; called when forking the kernel fails. */
 type Discard = () => Promise<unknown>;
 
 /** `nbos fork`: copies a notebook, and gives the copy a kernel with the same variables. */
-export async function forkNotebook(given: Arguments): Promise<void> {
+export async function forkNotebook(given: ParsedArguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given).catch((error) => {
     if (error.code !== 'kernel-unknown') throw error;
     throw new NbosError(
@@ -28,7 +28,7 @@ export async function forkNotebook(given: Arguments): Promise<void> {
       `${error.hint} If the notebook is closed, open it first, as with: nbos exec NOTEBOOK pass`,
     );
   });
-  const [word, to] = [demandedText(given, 'kernel'), demandedText(given, 'to')];
+  const [word, to] = [requireString(given, 'kernel'), requireString(given, 'to')];
   const local = [isAbsolute(kernel.path) ? kernel.path : '', word].find(
     (path) => path.endsWith('.ipynb') && existsSync(path),
   );
@@ -47,14 +47,14 @@ export async function forkNotebook(given: Arguments): Promise<void> {
   await writer.update();
   const copy = join(dirname(from), name);
   const discard = await (local ? copyHere(from, copy) : copyInWorkspace(client, from, copy));
-  const at = textOf(given, 'at');
-  const request = { name, force: isSet(given, 'force'), ...(at !== undefined && { at }) };
+  const at = getString(given, 'at');
+  const request = { name, force: isFlagSet(given, 'force'), ...(at !== undefined && { at }) };
   const answer = await client.fork(kernel.id, request).catch(async (error: unknown) => {
     await discard().catch(() => undefined);
     throw error;
   });
   if (answer.lastCell !== undefined)
-    await writer.adjustFork(local ? copy : REMOTE + copy, answer.lastCell);
+    await writer.adjustFork(local ? copy : SERVER_PATH_PREFIX + copy, answer.lastCell);
   const done = `${copy}: open it to get a kernel with the variables as they were ${answer.when}`;
   printResult(given, [done, ...answer.notes].join('\n'), answer);
 }

@@ -3,12 +3,17 @@ import { dirname, posix, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { CREATE_MS } from '../../../live/client/remote-kernel.ts';
-import { notebookAt } from '../../../live/files/notebook-identity.ts';
+import { KERNEL_CREATE_TIMEOUT_MS } from '../../../live/client/remote-kernel.ts';
+import { readNotebookIdentity } from '../../../live/files/notebook-identity.ts';
 import { languageInfoOf } from '../../../live/jupyter/language-info.ts';
-import { unwritable } from '../../../traces/files/output.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
-import { isOutdated, namedNotebook, onServer, REMOTE } from './named-notebook.ts';
+import {
+  isSaveConflict,
+  openNotebookByName,
+  SERVER_PATH_PREFIX,
+  serverNotebookLocation,
+} from './open-notebook.ts';
 
 const MIN_ID_CHARS = 4;
 const EMPTY_NOTEBOOK = { cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 };
@@ -35,10 +40,14 @@ interface Wish {
  * The id of the caller's kernel for a notebook, which the gateway starts if there is none. Unlike
  * other commands, this takes no suffix of a path: code must never run in a namesake's kernel.
  */
-export async function kernelOf(client: AdminClient, name: string, wish: Wish): Promise<string> {
+export async function findOrStartKernel(
+  client: AdminClient,
+  name: string,
+  wish: Wish,
+): Promise<string> {
   if (!name.endsWith('.ipynb')) return ownKernelWithId(client, name);
-  const file = namedNotebook(client, name, wish.onNote);
-  const { request, createdIn } = name.startsWith(REMOTE)
+  const file = openNotebookByName(client, name, wish.onNote);
+  const { request, createdIn } = name.startsWith(SERVER_PATH_PREFIX)
     ? await placeOnServer(client, name, wish)
     : await placeHere(name, wish);
   const kernel = await joinKernel(client, file, request, wish);
@@ -76,7 +85,7 @@ async function joinKernel(
     client.json<Joined>('/nbos/kernels/join', {
       method: 'POST',
       body: { ...request, name: spec },
-      timeoutMs: CREATE_MS,
+      timeoutMs: KERNEL_CREATE_TIMEOUT_MS,
     });
   // The kernel's variables are of use even if the file is damaged, or too large to be opened.
   const notebook = await file.read().catch(() => undefined);
@@ -115,12 +124,12 @@ async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
   const path = resolve(name);
   const isNew = mayCreate && !existsSync(path);
   if (isNew) createEmpty(path);
-  const notebook = await notebookAt(path);
+  const notebook = await readNotebookIdentity(path);
   if (notebook === undefined)
     throw new NbosError(
       'file-not-found',
       `${name}: no such notebook`,
-      `--create makes it. For a notebook on the server, write ${REMOTE}USER/${posix.basename(name)}.`,
+      `--create makes it. For a notebook on the server, write ${SERVER_PATH_PREFIX}USER/${posix.basename(name)}.`,
     );
   const env = { JPY_SESSION_NAME: path, KERNEL_WORKING_DIR: dirname(path) };
   return { request: { env, notebook }, createdIn: isNew ? dirname(path) : undefined };
@@ -133,12 +142,12 @@ function createEmpty(path: string): void {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return;
     // A full disk still has room for the file's name.
     if (existsSync(path)) rmSync(path);
-    throw unwritable(path, error);
+    throw unwritableError(path, error);
   }
 }
 
 async function placeOnServer(client: AdminClient, name: string, wish: Wish): Promise<Place> {
-  const { path, url } = onServer(name);
+  const { path, url } = serverNotebookLocation(name);
   try {
     await client.send(`${url}?content=0`);
     return { request: { path } };
@@ -156,7 +165,7 @@ async function placeOnServer(client: AdminClient, name: string, wish: Wish): Pro
   const body = { type: 'notebook', content: EMPTY_NOTEBOOK, replaces: '' };
   await client.send(url, { method: 'PUT', body }).catch((error: unknown) => {
     // Another command may have created the notebook at the same time.
-    if (!isOutdated(error)) throw error;
+    if (!isSaveConflict(error)) throw error;
   });
   return { request: { path }, createdIn: posix.dirname(path) };
 }

@@ -1,24 +1,33 @@
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import type { OutputForFile } from '../../../live/jupyter/folded-outputs.ts';
-import { STOP_ERROR } from '../../../live/log/server-stop.ts';
-import { isUnfinished } from '../inspect/kept-outputs.ts';
+import type { OutputForFile } from '../../../live/jupyter/output-collector.ts';
+import { SERVER_STOP_ERROR } from '../../../live/log/server-stop.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
-import { codeCell, hasTag, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
-import { arrange, indexOfAppended, isMisplaced } from './appended-cells.ts';
 import {
-  type AppendedEntry,
-  hasJournal,
-  type Journal,
+  cellSourceText,
+  hasTag,
+  type NotebookJsonEditor,
+  newCodeCell,
+} from '../inspect/notebook-text.ts';
+import { isCellUnfinished } from '../inspect/stored-outputs.ts';
+import {
+  findAppendedCellIndex,
+  isAppendedCellOutOfSync,
+  syncAppendedCells,
+} from './appended-cells.ts';
+import {
+  type AppendedCellEntry,
+  type ExecJournal,
+  hasExecJournal,
   kernelsWithSentCells,
-  type SentEntry,
-  withJournal,
+  type SentCellEntry,
+  withExecJournal,
 } from './cell-journal.ts';
-import { ownOutputs, type RunCell, updateDisplays } from './displays.ts';
-import { fullName, namedNotebook } from './named-notebook.ts';
-import type { Outcome } from './sent-cell.ts';
+import { type ExecutedCell, outputsForCell, updateDisplays } from './displays.ts';
+import { absoluteNotebookName, openNotebookByName } from './open-notebook.ts';
+import type { SentCellOutcome } from './sent-cell.ts';
 
 /** A sent cell that the gateway still does not list after this time is considered lost. */
 const MAX_ARRIVAL_MS = 60_000;
@@ -30,16 +39,16 @@ const UNREPEATABLE = [
   'KeyboardInterrupt',
   'SystemExit',
   'StdinNotImplementedError',
-  STOP_ERROR.ename,
+  SERVER_STOP_ERROR.ename,
 ];
 const SYNTAX_ERRORS = ['SyntaxError', 'IndentationError', 'TabError'];
 /** The error with which the helper stops a cell before it runs. */
 const STATE_CHANGED = 'StateChanged';
 
-type OwnCell = Outcome & { id: string };
+type OwnCell = SentCellOutcome & { id: string };
 
 /** A cell whose result goes into the notebook. */
-type Ended = SentEntry & RunCell;
+type Ended = SentCellEntry & ExecutedCell;
 
 /**
  * Writes the results of `--cells` and `--append` into a notebook, and removes or restores appended
@@ -73,7 +82,7 @@ export class NotebookWriter {
   open(name: string): NotebookFile {
     const file =
       this.#files.get(name) ??
-      namedNotebook(this.#client, name, (text, kind) => {
+      openNotebookByName(this.#client, name, (text, kind) => {
         if (kind === 'trust') this.#trustAdvice = text;
         else this.#note(text);
       });
@@ -97,9 +106,9 @@ export class NotebookWriter {
     );
   }
 
-  expect(cell: Omit<SentEntry, 'sentAt'>): Promise<void> {
-    return withJournal(this.#kernel, (journal) => {
-      journal.notebook = fullName(this.#name!);
+  expect(cell: Omit<SentCellEntry, 'sentAt'>): Promise<void> {
+    return withExecJournal(this.#kernel, (journal) => {
+      journal.notebook = absoluteNotebookName(this.#name!);
       journal.sent.push({ ...cell, sentAt: Date.now() });
     });
   }
@@ -110,20 +119,20 @@ export class NotebookWriter {
    */
   async catchUp(): Promise<void> {
     const name = this.#name!;
-    if (!hasJournal(this.#kernel)) return this.#giveUpOnEarlierKernels(name);
+    if (!hasExecJournal(this.#kernel)) return this.#giveUpOnEarlierKernels(name);
     await this.update();
-    await withJournal(this.#kernel, async (journal) => {
+    await withExecJournal(this.#kernel, async (journal) => {
       if (journal.appended.length === 0) return;
       const notebook = await this.open(name).read();
       // Without cell ids, an edited cell cannot be told from a deleted cell.
       if (!notebook.hasCellIds) return;
       const gone = journal.appended.filter(
-        (entry) => entry.outside === undefined && indexOfAppended(notebook, entry) < 0,
+        (entry) => entry.outside === undefined && findAppendedCellIndex(notebook, entry) < 0,
       );
       if (gone.length === 0) return;
       journal.appended = journal.appended.filter((entry) => !gone.includes(entry));
       this.#note(
-        `${name} has lost ${counted(gone.length, 'appended cell')}, which somebody has deleted or overwritten. The variables still have the effects of:\n${gone.map(({ code }) => code).join('\n\n')}`,
+        `${name} has lost ${pluralize(gone.length, 'appended cell')}, which somebody has deleted or overwritten. The variables still have the effects of:\n${gone.map(({ code }) => code).join('\n\n')}`,
       );
     });
   }
@@ -133,8 +142,8 @@ export class NotebookWriter {
    * the kernel is shut down.
    */
   async giveUp(): Promise<void> {
-    if (!hasJournal(this.#kernel)) return;
-    await withJournal(this.#kernel, ({ notebook, sent }) => {
+    if (!hasExecJournal(this.#kernel)) return;
+    await withExecJournal(this.#kernel, ({ notebook, sent }) => {
       for (const { code, place } of sent.splice(0))
         this.#note(
           place === undefined
@@ -149,7 +158,7 @@ export class NotebookWriter {
    * such as JupyterLab or the idle timeout.
    */
   async #giveUpOnEarlierKernels(name: string): Promise<void> {
-    const earlier = kernelsWithSentCells(fullName(name));
+    const earlier = kernelsWithSentCells(absoluteNotebookName(name));
     const { kernels = [] } = earlier.length > 0 ? await this.#client.status() : {};
     for (const kernel of earlier)
       if (!kernels.some(({ id }) => id === kernel))
@@ -161,9 +170,9 @@ export class NotebookWriter {
    * `own` is the cell that this command has run.
    */
   async update(own?: OwnCell): Promise<void> {
-    if (!hasJournal(this.#kernel)) return;
-    await withJournal(this.#kernel, async (journal) => {
-      if (this.#name !== undefined) journal.notebook = fullName(this.#name);
+    if (!hasExecJournal(this.#kernel)) return;
+    await withExecJournal(this.#kernel, async (journal) => {
+      if (this.#name !== undefined) journal.notebook = absoluteNotebookName(this.#name);
       const file = this.open(this.#name ?? journal.notebook);
       const { restarts = journal.restarts, undoneTo, restored } = own?.guest ?? {};
       const before = journal.restarts ?? restarts;
@@ -173,7 +182,7 @@ export class NotebookWriter {
       if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
       if (restored !== undefined) this.#takeRestore(journal, file, own!.count, restored.takenBack);
       // Stop tracking cells from before a kernel restart, so that an undo never removes them.
-      const isRecent = (entry: AppendedEntry): boolean => entry.restarts === restarts;
+      const isRecent = (entry: AppendedCellEntry): boolean => entry.restarts === restarts;
       journal.appended = journal.appended.filter(isRecent);
       const ended = await this.#takeResults(journal, file, own, before);
       await this.#write(journal, file, ended, undoneTo !== undefined);
@@ -185,7 +194,7 @@ export class NotebookWriter {
   }
 
   /** A `%restore` is never appended, so the file reruns to its result only without a whole cell. */
-  #takeRestore(journal: Journal, { name }: NotebookFile, count: number, cell?: number): void {
+  #takeRestore(journal: ExecJournal, { name }: NotebookFile, count: number, cell?: number): void {
     if (cell !== undefined && journal.appended.some((entry) => entry.count === cell))
       journal.undos.push({ count, to: count, without: cell });
     else
@@ -196,11 +205,11 @@ export class NotebookWriter {
 
   /** Adds and removes appended cells in a fork's copy of the notebook to match the forked state. */
   async adjustFork(copy: string, lastCell: number): Promise<void> {
-    if (!hasJournal(this.#kernel)) return;
-    await withJournal(this.#kernel, async (journal) => {
+    if (!hasExecJournal(this.#kernel)) return;
+    await withExecJournal(this.#kernel, async (journal) => {
       await this.#fetchLackingOutputs(journal, lastCell);
       if (journal.appended.length > 0)
-        await this.open(copy).change((notebook) => arrange(notebook, journal, lastCell));
+        await this.open(copy).change((notebook) => syncAppendedCells(notebook, journal, lastCell));
     });
   }
 
@@ -209,7 +218,7 @@ export class NotebookWriter {
    * the journal's appended cells.
    */
   async #takeResults(
-    journal: Journal,
+    journal: ExecJournal,
     file: NotebookFile,
     own: OwnCell | undefined,
     restartsOfOthers: number | undefined,
@@ -220,7 +229,7 @@ export class NotebookWriter {
       const { id, code, place } = sent;
       const isOwn = id === own?.id || this.#held.has(id);
       const record = records.find(({ msgId }) => msgId === id);
-      if (record ? isUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
+      if (record ? isCellUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
         continue;
       const outputs = record && (this.#held.get(id) ?? (await this.#outputsOf(id)));
       const what = isOwn ? 'the cell' : `the earlier cell ${id}`;
@@ -236,7 +245,7 @@ export class NotebookWriter {
         if (verdict !== 'ok') this.#note(`${what} ${VERDICTS[verdict](file.name, isOwn)}`);
         if (verdict === 'ok' || verdict === 'failed') {
           const restarts = isOwn ? journal.restarts : restartsOfOthers;
-          const outside = codeCell(id, code, count, ownOutputs(outputs));
+          const outside = newCodeCell(id, code, count, outputsForCell(outputs));
           if (verdict === 'failed') outside.metadata = { tags: ['raises-exception'] };
           journal.appended.push({ id, code, count, restarts, outside });
           ended.push({ ...sent, count, outputs });
@@ -248,16 +257,16 @@ export class NotebookWriter {
   }
 
   /** Makes all changes to the notebook in one write. */
-  async #write(journal: Journal, file: NotebookFile, ended: readonly Ended[], isUndo: boolean) {
+  async #write(journal: ExecJournal, file: NotebookFile, ended: readonly Ended[], isUndo: boolean) {
     if (
       ended.length === 0 &&
-      !journal.appended.some((each) => isMisplaced(journal, each, Infinity))
+      !journal.appended.some((each) => isAppendedCellOutOfSync(journal, each, Infinity))
     )
       return;
     await this.#fetchLackingOutputs(journal, Infinity);
     const { notebook, arranged, displays, changed } = await file.change((notebook) => {
       const changed = ended.filter((cell) => cell.place && !setOutputs(notebook, cell));
-      const arranged = arrange(notebook, journal, Infinity);
+      const arranged = syncAppendedCells(notebook, journal, Infinity);
       const displays = ended.reduce(
         (known, cell) => updateDisplays(notebook, known, cell),
         journal.displays ?? [],
@@ -272,33 +281,40 @@ export class NotebookWriter {
       this.#note(
         `cell ${place!.at + 1} of ${file.name} has changed since it was sent, so its output is not written.`,
       );
-    if (removed > 0) this.#note(`removed ${counted(removed, 'appended cell')} from ${file.name}.`);
+    if (removed > 0)
+      this.#note(`removed ${pluralize(removed, 'appended cell')} from ${file.name}.`);
     if (added.length > 0 && isUndo)
-      this.#note(`put ${counted(added.length, 'cell')} back into ${file.name}.`);
+      this.#note(`put ${pluralize(added.length, 'cell')} back into ${file.name}.`);
     if (edited > 0)
-      this.#note(`${file.name} keeps ${counted(edited, 'undone cell')} that somebody has edited.`);
+      this.#note(
+        `${file.name} keeps ${pluralize(edited, 'undone cell')} that somebody has edited.`,
+      );
     for (const entry of added)
       if (ended.some(({ id }) => id === entry.id)) await this.#noteUnmade(file, notebook, entry);
   }
 
-  async #fetchLackingOutputs(journal: Journal, now: number): Promise<void> {
+  async #fetchLackingOutputs(journal: ExecJournal, now: number): Promise<void> {
     for (const entry of journal.appended) {
-      if (!entry.lacksOutputs || !isMisplaced(journal, entry, now)) continue;
+      if (!entry.lacksOutputs || !isAppendedCellOutOfSync(journal, entry, now)) continue;
       const outputs = await this.#outputsOf(entry.id);
-      if (outputs) entry.outside = { ...entry.outside!, outputs: ownOutputs(outputs) };
+      if (outputs) entry.outside = { ...entry.outside!, outputs: outputsForCell(outputs) };
       else this.#note(`the large output of cell [${entry.count}] is no longer kept.`);
     }
   }
 
   /** Tells the user which variables of an appended cell a rerun of the notebook would lack. */
-  async #noteUnmade({ name }: NotebookFile, notebook: NotebookText, entry: AppendedEntry) {
+  async #noteUnmade(
+    { name }: NotebookFile,
+    notebook: NotebookJsonEditor,
+    entry: AppendedCellEntry,
+  ) {
     const { language = 'python' } = Object(notebook.metadata['kernelspec']);
     if (language !== 'python' || hasTag(entry.outside!, 'raises-exception')) return;
     const earlier = notebook.cells
-      .slice(0, indexOfAppended(notebook, entry))
+      .slice(0, findAppendedCellIndex(notebook, entry))
       .filter((cell) => cell.cell_type === 'code' && !hasTag(cell, 'skip-execution'));
-    const { unmadeNames } = await import('./python-names.ts');
-    const names = unmadeNames(entry.code, earlier.map(sourceOf));
+    const { undefinedNames } = await import('./python-names.ts');
+    const names = undefinedNames(entry.code, earlier.map(cellSourceText));
     if (names.length > 0)
       this.#note(
         `no earlier cell of ${name} makes ${names.join(', ')}, so the saved file will not rerun. If somebody has the notebook open, her next save may add that cell. Otherwise run %undo, and append the missing code first.`,
@@ -336,16 +352,16 @@ async function verdictOn(
  * Writes the outputs of a cell of `--cells`. Returns false if the cell was edited or deleted.
  * Without cell ids, the nearest cell with the same code is chosen.
  */
-function setOutputs(notebook: NotebookText, { code, place, count, outputs }: Ended): boolean {
+function setOutputs(notebook: NotebookJsonEditor, { code, place, count, outputs }: Ended): boolean {
   const { cells } = notebook;
   const distance = (at: number): number => Math.abs(at - place!.at);
   const hasId = place!.id !== undefined && cells.some(({ id }) => id !== undefined);
   const same = [...cells.entries()].flatMap(([at, cell]) =>
-    cell.cell_type === 'code' && sourceOf(cell) === code && (!hasId || cell.id === place!.id)
+    cell.cell_type === 'code' && cellSourceText(cell) === code && (!hasId || cell.id === place!.id)
       ? at
       : [],
   );
   const [at] = same.sort((a, b) => distance(a) - distance(b));
-  if (at !== undefined && count > 0) notebook.setOutputs(at, count, ownOutputs(outputs));
+  if (at !== undefined && count > 0) notebook.setOutputs(at, count, outputsForCell(outputs));
   return at !== undefined;
 }

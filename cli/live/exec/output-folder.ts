@@ -1,7 +1,7 @@
 import { appendFileSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { runningFolder } from '../../../live/client/running.ts';
-import { reasonOf } from '../../../traces/files/output.ts';
+import { runningSystemsFolder } from '../../../live/client/running-systems.ts';
+import { systemErrorText } from '../../../traces/files/output.ts';
 
 /** The default place keeps the folders of this many cells. */
 const MAX_FOLDERS = 100;
@@ -19,7 +19,7 @@ export class OutputFolder {
 
   constructor(parent: string | undefined, cell: string, onNote: (text: string) => void) {
     this.#isDefault = parent === undefined;
-    this.#path = resolve(parent ?? join(dirname(runningFolder()), 'outputs'), cell);
+    this.#path = resolve(parent ?? join(dirname(runningSystemsFolder()), 'outputs'), cell);
     this.#onNote = onNote;
   }
 
@@ -35,7 +35,7 @@ export class OutputFolder {
       if (this.#files.size === 0) this.#make();
       (this.#files.has(name) ? appendFileSync : writeFileSync)(path, data);
     } catch (error) {
-      return this.#fail(`${reasonOf(error)}. Name another folder with --out`);
+      return this.#fail(`${systemErrorText(error)}. Name another folder with --out`);
     }
     this.#files.add(name);
     return path;

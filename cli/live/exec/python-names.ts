@@ -23,7 +23,7 @@ const PYTHON_MAGIC = /^\s*%%(time|timeit|capture|prun|gpus)\b/;
 const COMPREHENSION = /^(\w*ComprehensionExpression)$/;
 
 /** The names that `code` reads before it makes them, and that none of the `earlier` cells makes. */
-export function unmadeNames(code: string, earlier: readonly string[]): string[] {
+export function undefinedNames(code: string, earlier: readonly string[]): string[] {
   if ([code, ...earlier].some((each) => MAKES_ANY.test(each))) return [];
   const unmade = new CellNames(code).read;
   for (const each of earlier)

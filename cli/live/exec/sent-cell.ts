@@ -4,12 +4,12 @@ import type { CellRecord } from '../../../live/api/admin-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { parseObject, readField } from '../../../live/jupyter/fields.ts';
-import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
 import type { GuestReply } from '../../../live/jupyter/guest.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
-import { displayedNote } from '../../../live/jupyter/notes.ts';
-import { WidgetBars } from '../../../live/jupyter/widget-bars.ts';
+import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/output-collector.ts';
+import { displayedNote } from '../../../live/jupyter/user-notes.ts';
+import { WidgetProgressBars } from '../../../live/jupyter/widget-progress-bars.ts';
 import type { CellPrinter } from './cell-printer.ts';
 
 /** How long the gateway may take to list a cell that was sent to it. */
@@ -19,7 +19,7 @@ const POLL_MS = 50;
 const MAX_UPDATED = 100;
 const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
 
-export interface Outcome extends Pick<CellRecord, 'state' | 'count'> {
+export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count'> {
   /** whether `exit()` has ended the cell */
   hasExited?: boolean;
   guest?: GuestReply | undefined;
@@ -41,12 +41,12 @@ export class SentCell {
   readonly #printer: CellPrinter;
   /** the latest content of each display that was updated, by display id */
   readonly #updated = new Map<string, NotebookOutput>();
-  readonly #bars = new WidgetBars();
+  readonly #bars = new WidgetProgressBars();
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
   #guest: GuestReply | undefined;
   #isIdle = false;
-  #finish: (outcome: Outcome) => void = () => undefined;
+  #finish: (outcome: SentCellOutcome) => void = () => undefined;
 
   constructor(client: AdminClient, kernel: string, id: string, printer: CellPrinter) {
     this.#client = client;
@@ -59,9 +59,12 @@ export class SentCell {
    * Runs the code, and waits until the cell ends or `leaving` resolves. In the second case the cell
    * keeps running.
    */
-  async run({ code, cellId, isFromFile }: CellToSend, leaving: Promise<unknown>): Promise<Outcome> {
+  async run(
+    { code, cellId, isFromFile }: CellToSend,
+    leaving: Promise<unknown>,
+  ): Promise<SentCellOutcome> {
     let onLost: (error: NbosError) => void = () => undefined;
-    const ended = new Promise<Outcome>((resolve, reject) => {
+    const ended = new Promise<SentCellOutcome>((resolve, reject) => {
       this.#finish = resolve;
       onLost = reject;
     });
@@ -76,7 +79,7 @@ export class SentCell {
       // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
       const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
       const metadata = { cellId, nbos: { notices: true, guest: true, isFromFile } };
-      kernel.send('shell', messageOf({ header, metadata, content }));
+      kernel.send('shell', buildMessage({ header, metadata, content }));
       const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
       if (outcome !== undefined) return outcome;
       const cell = await this.#arrived();

@@ -1,27 +1,33 @@
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
-import { signed } from '../../../live/jupyter/notes.ts';
-import { type Arguments, demandedText, isSet, printNote, printResult } from '../../arguments.ts';
-import { connect } from '../inspect/inspect-actions.ts';
-import { kernelOf } from './notebook-kernel.ts';
+import { pluralize } from '../../../core/text.ts';
+import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import {
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+  requireString,
+} from '../../arguments.ts';
+import { connectAdminClient } from '../inspect/inspect-actions.ts';
+import { findOrStartKernel } from './notebook-kernel.ts';
 import { NotebookWriter } from './notebook-writer.ts';
 
 /**
  * `nbos shutdown`: stops the caller's kernel of a notebook, with its detached cells. It finds the
  * kernel as `nbos exec` does, so that it never deletes the variables of a namesake.
  */
-export async function shutDown(given: Arguments): Promise<void> {
-  const client = connect();
-  const name = demandedText(given, 'notebook');
+export async function runShutdownCommand(given: ParsedArguments): Promise<void> {
+  const client = connectAdminClient();
+  const name = requireString(given, 'notebook');
   const wish = { mayCreate: false, onNote: (): void => undefined };
-  const kernel = await kernelOf(client, name, wish).catch((error: unknown) => {
+  const kernel = await findOrStartKernel(client, name, wish).catch((error: unknown) => {
     if (!(error instanceof NbosError) || error.code !== 'file-not-found') throw error;
     const hint = "Give the notebook's path, server:PATH, or an id that nbos kernels lists.";
     throw new NbosError(error.code, error.message, hint);
   });
   const keptDays = (await client.status()).kernels.find(({ id }) => id === kernel)?.keptDays;
-  const deletes = isSet(given, 'delete');
-  const note = (text: string): void => printNote(given, signed(text));
+  const deletes = isFlagSet(given, 'delete');
+  const note = (text: string): void => printNote(given, withSenderPrefix(text));
   const noteFailure = (error: unknown): void => {
     if (!(error instanceof NbosError)) throw error;
     note(`the notebook is not up to date: ${error.message}.`);
@@ -37,7 +43,7 @@ export async function shutDown(given: Arguments): Promise<void> {
   await writer.update().catch(noteFailure);
   await client.shutDown(kernel, deletes);
   await writer.giveUp().catch(noteFailure);
-  const kept = keptDays ? `are kept for ${counted(keptDays, 'day')}, for %undo` : 'are not kept';
+  const kept = keptDays ? `are kept for ${pluralize(keptDays, 'day')}, for %undo` : 'are not kept';
   const text = `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`;
   printResult(given, text, { kernel });
 }

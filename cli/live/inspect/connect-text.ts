@@ -1,12 +1,16 @@
-import { counted } from '../../../core/text.ts';
-import { findSystem, runningData } from '../../../live/client/running.ts';
+import { pluralize } from '../../../core/text.ts';
+import { findSystem, runningDataFolder } from '../../../live/client/running-systems.ts';
 import { findJupyterLab, ONE_TIME_LINK_MINUTES, pathSecret } from '../../../live/gateway/index.ts';
-import { type Arguments, printResult } from '../../arguments.ts';
-import { type ClusterFile, type HostOfCluster, readCluster } from '../options/cluster-file.ts';
-import { labPlaces } from '../options/lab-places.ts';
+import { type ParsedArguments, printResult } from '../../arguments.ts';
+import {
+  type ClusterFile,
+  type ClusterHostEntry,
+  readClusterFile,
+} from '../options/cluster-file.ts';
+import { jupyterLabSearchPaths } from '../options/jupyterlab-paths.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
-export interface Connectable {
+export interface StartupInfo {
   url: string;
   token: string;
   cluster: ClusterFile;
@@ -25,7 +29,7 @@ const GATEWAY_SETTINGS =
   'JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000';
 
 /** The startup message: a few facts, and one link. */
-export function connectText(system: Connectable): string {
+export function startupMessage(system: StartupInfo): string {
   const { token, cluster, replicas, data, joins = '' } = system;
   const { hosts, policy } = cluster;
   const joining =
@@ -34,7 +38,7 @@ export function connectText(system: Connectable): string {
       : 'hosts join by the command that nbos invite prints';
   const copies =
     replicas > 1 ? `, ${joins === '' ? '' : 'up to '}${replicas} replicas a kernel` : '';
-  const lab = findJupyterLab(labPlaces(cluster).lab)
+  const lab = findJupyterLab(jupyterLabSearchPaths(cluster).lab)
     ? 'Open JupyterLab:'
     : 'JupyterLab is not installed yet. This page says how:';
   return [
@@ -50,7 +54,7 @@ export function connectText(system: Connectable): string {
 }
 
 /** The startup message of `nbos gateway --one-time-link`, which holds no lasting secret. */
-export function oneTimeText(cluster: ClusterFile, url: string, secret: string): string {
+export function oneTimeLinkMessage(cluster: ClusterFile, url: string, secret: string): string {
   return [
     ...trusted(cluster),
     `This link signs in one browser, within ${ONE_TIME_LINK_MINUTES} minutes:`,
@@ -60,11 +64,11 @@ export function oneTimeText(cluster: ClusterFile, url: string, secret: string): 
 }
 
 /** `nbos connect`: prints the exact link or command for each kind of client. */
-export function showClients(given: Arguments): void {
+export function showConnectInstructions(given: ParsedArguments): void {
   const system = findSystem();
-  const data = runningData();
+  const data = runningDataFolder();
   const { token } = system;
-  const url = publicUrl(data ? readCluster(data) : undefined, system.url.split(',')[0]!);
+  const url = publicUrl(data ? readClusterFile(data) : undefined, system.url.split(',')[0]!);
   const links = {
     lab: `${url}/lab?token=${token}`,
     dashboard: `${url}/?token=${token}`,
@@ -94,18 +98,18 @@ function publicUrl(cluster: ClusterFile | undefined, local: string): string {
 const SIMULATED =
   'Simulated GPUs reserve no real one. If nvidia-smi shows GPUs here, lend them: nbos up --data NEW_DIRECTORY';
 
-function isSimulated({ gpus, devices }: HostOfCluster): boolean {
+function isSimulated({ gpus, devices }: ClusterHostEntry): boolean {
   return gpus > 0 && !devices?.every((name) => name.startsWith('GPU-'));
 }
 
 /** Such as "1 host with 8 GPUs" or "4 hosts with 2 simulated GPUs each". */
-function hostsText(hosts: readonly HostOfCluster[]): string {
+function hostsText(hosts: readonly ClusterHostEntry[]): string {
   const kinds = hosts.map((host) =>
-    counted(host.gpus, isSimulated(host) ? 'simulated GPU' : 'GPU'),
+    pluralize(host.gpus, isSimulated(host) ? 'simulated GPU' : 'GPU'),
   );
   const groups = [...new Set(kinds)].map((kind) => {
     const { length } = kinds.filter((each) => each === kind);
-    return `${counted(length, 'host')} with ${kind}${length > 1 ? ' each' : ''}`;
+    return `${pluralize(length, 'host')} with ${kind}${length > 1 ? ' each' : ''}`;
   });
   return groups.join(', ');
 }

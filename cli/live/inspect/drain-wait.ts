@@ -1,7 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { SystemStatus } from '../../../live/api/admin-types.ts';
-import { obstacleOf, type Status, stopObstacles } from '../../../live/api/stop-obstacles.ts';
+import {
+  kernelStopObstacle,
+  type StopCheckStatus,
+  stopObstacles,
+} from '../../../live/api/stop-obstacles.ts';
 
 const POLL_MS = 500;
 /** A kernel begins to move a moment after its cell has ended, so one quiet poll proves nothing. */
@@ -12,9 +16,12 @@ const SAVE_FIRST = 'Have the owners save their results, then run nbos sleep --fo
  * Refuses to begin a drain that cannot finish, so that the host stays in service.
  * @throws NbosError change-refused
  */
-export function refuseKnownLoss({ kernels }: Pick<SystemStatus, 'kernels'>, host: string): void {
+export function assertDrainCanFinish(
+  { kernels }: Pick<SystemStatus, 'kernels'>,
+  host: string,
+): void {
   const losses = kernels
-    .flatMap((kernel) => obstacleOf(kernel, host) ?? [])
+    .flatMap((kernel) => kernelStopObstacle(kernel, host) ?? [])
     .filter(({ isLasting }) => isLasting);
   if (losses.length === 0) return;
   throw new NbosError(
@@ -30,8 +37,8 @@ export function refuseKnownLoss({ kernels }: Pick<SystemStatus, 'kernels'>, host
  * works with the gateway of the release that is being replaced.
  * @throws NbosError change-refused
  */
-export async function untilSafeToStop(
-  status: () => Promise<Status>,
+export async function waitUntilSafeToStop(
+  status: () => Promise<StopCheckStatus>,
   host: string,
   limitMs: number,
   notify: (text: string) => void,

@@ -2,28 +2,32 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../../../live/wire/forward.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
+  PORT_FORWARD_TIMEOUT_MS,
+  type PortForwardAnswer,
+  type PortForwardOperation,
+} from '../../../live/wire/port-forward.ts';
+import {
+  interruptController,
+  type ParsedArguments,
   printNote,
   printResult,
+  requireString,
 } from '../../arguments.ts';
 import { connectToKernel } from './inspect-actions.ts';
 
-type Ask = (step: PortStep) => Promise<PortAnswer>;
+type Ask = (step: PortForwardOperation) => Promise<PortForwardAnswer>;
 
 /** `nbos forward KERNEL [LOCAL:]PORT`: serves a kernel's port on this machine until Ctrl-C. */
-export async function forwardPort(given: Arguments): Promise<void> {
-  const { local, port } = parsePorts(demandedText(given, 'port'));
+export async function forwardPort(given: ParsedArguments): Promise<void> {
+  const { local, port } = parsePorts(requireString(given, 'port'));
   const { client, kernel } = await connectToKernel(given);
   const name = kernel.path || kernel.id;
   const ask: Ask = (body) =>
     client.json(`/nbos/kernels/${kernel.id}/forward`, {
       method: 'POST',
       body,
-      timeoutMs: 2 * FORWARD_STEP_MS,
+      timeoutMs: 2 * PORT_FORWARD_TIMEOUT_MS,
     });
   // Connect once, so that a wrong port fails here and not in the browser.
   await ask({ step: 'close', connection: (await ask({ step: 'open', port })).connection! });
@@ -50,7 +54,7 @@ export async function forwardPort(given: Arguments): Promise<void> {
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const text = `${url} leads to port ${port} of ${name}. Ctrl-C ends it.`;
   printResult(given, text, { url, kernel: kernel.id, port });
-  if (!interruption.signal.aborted) await once(interruption.signal, 'abort');
+  if (!interruptController.signal.aborted) await once(interruptController.signal, 'abort');
   process.exit(0);
 }
 

@@ -1,22 +1,22 @@
 import { usedMb } from '../../../core/gpus/usage.ts';
 import {
-  holderText,
+  holderActivityText,
+  holderNameText,
   type NamedGpu,
-  type NamedHolder,
-  type NamedUsage,
+  type NamedGpuHolder,
+  type NamedGpuUsage,
   parkedText,
-  queueText,
-  whatText,
+  queuePositionText,
 } from '../../../live/api/gpu-usage.ts';
 import { gbText } from '../../../live/wire/gpu-memory.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 
 /** The table of who is on each GPU, who is parked and who waits; '' without GPUs. */
-export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedUsage): string {
+export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedGpuUsage): string {
   const rows = [
     ...gpus.flatMap((gpu) => {
       const empty = ['', '', '', gpu.isExcluded ? 'out of use' : 'free'];
-      const holders = gpu.holders.map((each) => rowOf(each, holderText(each)));
+      const holders = gpu.holders.map((each) => rowOf(each, holderActivityText(each)));
       if (holders.length === 0 || gpu.isExcluded) holders.unshift(empty);
       return group(`${gpu.host}:${gpu.gpu}`, usedText(gpu), holders);
     }),
@@ -26,8 +26,8 @@ export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedUsage)
       parked.map((each) => rowOf(each, parkedText(each))),
     ),
     ...group('waiting', '', [
-      ...waiting.map((each, place) => rowOf(each, queueText(each, place))),
-      ...heldUp.map((each) => rowOf(each, holderText(each))),
+      ...waiting.map((each, place) => rowOf(each, queuePositionText(each, place))),
+      ...heldUp.map((each) => rowOf(each, holderActivityText(each))),
     ]),
   ];
   if (rows.length === 0) return '';
@@ -42,8 +42,8 @@ function usedText(gpu: NamedGpu): string {
   return gpu.totalMb === 0 ? '' : `${(usedMb(gpu) / 1024).toFixed(1)} of ${gbText(gpu.totalMb)}`;
 }
 
-function rowOf(holder: NamedHolder, state: string): string[] {
+function rowOf(holder: NamedGpuHolder, state: string): string[] {
   const { user = '' } = holder;
   const memoryMb = holder.neededMb ?? holder.memoryMb;
-  return [user, whatText(holder), memoryMb === 0 ? '' : gbText(memoryMb), state];
+  return [user, holderNameText(holder), memoryMb === 0 ? '' : gbText(memoryMb), state];
 }

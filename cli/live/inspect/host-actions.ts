@@ -1,19 +1,19 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { majorityObstacle } from '../../../live/api/stop-obstacles.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import {
-  type Arguments,
-  interruption,
-  numberOf,
+  getNumber,
+  getString,
+  interruptController,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
 } from '../../arguments.ts';
-import { refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
-import { connect } from './inspect-actions.ts';
+import { assertDrainCanFinish, waitUntilSafeToStop } from './drain-wait.ts';
+import { connectAdminClient } from './inspect-actions.ts';
 import { hostsText } from './status-text.ts';
 
 type Change = 'drain' | 'enable' | 'remove' | 'revoke' | 'resume';
@@ -24,10 +24,10 @@ const SETTLE_MS = 120_000;
 const POLL_MS = 500;
 
 /** `nbos hosts`: lists the hosts, or drains, enables, removes or revokes one. */
-export async function showHosts(given: Arguments): Promise<void> {
-  const client = connect();
-  const change = textOf(given, 'change') as Change | undefined;
-  const waitMs = numberOf(given, 'wait');
+export async function showHosts(given: ParsedArguments): Promise<void> {
+  const client = connectAdminClient();
+  const change = getString(given, 'change') as Change | undefined;
+  const waitMs = getNumber(given, 'wait');
   if (waitMs !== undefined && change !== 'drain' && change !== 'remove')
     throw new NbosError('usage', '--wait needs a drain', 'Write: nbos hosts drain HOST --wait 1h');
   if (change === 'resume') await client.resumeRenting();
@@ -35,7 +35,7 @@ export async function showHosts(given: Arguments): Promise<void> {
     const { hosts } = await client.status();
     return printResult(given, hostsText(hosts), hosts);
   }
-  const host = textOf(given, 'host');
+  const host = getString(given, 'host');
   if (host === undefined)
     throw new NbosError('usage', `hosts ${change}: which host?`, 'nbos hosts lists them.');
   if (change === 'remove') return removeHost(given, client, host, waitMs ?? REMOVAL_WAIT_MS);
@@ -53,23 +53,28 @@ export async function showHosts(given: Arguments): Promise<void> {
 }
 
 async function drainAndWait(
-  given: Arguments,
+  given: ParsedArguments,
   client: AdminClient,
   host: string,
   waitMs: number,
 ): Promise<HostStatus> {
-  refuseKnownLoss(await client.status(), host);
+  assertDrainCanFinish(await client.status(), host);
   const status = await client.changeHost(host, 'drain');
   const poll = (): Promise<SystemStatus> => {
     refuseInterrupted(host);
     return client.status();
   };
-  await untilSafeToStop(poll, host, waitMs, (text) => printNote(given, text));
+  await waitUntilSafeToStop(poll, host, waitMs, (text) => printNote(given, text));
   return (await poll()).hosts.find(({ id }) => id === host) ?? status;
 }
 
 /** Drains a host, revokes its key, and waits until no kernel counts on its vote. */
-async function removeHost(given: Arguments, client: AdminClient, host: string, waitMs: number) {
+async function removeHost(
+  given: ParsedArguments,
+  client: AdminClient,
+  host: string,
+  waitMs: number,
+) {
   const isUp = (await client.status()).hosts.some(({ id, up }) => id === host && up);
   if (isUp) await drainAndWait(given, client, host, waitMs);
   let deadline = performance.now() + (isUp ? Math.min(waitMs, SETTLE_MS) : 0);
@@ -90,11 +95,11 @@ async function removeHost(given: Arguments, client: AdminClient, host: string, w
   do {
     await sleep(POLL_MS);
     left = (await client.status()).kernels.filter(isUnsettled);
-  } while (left.length > 0 && performance.now() < deadline && !interruption.signal.aborted);
+  } while (left.length > 0 && performance.now() < deadline && !interruptController.signal.aborted);
   if (left.length > 0)
     printNote(
       given,
-      `warning: the replicas of ${counted(left.length, 'kernel')} are still changing. Keep the other hosts up until nbos status shows that they have finished`,
+      `warning: the replicas of ${pluralize(left.length, 'kernel')} are still changing. Keep the other hosts up until nbos status shows that they have finished`,
     );
   printResult(
     given,
@@ -104,7 +109,7 @@ async function removeHost(given: Arguments, client: AdminClient, host: string, w
 }
 
 function refuseInterrupted(host: string): void {
-  if (!interruption.signal.aborted) return;
+  if (!interruptController.signal.aborted) return;
   throw new NbosError(
     'interrupted',
     `${host} is still draining`,

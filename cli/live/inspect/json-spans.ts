@@ -1,21 +1,21 @@
 import { NbosError } from '../../../core/errors.ts';
 
 /** The position of a value in a JSON text. */
-export interface Span {
+export interface JsonSpan {
   /** undefined for the elements of an array */
   readonly key: string | undefined;
   readonly from: number;
   readonly to: number;
   /** the values directly inside; empty if they were not asked for */
-  readonly inner: readonly Span[];
+  readonly inner: readonly JsonSpan[];
 }
 
 /** Which values to look into, by key. EACH stands for the elements of an array. */
-export interface Shape {
-  readonly [key: string]: Shape | undefined;
+export interface JsonScanShape {
+  readonly [key: string]: JsonScanShape | undefined;
 }
 
-export const EACH = '[]';
+export const EACH_ELEMENT = '[]';
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -40,7 +40,7 @@ for (const [kind, chars] of [
  * only quotes, the depth of brackets, and that each character may occur in JSON.
  * @throws NbosError file-corrupt
  */
-export function spansOf(json: Buffer, shape: Shape): Span {
+export function scanJsonSpans(json: Buffer, shape: JsonScanShape): JsonSpan {
   let at = 0;
   const damaged = (): NbosError => new NbosError('file-corrupt', `no valid JSON at byte ${at}`);
   const next = (): number | undefined => {
@@ -81,17 +81,20 @@ export function spansOf(json: Buffer, shape: Shape): Span {
     expect(':');
     return key;
   };
-  const read = (key: string | undefined, within: Shape | undefined): Span => {
+  const read = (key: string | undefined, within: JsonScanShape | undefined): JsonSpan => {
     const opening = next();
     const from = at;
-    const inner: Span[] = [];
+    const inner: JsonSpan[] = [];
     if (within === undefined || (opening !== OPEN_OBJECT && opening !== OPEN_ARRAY)) skipValue();
     else {
       for (at++; next() !== opening + TO_CLOSING; ) {
         if (inner.length > 0) expect(',');
         const name = opening === OPEN_OBJECT ? readKey() : undefined;
         inner.push(
-          read(name, Object.hasOwn(within, name ?? EACH) ? within[name ?? EACH] : undefined),
+          read(
+            name,
+            Object.hasOwn(within, name ?? EACH_ELEMENT) ? within[name ?? EACH_ELEMENT] : undefined,
+          ),
         );
       }
       at++;
@@ -104,6 +107,6 @@ export function spansOf(json: Buffer, shape: Shape): Span {
 }
 
 /** Of duplicate keys the last counts, as with `JSON.parse`. */
-export function memberOf(span: Span | undefined, name: string): Span | undefined {
+export function findMemberSpan(span: JsonSpan | undefined, name: string): JsonSpan | undefined {
   return span?.inner.findLast(({ key }) => key === name);
 }

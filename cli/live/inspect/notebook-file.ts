@@ -5,13 +5,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { backupOf, changeInPlace, withWholeFile } from '../../../live/files/in-place.ts';
-import { type Named, readAll, withFile } from '../../../live/files/named-files.ts';
+import {
+  type DirectoryEntryRef,
+  readAll,
+  withFile,
+} from '../../../live/files/directory-entries.ts';
 import { OpenFolder } from '../../../live/files/open-folder.ts';
-import { USUAL_MAX_BYTES } from '../../../live/notebook/json-size.ts';
-import { reasonOf, unwritable } from '../../../traces/files/output.ts';
-import { NotebookText, sourceOf } from './notebook-text.ts';
-import { passTrust } from './notebook-trust.ts';
+import { backupFileOf, changeInPlace, withIntactFile } from '../../../live/files/write-in-place.ts';
+import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../../live/notebook/json-size.ts';
+import { systemErrorText, unwritableError } from '../../../traces/files/output.ts';
+import { cellSourceText, NotebookJsonEditor } from './notebook-text.ts';
+import { carryOverTrust } from './notebook-trust.ts';
 
 export interface CellWithOutputs extends CellRecord {
   /** the cell's outputs in nbformat, the JSON format of .ipynb files */
@@ -22,13 +26,13 @@ export interface CellWithOutputs extends CellRecord {
 export interface NotebookFile {
   readonly name: string;
   /** @throws NbosError file-not-found, file-corrupt */
-  read(): Promise<NotebookText>;
+  read(): Promise<NotebookJsonEditor>;
   /**
    * Applies `edit` to the notebook's current content, so that changes saved by others are kept.
    * `edit` is called again if somebody else has saved meanwhile.
    * @throws NbosError as `read`, and file-unwritable
    */
-  change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result>;
+  change<Result>(edit: (notebook: NotebookJsonEditor) => Result): Promise<Result>;
 }
 
 /**
@@ -39,27 +43,27 @@ const MAX_SAVE_MS = 2_000;
 const SAVE_POLL_MS = 50;
 
 /** Receives a note for the user. The kind `trust` may come with every change. */
-export type OnFileNote = (text: string, kind: 'trust' | 'size') => void;
+export type FileNoteListener = (text: string, kind: 'trust' | 'size') => void;
 
 /** A notebook on this machine. It is locked and written as the gateway does it. */
 export class LocalNotebook implements NotebookFile {
   readonly name: string;
   readonly #client: Pick<AdminClient, 'send'>;
-  readonly #note: OnFileNote;
+  readonly #note: FileNoteListener;
   /** the content as last read or written, and the file's status then */
-  #known: { notebook: NotebookText; stats: Stats } | undefined;
+  #known: { notebook: NotebookJsonEditor; stats: Stats } | undefined;
 
-  constructor(path: string, client: Pick<AdminClient, 'send'>, onNote: OnFileNote) {
+  constructor(path: string, client: Pick<AdminClient, 'send'>, onNote: FileNoteListener) {
     this.name = path;
     this.#client = client;
     this.#note = onNote;
   }
 
-  read(): Promise<NotebookText> {
+  read(): Promise<NotebookJsonEditor> {
     const failure = (error: unknown): NbosError =>
-      new NbosError('file-not-found', `${this.name} cannot be read: ${reasonOf(error)}`);
+      new NbosError('file-not-found', `${this.name} cannot be read: ${systemErrorText(error)}`);
     return this.#atFile(failure, (place, parse) =>
-      withWholeFile(place, async (file, stats) => {
+      withIntactFile(place, async (file, stats) => {
         if (!this.#known || !isUnchanged(this.#known.stats, stats))
           this.#known = { notebook: await parse(file, stats), stats };
         return this.#known.notebook;
@@ -67,10 +71,10 @@ export class LocalNotebook implements NotebookFile {
     );
   }
 
-  change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result> {
-    const failure = (error: unknown): NbosError => unwritable(this.name, error);
+  change<Result>(edit: (notebook: NotebookJsonEditor) => Result): Promise<Result> {
+    const failure = (error: unknown): NbosError => unwritableError(this.name, error);
     return this.#atFile(failure, async (place, parse) => {
-      let edited!: { notebook: NotebookText; result: Result; oldSize: number };
+      let edited!: { notebook: NotebookJsonEditor; result: Result; oldSize: number };
       const stats = await changeInPlace(place, { keepsLinks: true }, async (file, before) => {
         const notebook = await parse(file, before);
         const old = notebook.bytes;
@@ -78,12 +82,16 @@ export class LocalNotebook implements NotebookFile {
         if (!notebook.isChanged) return undefined;
         const now = notebook.bytes;
         // Trust comes first, because an open tab reads the new version at once.
-        if (!(await passTrust(this.#client, old, now)))
+        if (!(await carryOverTrust(this.#client, old, now)))
           this.#note(`if Jupyter shows figures as text: jupyter trust ${this.name}`, 'trust');
         return now.pieces;
       });
       this.#known = stats && { notebook: edited.notebook, stats };
-      if (stats && stats.size > USUAL_MAX_BYTES && edited.oldSize <= USUAL_MAX_BYTES)
+      if (
+        stats &&
+        stats.size > DEFAULT_MAX_NOTEBOOK_BYTES &&
+        edited.oldSize <= DEFAULT_MAX_NOTEBOOK_BYTES
+      )
         this.#note(`${this.name} ${TOO_LARGE}`, 'size');
       return edited.result;
     });
@@ -92,7 +100,7 @@ export class LocalNotebook implements NotebookFile {
   /** Calls `use` again while the file does not parse, and at last with Jupyter's backup. */
   async #atFile<Result>(
     failure: (error: unknown) => NbosError,
-    use: (place: Named, parse: Parse) => Promise<Result>,
+    use: (place: DirectoryEntryRef, parse: Parse) => Promise<Result>,
   ): Promise<Result> {
     const path = await realpath(this.name).catch(() => {
       throw new NbosError(
@@ -104,11 +112,11 @@ export class LocalNotebook implements NotebookFile {
     const place = { folder: await OpenFolder.open(dirname(path)), name: basename(path) };
     const parse: Parse = async (file, { size }) => {
       this.#known = undefined;
-      return new NotebookText(await readAll(file, size), this.name);
+      return new NotebookJsonEditor(await readAll(file, size), this.name);
     };
     const parseOrBackup: Parse = (file, stats) =>
       parse(file, stats).catch((error: unknown) =>
-        withFile(backupOf(place), parse).catch(() => Promise.reject(error)),
+        withFile(backupFileOf(place), parse).catch(() => Promise.reject(error)),
       );
     try {
       for (const deadline = performance.now() + MAX_SAVE_MS; performance.now() < deadline; ) {
@@ -128,9 +136,9 @@ export class LocalNotebook implements NotebookFile {
   }
 }
 
-type Parse = (file: FileHandle, stats: Stats) => Promise<NotebookText>;
+type Parse = (file: FileHandle, stats: Stats) => Promise<NotebookJsonEditor>;
 
-const TOO_LARGE = `now has over ${USUAL_MAX_BYTES / 2 ** 20} MiB, more than the server's JupyterLab opens by default. Show smaller outputs, or save them as files.`;
+const TOO_LARGE = `now has over ${DEFAULT_MAX_NOTEBOOK_BYTES / 2 ** 20} MiB, more than the server's JupyterLab opens by default. Show smaller outputs, or save them as files.`;
 
 function isUnchanged(a: Stats, b: Stats): boolean {
   return a.ino === b.ino && a.size === b.size && a.ctimeMs === b.ctimeMs;
@@ -141,7 +149,7 @@ function isUnchanged(a: Stats, b: Stats): boolean {
  * execution count.
  */
 export function insertOutputs(
-  notebook: NotebookText,
+  notebook: NotebookJsonEditor,
   cells: readonly CellWithOutputs[],
 ): { filled: number; missed: number } {
   const filled = new Set<number>();
@@ -158,7 +166,7 @@ export function insertOutputs(
 }
 
 function placeOf(
-  notebook: NotebookText,
+  notebook: NotebookJsonEditor,
   cell: CellWithOutputs,
   filled: ReadonlySet<number>,
 ): number | undefined {
@@ -166,7 +174,7 @@ function placeOf(
   const byId = cell.cellId ? code.find(([, { id }]) => id === cell.cellId) : undefined;
   if (byId !== undefined) return byId[0];
   if (cell.code !== undefined) {
-    const same = code.filter(([, each]) => sourceOf(each) === cell.code).map(([at]) => at);
+    const same = code.filter(([, each]) => cellSourceText(each) === cell.code).map(([at]) => at);
     // Cells with identical source are assumed to have run in notebook order.
     return same.find((at) => !filled.has(at)) ?? same.at(-1);
   }

@@ -1,7 +1,17 @@
 import { NbosError } from '../../../core/errors.ts';
-import { fitsIndented, measureJson } from '../../../live/notebook/json-size.ts';
-import { MINOR_WITH_IDS, splitTexts, withSortedKeys } from '../../../live/notebook/model.ts';
-import { EACH, memberOf, type Shape, type Span, spansOf } from './json-spans.ts';
+import { fitsWhenIndented, measureJson } from '../../../live/notebook/json-size.ts';
+import {
+  NBFORMAT_MINOR_WITH_IDS,
+  splitTexts,
+  withSortedKeys,
+} from '../../../live/notebook/model.ts';
+import {
+  EACH_ELEMENT,
+  findMemberSpan,
+  type JsonScanShape,
+  type JsonSpan,
+  scanJsonSpans,
+} from './json-spans.ts';
 
 export interface NotebookCell {
   cell_type: string;
@@ -31,7 +41,7 @@ interface Part {
   needsTrust: boolean;
 }
 
-const CELL: Shape = { outputs: { [EACH]: { data: {} } } };
+const CELL: JsonScanShape = { outputs: { [EACH_ELEMENT]: { data: {} } } };
 const PASSIVE_TYPE = /^(text\/plain|image\/(png|jpeg|gif))$/;
 /** Indentation may enlarge a value by this factor and this many bytes. Otherwise it is left out. */
 const MAX_GROWTH = { factor: 2, bytes: 2 ** 20 };
@@ -41,7 +51,7 @@ const MAX_GROWTH = { factor: 2, bytes: 2 ** 20 };
  * serializing the whole file would round large integers, turn 1.0 into 1, change escapes and the
  * order of keys, and take ten times the file's size in memory.
  */
-export class NotebookText {
+export class NotebookJsonEditor {
   readonly hasCellIds: boolean;
   isChanged = false;
   #metadata: Record<string, unknown>;
@@ -55,7 +65,10 @@ export class NotebookText {
   /** @throws NbosError file-corrupt */
   constructor(json: Buffer, name: string) {
     try {
-      const list = memberOf(spansOf(json, { cells: { [EACH]: CELL } }), 'cells')!;
+      const list = findMemberSpan(
+        scanJsonSpans(json, { cells: { [EACH_ELEMENT]: CELL } }),
+        'cells',
+      )!;
       let end = list.from + 1;
       this.#before = json.subarray(0, end);
       this.#parts = list.inner.map((span) => {
@@ -68,7 +81,7 @@ export class NotebookText {
       const { nbformat, nbformat_minor, metadata, cells } = JSON.parse(this.#frame.toString());
       if (nbformat !== 4 || !Array.isArray(cells) || !this.cells.every(isCell))
         throw notNotebook(name);
-      this.hasCellIds = nbformat_minor >= MINOR_WITH_IDS;
+      this.hasCellIds = nbformat_minor >= NBFORMAT_MINOR_WITH_IDS;
       this.#metadata = Object(metadata);
     } catch {
       throw notNotebook(name);
@@ -112,10 +125,10 @@ export class NotebookText {
   /** Replaces the notebook's metadata, if it has that field. */
   setMetadata(metadata: Record<string, unknown>): void {
     const frame = this.#frame;
-    const span = memberOf(spansOf(frame, {}), 'metadata');
+    const span = findMemberSpan(scanJsonSpans(frame, {}), 'metadata');
     if (span === undefined) return;
     const edited = spliced(frame, span, this.#json(metadata, 1));
-    const list = memberOf(spansOf(edited, {}), 'cells')!;
+    const list = findMemberSpan(scanJsonSpans(edited, {}), 'cells')!;
     this.#before = edited.subarray(0, list.from + 1);
     this.#after = edited.subarray(list.from + 1);
     this.#metadata = metadata;
@@ -128,12 +141,12 @@ export class NotebookText {
     const fields = { execution_count: count === 0 ? null : count, ...asStored({ outputs }) };
     for (const [name, value] of Object.entries(fields)) {
       const text = this.#json(value, 3);
-      const span = memberOf(spansOf(json, {}), name);
+      const span = findMemberSpan(scanJsonSpans(json, {}), name);
       json = span
         ? spliced(json, span, text)
         : spliced(json, { from: 1, to: 1 }, `${this.#lineAt(3)}"${name}": ${text},`);
     }
-    this.#parts[at] = partOf(gap, json, spansOf(json, CELL));
+    this.#parts[at] = partOf(gap, json, scanJsonSpans(json, CELL));
     this.isChanged ||= !json.equals(old);
   }
 
@@ -141,7 +154,7 @@ export class NotebookText {
     const { id: _id, ...withoutId } = cell;
     const json = Buffer.from(this.#json(asStored(this.hasCellIds ? cell : withoutId), 2));
     if (this.#parts.length === 0) this.#lastGap = this.#lineAt(1);
-    this.#parts.splice(at, 0, partOf(this.#lineAt(2), json, spansOf(json, CELL)));
+    this.#parts.splice(at, 0, partOf(this.#lineAt(2), json, scanJsonSpans(json, CELL)));
     this.isChanged = true;
   }
 
@@ -154,7 +167,7 @@ export class NotebookText {
   #json(value: unknown, depth: number): string {
     const compact = JSON.stringify(value);
     const maxBytes = MAX_GROWTH.factor * compact.length + MAX_GROWTH.bytes;
-    if (!fitsIndented(measureJson(Buffer.from(compact)), maxBytes)) return compact;
+    if (!fitsWhenIndented(measureJson(Buffer.from(compact)), maxBytes)) return compact;
     return JSON.stringify(value, null, this.#indent).replaceAll('\n', this.#lineAt(depth));
   }
 
@@ -163,7 +176,7 @@ export class NotebookText {
   }
 }
 
-export function sourceOf({ source }: NotebookCell): string {
+export function cellSourceText({ source }: NotebookCell): string {
   return Array.isArray(source) ? source.join('') : source;
 }
 
@@ -171,7 +184,7 @@ export function hasTag({ metadata }: NotebookCell, tag: string): boolean {
   return [metadata?.tags].flat().includes(tag);
 }
 
-export function codeCell(
+export function newCodeCell(
   id: string,
   source: string,
   count: number,
@@ -187,16 +200,16 @@ function asStored(cell: object): object {
   return copy;
 }
 
-function spliced(json: Buffer, { from, to }: Pick<Span, 'from' | 'to'>, text: string): Buffer {
+function spliced(json: Buffer, { from, to }: Pick<JsonSpan, 'from' | 'to'>, text: string): Buffer {
   return Buffer.concat([json.subarray(0, from), Buffer.from(text), json.subarray(to)]);
 }
 
-function partOf(gap: string, json: Buffer, span: Span): Part {
+function partOf(gap: string, json: Buffer, span: JsonSpan): Part {
   const fields = span.inner
     .filter(({ key }) => key !== 'outputs' && key !== 'attachments')
     .map(({ key, from, to }) => [key, JSON.parse(json.toString('utf8', from, to))]);
-  const needsTrust = (memberOf(span, 'outputs')?.inner ?? []).some((output) =>
-    memberOf(output, 'data')?.inner.some(({ key = '' }) => !PASSIVE_TYPE.test(key)),
+  const needsTrust = (findMemberSpan(span, 'outputs')?.inner ?? []).some((output) =>
+    findMemberSpan(output, 'data')?.inner.some(({ key = '' }) => !PASSIVE_TYPE.test(key)),
   );
   const cell = Object.fromEntries(fields);
   return { gap, json: json.subarray(span.from, span.to), cell, needsTrust };

@@ -55,7 +55,7 @@ const MAX_SIGN_MS = 30_000;
  * kernel. In an untrusted notebook, widgets and JavaScript figures are shown as text. Returns false
  * if such outputs may have lost Jupyter's trust.
  */
-export async function passTrust(
+export async function carryOverTrust(
   client: Pick<AdminClient, 'send'>,
   old: NotebookBytes,
   now: NotebookBytes,

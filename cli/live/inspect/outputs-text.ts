@@ -6,11 +6,11 @@ export function outputsText(outputs: readonly unknown[]): string {
 function outputText(output: Record<string, unknown>): string {
   switch (output['output_type']) {
     case 'stream':
-      return textOf(output['text']);
+      return joinMultilineText(output['text']);
     case 'error': {
       const lines = output['traceback'];
-      if (Array.isArray(lines) && lines.length > 0) return ended(lines.join('\n'));
-      return ended(`${output['ename']}: ${output['evalue']}`);
+      if (Array.isArray(lines) && lines.length > 0) return withTrailingNewline(lines.join('\n'));
+      return withTrailingNewline(`${output['ename']}: ${output['evalue']}`);
     }
     case 'execute_result':
     case 'display_data':
@@ -21,17 +21,18 @@ function outputText(output: Record<string, unknown>): string {
 }
 
 function bundleText(data: Record<string, unknown>): string {
-  if (data['text/plain'] !== undefined) return ended(textOf(data['text/plain']));
+  if (data['text/plain'] !== undefined)
+    return withTrailingNewline(joinMultilineText(data['text/plain']));
   const [type] = Object.keys(data);
   return type === undefined ? '' : `(${type})\n`;
 }
 
 /** nbformat keeps text whole or as a list of lines. */
-export function textOf(value: unknown): string {
+export function joinMultilineText(value: unknown): string {
   if (Array.isArray(value)) return value.map(String).join('');
   return typeof value === 'string' ? value : '';
 }
 
-export function ended(text: string): string {
+export function withTrailingNewline(text: string): string {
   return text.endsWith('\n') ? text : `${text}\n`;
 }

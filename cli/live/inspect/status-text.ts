@@ -1,7 +1,11 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import { isHeldUp } from '../../../core/status/notebook-state.ts';
-import { STATE_WORDS, stateText, totalsOf } from '../../../core/status/words.ts';
-import { counted } from '../../../core/text.ts';
+import { isNotebookStalled } from '../../../core/status/notebook-state.ts';
+import {
+  notebookStateText,
+  STATE_LABELS,
+  stateTotalsOf,
+} from '../../../core/status/state-labels.ts';
+import { pluralize } from '../../../core/text.ts';
 import type {
   HostStatus,
   KernelStatus,
@@ -10,9 +14,14 @@ import type {
 } from '../../../live/api/admin-types.ts';
 import { fullDiskText } from '../../../live/api/disks.ts';
 import { NO_USAGE } from '../../../live/api/gpu-usage.ts';
-import { plainPath } from '../../../live/api/session-path.ts';
-import { caveatsOf, lagOf, pinsCosting, withoutCaveats } from '../../../live/log/pins.ts';
-import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
+import { withoutVsCodeIds } from '../../../live/api/session-path.ts';
+import {
+  caveatsOf,
+  pinsWithCost,
+  unsavedCellsText,
+  withoutCaveats,
+} from '../../../live/log/process-pins.ts';
+import { formatShortNumber, textTable } from '../../../traces/files/text-table.ts';
 import { gpuUsageText } from './gpu-usage-text.ts';
 
 const SHORT_ID = 8;
@@ -30,7 +39,7 @@ export function statusText(status: SystemStatus, showsRaft = false): string {
   ])
     parts.push(`${what} ${advice}\n`);
   const rows = [...kernels, ...(status.closing ?? [])];
-  const totals = totalsOf(status.states ?? {}).map(({ count, word }) => `${count} ${word}`);
+  const totals = stateTotalsOf(status.states ?? {}).map(({ count, word }) => `${count} ${word}`);
   if (totals.length > 0) parts.push(`${totals.join(', ')}\n`);
   parts.push(rows.length === 0 ? 'no kernels\n' : kernelsText(rows));
   if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);
@@ -57,7 +66,7 @@ function fewReplicasText({ hosts, kernels }: SystemStatus): string[] {
     if (length > 0 && length < targetReplicas) counts.set(size, (counts.get(size) ?? 0) + 1);
   }
   if (counts.size === 0) return [];
-  const few = Array.from(counts, ([size, count]) => `${counted(count, 'kernel')} with ${size}`);
+  const few = Array.from(counts, ([size, count]) => `${pluralize(count, 'kernel')} with ${size}`);
   return [`${few.join(', ')}; the others follow once each can have a host\n`];
 }
 
@@ -109,11 +118,11 @@ function parkingText(parking: NonNullable<HostStatus['parking']>): string {
 export function kernelsText(kernels: readonly KernelStatus[]): string {
   const rows = kernels.map((kernel) => [
     kernel.id.slice(0, SHORT_ID),
-    plainPath(kernel.path) || kernel.spec,
+    withoutVsCodeIds(kernel.path) || kernel.spec,
     kernel.user,
     stateColumn(kernel),
     placesOf(kernel),
-    `${shortNumber(kernel.stateBytes / BYTES_PER_MB)} MB`,
+    `${formatShortNumber(kernel.stateBytes / BYTES_PER_MB)} MB`,
     kernel.savedMs === 0 ? '-' : formatDuration(kernel.savedMs),
     storeText(kernel),
     queueText(kernel),
@@ -136,7 +145,7 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
 
 function stateColumn({ notebookState, state, slept }: KernelStatus): string {
   // A gateway of an earlier version sends only `state`.
-  const text = notebookState === undefined ? state : stateText(notebookState);
+  const text = notebookState === undefined ? state : notebookStateText(notebookState);
   return slept && notebookState?.is !== 'saving' ? `${text} (${slept.cause})` : text;
 }
 
@@ -145,7 +154,7 @@ function storeText({ store, state, replicas, saving }: KernelStatus): string {
   if (state === 'asleep' && replicas.length === 0) return 'only there';
   if (store === undefined || saving?.state === 'not-saved') return '-';
   if (store.saved) return 'saved';
-  const waiting = store.bytes === 0 ? '' : `, ${shortNumber(store.bytes / BYTES_PER_MB)} MB`;
+  const waiting = store.bytes === 0 ? '' : `, ${formatShortNumber(store.bytes / BYTES_PER_MB)} MB`;
   return `unsaved ${formatDuration(store.behindMs)}${waiting}`;
 }
 
@@ -159,8 +168,8 @@ function queueText({ queue, replicas, notebookState }: KernelStatus): string {
   const running = queue.filter(({ state }) => state === 'running').length;
   const waiting = queue.filter(({ state }) => state === 'waiting');
   const parts: string[] = [];
-  const isHeld = notebookState !== undefined && isHeldUp(notebookState);
-  if (running > 0) parts.push(`${running} ${STATE_WORDS[isHeld ? notebookState.is : 'running']}`);
+  const isHeld = notebookState !== undefined && isNotebookStalled(notebookState);
+  if (running > 0) parts.push(`${running} ${STATE_LABELS[isHeld ? notebookState.is : 'running']}`);
   if (waiting.length > 0) {
     const { reason, brief = `waiting: ${reason}`, sinceMs } = waiting[0]!;
     const why = `${brief.replace(/\.$/, '')}, ${formatDuration(sinceMs)}`;
@@ -184,13 +193,13 @@ function replicaRows(kernel: KernelStatus): (string | number)[][] {
 }
 
 function keptText({ state, cards, keptMb }: NonNullable<ReplicaStatus['kept']>): string {
-  return `${state} ${state === 'parked' ? 'from' : 'on'} ${cards.join(',')}, ${shortNumber(keptMb)} MB`;
+  return `${state} ${state === 'parked' ? 'from' : 'on'} ${cards.join(',')}, ${formatShortNumber(keptMb)} MB`;
 }
 
 function unreplicatedRows(status: KernelStatus): string[][] {
   const { id, state, unreplicated } = withoutCaveats(status);
-  const lag = lagOf(status);
-  const pinned = pinsCosting(status, 'loss').map(({ reason }) => reason);
+  const lag = unsavedCellsText(status);
+  const pinned = pinsWithCost(status, 'loss').map(({ reason }) => reason);
   const caveats = caveatsOf(status);
   const kernel = id.slice(0, SHORT_ID);
   const rows = unreplicated.map(({ name, reason }) => [kernel, name, reason]);

@@ -4,43 +4,53 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { systemOn } from '../../../live/client/running.ts';
+import { findSystemByDataFolder } from '../../../live/client/running-systems.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
-import { PARTS } from '../../../live/stores/file-store.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
+import { TEMPORARY_FOLDER } from '../../../live/stores/file-store.ts';
+import {
+  getNumber,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
-import { dataFolder, readCluster } from '../options/cluster-file.ts';
-import { isOwnHost, readSite } from '../settings/site-file.ts';
-import { joinedHostId } from '../site/joined.ts';
-import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
+import { dataFolder, readClusterFile } from '../options/cluster-file.ts';
+import { gatewayRunsKernels, readSiteFile } from '../settings/site-file.ts';
+import { joinedHostId } from '../site/joined-host.ts';
+import { applyHostsFlag, installHost, rejoinCommand } from './additional-hosts.ts';
 import { prepareDocker } from './docker.ts';
-import { provideJupyterLab } from './jupyterlab.ts';
+import { installJupyterLab } from './jupyterlab.ts';
 import {
-  CHECKSUMS,
-  DATA,
-  HOST_DATA,
+  AGENT_DATA_FOLDER,
+  applyFlagsToSite,
+  CHECKSUMS_FILE,
+  GATEWAY_DATA_FOLDER,
+  type InstalledSiteFile,
   installedHostData,
-  NAME,
-  newSite,
-  SELF_SIGNED,
+  newSiteFile,
+  SELF_SIGNED_TLS_PATHS,
+  SERVICE_NAME,
   SITE_FILE,
-  type SiteContent,
+  systemdUnitText,
   UNIT_FILE,
-  unitText,
-  withFlags,
 } from './layout.ts';
-import { holds, Machine } from './machine.ts';
-import { installHost, rejoinCommand, withHosts } from './more-hosts.ts';
+import { commandSucceeds, MachineChanger } from './machine.ts';
 import {
-  certificateIn,
-  checkName,
-  notRoots,
-  selfSign,
-  sharedProgram,
-  sharedPython,
+  checkHostnameResolves,
+  ensureSelfSignedCert,
+  findNonRootOwnedPath,
+  prepareKernelPython,
+  readCertificate,
+  serviceCommandLine,
 } from './prepare.ts';
+import {
+  applySystemSettings,
+  createSharedFolder,
+  revertSystemSettings,
+} from './system-settings.ts';
 
 /** The wanted site file, while the doctor checks it. */
 const CANDIDATE = `${SITE_FILE}.new`;
@@ -48,38 +58,44 @@ const START_MS = 180_000;
 const POLL_MS = 250;
 
 /** `nbos install`: sets this machine up as a shared server. Each step is skipped if it is done. */
-export async function install(given: Arguments): Promise<void> {
+export async function install(given: ParsedArguments): Promise<void> {
   const machine = machineFor(given, 'install');
   const warn = (text: string): void => printNote(given, `warning: ${text}`);
-  const program = sharedProgram();
+  const program = serviceCommandLine();
   if ((given['join'] ?? installedHostData()) !== undefined)
     return installHost(machine, given, program);
   refuseSecondSite();
   const site = wantedSite(machine, given);
-  const { url, tlsCert, data = DATA } = site.gateway as Record<string, string | undefined>;
-  if (url !== undefined) await checkName(url);
-  const formerUrl = existsSync(SITE_FILE) ? readSite(SITE_FILE).gateway.url : undefined;
+  const {
+    url,
+    tlsCert,
+    data = GATEWAY_DATA_FOLDER,
+  } = site.gateway as Record<string, string | undefined>;
+  if (url !== undefined) await checkHostnameResolves(url);
+  const formerUrl = existsSync(SITE_FILE) ? readSiteFile(SITE_FILE).gateway.url : undefined;
   if (!site.docker && !machine.isChanged(SITE_FILE))
-    site.python = await sharedPython(machine, site.python);
+    site.python = await prepareKernelPython(machine, site.python);
   if (site.python) printNote(given, `kernels use ${site.python} (--python names another)`);
-  const noLab = site.gateway?.['jupyterlab'] ? '' : provideJupyterLab(machine);
+  const noLab = site.gateway?.['jupyterlab'] ? '' : installJupyterLab(machine);
   if (noLab !== '')
     warn(
       `JupyterLab or its extensions were not installed: ${noLab}\n  It needs python3-venv and a network. Run this command again with both.`,
     );
-  for (const path of [...program, site.python ?? '/'].flatMap((each) => notRoots(each) ?? []))
+  for (const path of [...program, site.python ?? '/'].flatMap(
+    (each) => findNonRootOwnedPath(each) ?? [],
+  ))
     warn(`the service runs code from ${path} as root, so its owner can become root`);
 
-  if (!holds(['id', NAME]))
+  if (!commandSucceeds(['id', SERVICE_NAME]))
     machine.run([
       'useradd',
       '--system',
       '--user-group',
       '--home-dir',
-      DATA,
+      GATEWAY_DATA_FOLDER,
       '--shell',
       '/usr/sbin/nologin',
-      NAME,
+      SERVICE_NAME,
     ]);
   const text = `${JSON.stringify(site, null, 2)}
 `;
@@ -88,8 +104,10 @@ export async function install(given: Arguments): Promise<void> {
   const isInstalled = existsSync(UNIT_FILE);
   let hasNewSite = !isInstalled && (await machine.write(SITE_FILE, text));
   const isSelfSigned =
-    url !== undefined && tlsCert === SELF_SIGNED.tlsCert && (await selfSign(machine, url));
-  const wasRunning = holds(['systemctl', 'is-active', NAME]);
+    url !== undefined &&
+    tlsCert === SELF_SIGNED_TLS_PATHS.tlsCert &&
+    (await ensureSelfSignedCert(machine, url));
+  const wasRunning = commandSucceeds(['systemctl', 'is-active', SERVICE_NAME]);
   if (machine.isDryRun && site.docker)
     printNote(given, "would make the kernels' Docker image and network, if missing");
   if (machine.isDryRun) printNote(given, 'would run: nbos doctor');
@@ -100,23 +118,23 @@ export async function install(given: Arguments): Promise<void> {
   if (isInstalled) hasNewSite = await machine.write(SITE_FILE, text);
   const hasNewUnit = await machine.write(
     UNIT_FILE,
-    unitText(program, [site.workspace ?? '/', data]),
+    systemdUnitText(program, [site.workspace ?? '/', data]),
   );
-  await adjustMachine(machine, program);
+  await applySystemSettings(machine, program);
   try {
-    if (!isInstalled && site.workspace) makeShared(machine, site.workspace);
+    if (!isInstalled && site.workspace) createSharedFolder(machine, site.workspace);
   } catch (error) {
     // The workspace may be on a file server that denies root access, as with NFS root squashing.
     warn(`users have no shared folder: ${(error as Error).message}`);
   }
   machine.run(['systemctl', 'daemon-reload']);
-  machine.run(['systemctl', 'enable', '--now', NAME]);
+  machine.run(['systemctl', 'enable', '--now', SERVICE_NAME]);
   if (machine.isDryRun) return printResult(given, 'Nothing was changed.', { site });
 
   if (isSelfSigned)
     warn(
       `the certificate is self-signed, so browsers warn, and other clients need a copy of ${tlsCert}.\n` +
-        `  Its SHA-256 fingerprint is ${certificateIn(SELF_SIGNED.tlsCert)?.fingerprint256}.\n` +
+        `  Its SHA-256 fingerprint is ${readCertificate(SELF_SIGNED_TLS_PATHS.tlsCert)?.fingerprint256}.\n` +
         '  To replace it: sudo nbos install --tls-cert FILE --tls-key FILE',
     );
   if (isInstalled && formerUrl !== undefined && formerUrl !== url)
@@ -125,13 +143,13 @@ export async function install(given: Arguments): Promise<void> {
     );
   if (wasRunning && (hasNewSite || hasNewUnit))
     return printResult(given, RESTART_TEXT, { url, needsRestart: true });
-  const gpus = await untilServing(dataFolder(readSite(SITE_FILE).gateway.data));
+  const gpus = await untilServing(dataFolder(readSiteFile(SITE_FILE).gateway.data));
   // Other servers mount the store before any kernel has been saved in it.
-  if (readCluster(data)?.store === '')
-    mkdirSync(join(data, 'store', PARTS), { recursive: true, mode: 0o700 });
+  if (readClusterFile(data)?.store === '')
+    mkdirSync(join(data, 'store', TEMPORARY_FOLDER), { recursive: true, mode: 0o700 });
   if (gpus === 0)
-    warn(`no GPU was found. Install NVIDIA's driver, then: sudo systemctl restart ${NAME}`);
-  printResult(given, readyText(url, gpus, process.env['SUDO_USER']), {
+    warn(`no GPU was found. Install NVIDIA's driver, then: sudo systemctl restart ${SERVICE_NAME}`);
+  printResult(given, installSuccessText(url, gpus, process.env['SUDO_USER']), {
     url,
     gpus,
     needsRestart: false,
@@ -139,20 +157,20 @@ export async function install(given: Arguments): Promise<void> {
 }
 
 /** `nbos uninstall`: removes the service. All data stays, so that `nbos install` brings it back. */
-export function uninstall(given: Arguments): void {
+export function uninstall(given: ParsedArguments): void {
   const machine = machineFor(given, 'uninstall');
   const isInstalled = existsSync(UNIT_FILE);
   const hostData = installedHostData();
   if (isInstalled) {
-    machine.run(['systemctl', 'disable', '--now', NAME]);
-    revertMachine(machine);
+    machine.run(['systemctl', 'disable', '--now', SERVICE_NAME]);
+    revertSystemSettings(machine);
     machine.remove(UNIT_FILE);
     machine.run(['systemctl', 'daemon-reload']);
   }
   const removed = isInstalled && !machine.isDryRun;
   const kept =
     hostData === undefined
-      ? `Users' files, variables and tokens, ${SITE_FILE} and the account ${NAME} stay.\nTo bring it back: sudo nbos install`
+      ? `Users' files, variables and tokens, ${SITE_FILE} and the account ${SERVICE_NAME} stay.\nTo bring it back: sudo nbos install`
       : `${hostData} and the users' accounts stay.\nTo bring it back: ${rejoinCommand(hostData) || 'invite this machine again'}\nTo take it out for good, run on the first server: sudo nbos hosts remove ${joinedHostId({ data: hostData }) ?? 'ID'}`;
   const text = removed
     ? `The service is removed. ${kept}`
@@ -167,12 +185,12 @@ function refuseSecondSite(): void {
   throw new NbosError(
     'change-refused',
     'this machine has joined another server, and this command would found a second site',
-    `To join again: ${rejoin}. For a site of its own, first unmount the other server's directories and delete ${HOST_DATA}.`,
+    `To join again: ${rejoin}. For a site of its own, first unmount the other server's directories and delete ${AGENT_DATA_FOLDER}.`,
   );
 }
 
-function machineFor(given: Arguments, command: string): Machine {
-  const isDryRun = isSet(given, 'dry-run');
+function machineFor(given: ParsedArguments, command: string): MachineChanger {
+  const isDryRun = isFlagSet(given, 'dry-run');
   if (!isDryRun && process.getuid?.() !== 0)
     throw new NbosError(
       'usage',
@@ -189,23 +207,24 @@ function machineFor(given: Arguments, command: string): Machine {
   process.umask(0o022);
   process.env['HOME'] = userInfo().homedir;
   for (const name of ['XDG_STATE_HOME', 'NBOS_URL', 'NBOS_TOKEN']) delete process.env[name];
-  return new Machine(CHECKSUMS, isDryRun, (text) => printNote(given, text));
+  return new MachineChanger(CHECKSUMS_FILE, isDryRun, (text) => printNote(given, text));
 }
 
 /** @throws NbosError file-exists if the flags ask for a change of a file that was edited */
-function wantedSite(machine: Machine, given: Arguments): SiteContent {
-  const hosts = numberOf(given, 'hosts');
-  if (!existsSync(SITE_FILE)) return withHosts(withFlags(newSite(), given), hosts);
-  if (!isOwnHost(readSite(SITE_FILE).gateway))
+function wantedSite(machine: MachineChanger, given: ParsedArguments): InstalledSiteFile {
+  const hosts = getNumber(given, 'hosts');
+  if (!existsSync(SITE_FILE)) return applyHostsFlag(applyFlagsToSite(newSiteFile(), given), hosts);
+  if (!gatewayRunsKernels(readSiteFile(SITE_FILE).gateway))
     throw new NbosError(
       'file-exists',
       `${SITE_FILE} describes a site of several machines, and nbos install sets up a single server`,
       'Use the units nbos-gateway and nbos-agent: see docs/reference/setups.md.',
     );
-  const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
-  const site = withHosts(withFlags(before, given), hosts);
+  const before: InstalledSiteFile = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
+  const site = applyHostsFlag(applyFlagsToSite(before, given), hosts);
   refuseLeavingData(before, site);
-  if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, withFlags(before, {}))) return site;
+  if (!machine.isChanged(SITE_FILE) || isDeepStrictEqual(site, applyFlagsToSite(before, {})))
+    return site;
   process.stderr.write(`${JSON.stringify(site, null, 2)}\n`);
   throw new NbosError(
     'file-exists',
@@ -215,20 +234,21 @@ function wantedSite(machine: Machine, given: Arguments): SiteContent {
 }
 
 /** @throws NbosError change-refused if a new --data would leave the users and variables behind */
-function refuseLeavingData(before: SiteContent, site: SiteContent): void {
-  const from = String(before.gateway?.['data'] ?? DATA);
-  const to = String(site.gateway?.['data'] ?? DATA);
-  if (from === to || readCluster(from) === undefined || readCluster(to) !== undefined) return;
+function refuseLeavingData(before: InstalledSiteFile, site: InstalledSiteFile): void {
+  const from = String(before.gateway?.['data'] ?? GATEWAY_DATA_FOLDER);
+  const to = String(site.gateway?.['data'] ?? GATEWAY_DATA_FOLDER);
+  if (from === to || readClusterFile(from) === undefined || readClusterFile(to) !== undefined)
+    return;
   throw new NbosError(
     'change-refused',
     `--data: this server's users and variables are in ${from}, and not in ${to}`,
-    `Move them first, which interrupts running cells: sudo systemctl stop ${NAME} && sudo mv -T ${from} ${to}`,
+    `Move them first, which interrupts running cells: sudo systemctl stop ${SERVICE_NAME} && sudo mv -T ${from} ${to}`,
   );
 }
 
 /** Runs the doctor, after making the image and network of kernels. Stops at a problem. */
-async function check(given: Arguments, isInstalled: boolean): Promise<void> {
-  const { gateway } = readSite(CANDIDATE);
+async function check(given: ParsedArguments, isInstalled: boolean): Promise<void> {
+  const { gateway } = readSiteFile(CANDIDATE);
   const { port, 'trust-users': isTrusting } = gateway;
   await prepareDocker(gateway, given);
   printNote(given, 'running: nbos doctor');
@@ -256,36 +276,40 @@ async function untilServing(data: string): Promise<number> {
   let why = '';
   for (const end = performance.now() + START_MS; performance.now() < end; await sleep(POLL_MS)) {
     try {
-      const { hosts } = await new AdminClient(systemOn(data)).status();
+      const { hosts } = await new AdminClient(findSystemByDataFolder(data)).status();
       if (hosts.length > 0 && hosts[0]!.state !== 'down')
         return hosts.reduce((sum, { gpus }) => sum + gpus, 0);
       why = 'its host has not connected';
     } catch (error) {
       why = (error as Error).message;
     }
-    if (holds(['systemctl', 'is-active', NAME])) continue;
+    if (commandSucceeds(['systemctl', 'is-active', SERVICE_NAME])) continue;
     why = 'it has exited';
     break;
   }
   throw new NbosError(
     'child-failed',
     `the service does not answer: ${why}`,
-    `Its log says more: sudo journalctl -u ${NAME} -n 30`,
+    `Its log says more: sudo journalctl -u ${SERVICE_NAME} -n 30`,
   );
 }
 
 const RESTART_TEXT = `The service still runs with its old settings. To restart it once no cell runs:
-  sudo nbos hosts drain h1 --wait 12h && sudo systemctl restart ${NAME} && sudo nbos install
+  sudo nbos hosts drain h1 --wait 12h && sudo systemctl restart ${SERVICE_NAME} && sudo nbos install
   sudo nbos hosts enable h1`;
 
 /** The installer's last message. Every user needs a Unix account, and root's is refused. */
-export function readyText(url: string | undefined, gpus: number, sudoUser = 'root'): string {
+export function installSuccessText(
+  url: string | undefined,
+  gpus: number,
+  sudoUser = 'root',
+): string {
   const adminCommands =
     sudoUser === 'root'
       ? `sudo useradd --create-home YOUR_NAME   # unless you have a Unix account here
   sudo nbos token add YOUR_NAME --admin`
       : `sudo nbos token add ${sudoUser} --admin`;
-  return `NotebookOS serves ${counted(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
+  return `NotebookOS serves ${pluralize(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
 Everybody with a Unix account here gets a sign-in link from: nbos login
 Make a token for yourself as administrator, and a link for each person who only has a browser:
   ${adminCommands}

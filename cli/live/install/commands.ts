@@ -1,31 +1,41 @@
-import { addCommand, count, flag, type Program, word } from '../../arguments.ts';
+import {
+  addCommand,
+  booleanOption,
+  type CommandParser,
+  integerOption,
+  stringOption,
+} from '../../arguments.ts';
 
-const DRY_RUN = { 'dry-run': flag('print what would be done, and change nothing') };
+const DRY_RUN = { 'dry-run': booleanOption('print what would be done, and change nothing') };
 
 /** Adds `nbos install` and `nbos uninstall`. */
-export function addInstallCommands(program: Program): void {
+export function addInstallCommands(program: CommandParser): void {
   addCommand(
     program,
     'install',
     'set this machine up as a shared GPU server, with a systemd service; run it as root',
     {
-      url: word('where users find the server (default https://HOSTNAME:8443)'),
-      'tls-cert': word('PEM file of the certificate (default: a self-signed one)'),
-      'tls-key': word('PEM file of its key'),
-      workspace: word("directory that holds the users' homes (default /home)"),
-      data: word('directory for saved variables, tokens and logs (default /var/lib/nbos)'),
-      python: word('Python of kernels (default: the first with ipykernel, else a new environment)'),
-      docker: flag('run kernels in containers; --no-docker ends that'),
-      image: word(
+      url: stringOption('where users find the server (default https://HOSTNAME:8443)'),
+      'tls-cert': stringOption('PEM file of the certificate (default: a self-signed one)'),
+      'tls-key': stringOption('PEM file of its key'),
+      workspace: stringOption("directory that holds the users' homes (default /home)"),
+      data: stringOption('directory for saved variables, tokens and logs (default /var/lib/nbos)'),
+      python: stringOption(
+        'Python of kernels (default: the first with ipykernel, else a new environment)',
+      ),
+      docker: booleanOption('run kernels in containers; --no-docker ends that'),
+      image: stringOption(
         'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:1 has it; both are built here)',
       ),
-      network: word('with --docker: Docker network of kernels, or none (default nbos, made here)'),
-      hosts: count(
+      network: stringOption(
+        'with --docker: Docker network of kernels, or none (default nbos, made here)',
+      ),
+      hosts: integerOption(
         'hosts',
         2,
         'most hosts that the site may have (default: no limit, or 1 if it was installed before 0.6.0)',
       ),
-      join: word(
+      join: stringOption(
         "join the site whose invitation is on stdin or in NBOS_INVITATION; may name this host's id",
         { requiresArg: false },
       ),

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { LAB_ENVIRONMENT } from '../options/lab-places.ts';
-import type { Machine } from './machine.ts';
+import { JUPYTERLAB_VENV_FOLDER } from '../options/jupyterlab-paths.ts';
+import type { MachineChanger } from './machine.ts';
 
 /** Packages of which only static files are used, with their folders in `share/jupyter`. */
 const STATIC_FILES = {
@@ -26,7 +26,10 @@ export const LAB_PACKAGES = Object.keys(STATIC_FILES);
  * Installs what the environment for JupyterLab lacks, and leaves the operator's own versions alone.
  * Returns why it failed, or ''.
  */
-export function provideJupyterLab(machine: Pick<Machine, 'run'>, folder = LAB_ENVIRONMENT): string {
+export function installJupyterLab(
+  machine: Pick<MachineChanger, 'run'>,
+  folder = JUPYTERLAB_VENV_FOLDER,
+): string {
   const pip = join(folder, 'bin/pip');
   const install = (packages: Record<string, string>, below: string, ...flags: string[]): void => {
     const lacking = Object.keys(packages).filter(

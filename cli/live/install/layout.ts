@@ -2,30 +2,30 @@ import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { OWN_NETWORK } from '../../../live/grants/network.ts';
-import { type Arguments, switchOf, textOf } from '../../arguments.ts';
-import { describedTls, describedUrl } from '../options/system-options.ts';
+import { DEFAULT_DOCKER_NETWORK } from '../../../live/grants/network.ts';
+import { getBoolean, getString, type ParsedArguments } from '../../arguments.ts';
+import { parsePublicUrl, readTlsFiles } from '../options/system-options.ts';
 
 /** The files of an installed server: their places and their contents. */
 
 /** The name of the service, and of the gateway's Unix account. */
-export const NAME = 'nbos';
+export const SERVICE_NAME = 'nbos';
 export const SITE_FILE = '/etc/nbos/site.json';
-export const CHECKSUMS = '/etc/nbos/installed.sha256';
+export const CHECKSUMS_FILE = '/etc/nbos/installed.sha256';
 export const UNIT_FILE = '/etc/systemd/system/nbos.service';
-export const SELF_SIGNED = { tlsCert: '/etc/nbos/cert.pem', tlsKey: '/etc/nbos/key.pem' };
-export const DATA = '/var/lib/nbos';
+export const SELF_SIGNED_TLS_PATHS = { tlsCert: '/etc/nbos/cert.pem', tlsKey: '/etc/nbos/key.pem' };
+export const GATEWAY_DATA_FOLDER = '/var/lib/nbos';
 /** The virtual environment that is made for kernels if no Python has ipykernel. */
-export const ENVIRONMENT = '/opt/nbos/python';
+export const KERNEL_VENV_FOLDER = '/opt/nbos/python';
 /** The line of the unit that lets the agent give each user a cgroup. */
-export const DELEGATED = 'Environment=NBOS_CGROUPS=delegated';
-export const HOSTS_ADDRESS = '0.0.0.0:7400';
-export const HOST_DATA = '/var/lib/nbos-agent';
+export const CGROUP_DELEGATION_LINE = 'Environment=NBOS_CGROUPS=delegated';
+export const AGENT_LISTEN_ADDRESS = '0.0.0.0:7400';
+export const AGENT_DATA_FOLDER = '/var/lib/nbos-agent';
 const PORT = 8443;
 const HTTPS_PORT = 443;
 
 /** The members of a site file that `nbos install` sets. */
-export interface SiteContent {
+export interface InstalledSiteFile {
   workspace?: string;
   accounts?: object;
   python?: string;
@@ -33,13 +33,19 @@ export interface SiteContent {
   gateway?: Record<string, unknown>;
 }
 
-export function newSite(): SiteContent {
+export function newSiteFile(): InstalledSiteFile {
   const url = `https://${hostname().toLowerCase()}:${PORT}`;
-  const gateway = { url, host: '0.0.0.0', port: PORT, ...SELF_SIGNED, data: DATA };
+  const gateway = {
+    url,
+    host: '0.0.0.0',
+    port: PORT,
+    ...SELF_SIGNED_TLS_PATHS,
+    data: GATEWAY_DATA_FOLDER,
+  };
   return {
     workspace: '/home',
     accounts: { localLogin: true },
-    gateway: { ...gateway, listenAfterInvite: HOSTS_ADDRESS, gpuDevice: ['nvidia'] },
+    gateway: { ...gateway, listenAfterInvite: AGENT_LISTEN_ADDRESS, gpuDevice: ['nvidia'] },
   };
 }
 
@@ -47,13 +53,16 @@ export function newSite(): SiteContent {
  * The site with the given flags applied. All else stays, so that a repeated run needs no flags.
  * @throws NbosError usage, file-not-found
  */
-export function withFlags(before: SiteContent, given: Arguments): SiteContent {
+export function applyFlagsToSite(
+  before: InstalledSiteFile,
+  given: ParsedArguments,
+): InstalledSiteFile {
   const path = (name: string): string | undefined => {
-    const text = textOf(given, name);
+    const text = getString(given, name);
     return text && resolve(text);
   };
   const [workspace, data, tlsCert, tlsKey] = ['workspace', 'data', 'tls-cert', 'tls-key'].map(path);
-  describedTls({ 'tls-cert': tlsCert, 'tls-key': tlsKey });
+  readTlsFiles({ 'tls-cert': tlsCert, 'tls-key': tlsKey });
   const gateway = {
     ...before.gateway,
     ...addressOf(given),
@@ -62,9 +71,9 @@ export function withFlags(before: SiteContent, given: Arguments): SiteContent {
   };
   const site = { ...before, ...(workspace && { workspace }), gateway };
   const [python, image, network] = ['python', 'image', 'network'].map((name) =>
-    textOf(given, name),
+    getString(given, name),
   );
-  if (!(switchOf(given, 'docker') ?? before.docker)) {
+  if (!(getBoolean(given, 'docker') ?? before.docker)) {
     if (image || network) throw new NbosError('usage', '--image and --network need --docker');
     // A gateway remembers a setting that is merely left out.
     if (before.docker) site.docker = false;
@@ -75,15 +84,15 @@ export function withFlags(before: SiteContent, given: Arguments): SiteContent {
     throw new NbosError('usage', '--python has no effect with Docker: the image has its own');
   delete site.python;
   const docker = {
-    ...Object(before.docker || { network: OWN_NETWORK }),
+    ...Object(before.docker || { network: DEFAULT_DOCKER_NETWORK }),
     ...(image && { image }),
     ...(network && { network }),
   };
   return { ...site, docker: Object.keys(docker).length === 0 || docker };
 }
 
-function addressOf(given: Arguments): { url?: string; port?: number } {
-  const url = describedUrl({ url: textOf(given, 'url') });
+function addressOf(given: ParsedArguments): { url?: string; port?: number } {
+  const url = parsePublicUrl({ url: getString(given, 'url') });
   if (url === undefined) return {};
   const { protocol, port, hostname: name } = new URL(url);
   if (protocol === 'https:') return { url, port: Number(port || HTTPS_PORT) };
@@ -94,7 +103,7 @@ function addressOf(given: Arguments): { url?: string; port?: number } {
  * The systemd unit. `program` is the command line of `nbos`, and `folders` must be mounted. With
  * `hostData`, it runs the host that has joined another server with that data directory.
  */
-export function unitText(
+export function systemdUnitText(
   program: readonly string[],
   folders: readonly string[],
   hostData?: string,
@@ -126,17 +135,17 @@ After=network-online.target nss-user-lookup.target nvidia-persistenced.service d
 ${order}RequiresMountsFor=${quoted(hostData === undefined ? folders : [hostData])}
 
 [Service]
-# Root starts each kernel as its user. The gateway switches to the account ${NAME}.
+# Root starts each kernel as its user. The gateway switches to the account ${SERVICE_NAME}.
 User=root
 ${hostData === undefined ? '' : mounts}# --quiet keeps the administrator's token out of the journal.
 ExecStart=${quoted(program)} ${command}
 Restart=always
 RestartSec=5
-RuntimeDirectory=${NAME}
-Environment=XDG_RUNTIME_DIR=/run/${NAME}
+RuntimeDirectory=${SERVICE_NAME}
+Environment=XDG_RUNTIME_DIR=/run/${SERVICE_NAME}
 # The agent makes a cgroup for each user and kernel, and saves and ends the kernels itself.
 Delegate=yes
-${DELEGATED}
+${CGROUP_DELEGATION_LINE}
 KillMode=mixed
 # The agent limits its own stop, to handOverMs and three more minutes.
 TimeoutStopSec=infinity

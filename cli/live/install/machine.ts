@@ -3,20 +3,20 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWhole } from '../../../live/files/write-whole.ts';
+import { writeFileAtomically } from '../../../live/files/atomic-write.ts';
 
 /** Installing packages may take minutes. */
 const COMMAND_MS = 900_000;
 
 /** Whether a command that changes nothing succeeds, as the user `uid` if that is given. */
-export function holds(words: readonly string[], uid?: number): boolean {
+export function commandSucceeds(words: readonly string[], uid?: number): boolean {
   const user = uid === undefined ? {} : { uid, gid: uid };
   const options = { ...user, cwd: '/', stdio: 'ignore', timeout: COMMAND_MS } as const;
   return spawnSync(words[0]!, words.slice(1), options).status === 0;
 }
 
 /** Makes an installation's changes to this machine and tells each. A dry run only tells them. */
-export class Machine {
+export class MachineChanger {
   readonly isDryRun: boolean;
   /** A file in the format of `sha256sum`, with the files as they were written here. */
   readonly #checksums: string;
@@ -81,5 +81,5 @@ function lineOf(path: string, text: string): string {
 
 function put(path: string, text: string): Promise<void> {
   mkdirSync(dirname(path), { recursive: true, mode: 0o755 });
-  return writeWhole(path, text, { mode: 0o644 });
+  return writeFileAtomically(path, text, { mode: 0o644 });
 }

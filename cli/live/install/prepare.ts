@@ -6,9 +6,9 @@ import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { findPython } from '../../../live/agent/index.ts';
 import { isCertificateFor } from '../../../live/doctor/checks/certificate.ts';
-import { unbracketed } from '../../../live/wire/addresses.ts';
-import { ENVIRONMENT, NAME, SELF_SIGNED } from './layout.ts';
-import { holds, type Machine } from './machine.ts';
+import { unbracketIpv6 } from '../../../live/wire/addresses.ts';
+import { KERNEL_VENV_FOLDER, SELF_SIGNED_TLS_PATHS, SERVICE_NAME } from './layout.ts';
+import { commandSucceeds, type MachineChanger } from './machine.ts';
 
 /** Checks and makes what the service needs: programs that everybody can run, and a certificate. */
 
@@ -27,9 +27,9 @@ const CONSTRAINTS = Buffer.from('0603551d13', 'hex');
  * The command line with which the service starts this program.
  * @throws NbosError account-refused
  */
-export function sharedProgram(): string[] {
+export function serviceCommandLine(): string[] {
   const program = [process.execPath, realpathSync(process.argv[1]!)];
-  if (holds([...program, '--version'], ANYBODY)) return program;
+  if (commandSucceeds([...program, '--version'], ANYBODY)) return program;
   throw new NbosError(
     'account-refused',
     `other accounts cannot run ${program.join(' ')}, and the gateway does not run as root`,
@@ -41,9 +41,9 @@ export function sharedProgram(): string[] {
  * The kernels' Python: the wanted one, or the first with ipykernel, or that of a new environment.
  * @throws NbosError python-missing, child-failed
  */
-export async function sharedPython(machine: Machine, wanted = ''): Promise<string> {
+export async function prepareKernelPython(machine: MachineChanger, wanted = ''): Promise<string> {
   const isShared = (path: string): boolean =>
-    holds([path, '-s', '-c', 'import ipykernel'], ANYBODY);
+    commandSucceeds([path, '-s', '-c', 'import ipykernel'], ANYBODY);
   const search = findPython({ python: wanted, outer: process.env, cwd: '/' });
   const found = await (wanted === '' ? search.catch(() => undefined) : search);
   if (found !== undefined && isShared(found.path)) return found.path;
@@ -53,10 +53,10 @@ export async function sharedPython(machine: Machine, wanted = ''): Promise<strin
       `users cannot run ${wanted} or import its ipykernel`,
       'Name an environment that everybody may read with --python, for example one in /opt.',
     );
-  const python = join(ENVIRONMENT, 'bin', 'python');
+  const python = join(KERNEL_VENV_FOLDER, 'bin', 'python');
   const otherwise = 'or name a Python that has ipykernel with --python.';
   machine.run(
-    ['/usr/bin/python3', '-m', 'venv', ENVIRONMENT],
+    ['/usr/bin/python3', '-m', 'venv', KERNEL_VENV_FOLDER],
     `Install python3-venv, ${otherwise}`,
   );
   machine.run([python, '-m', 'pip', 'install', 'ipykernel'], `Check the network, ${otherwise}`);
@@ -64,17 +64,17 @@ export async function sharedPython(machine: Machine, wanted = ''): Promise<strin
 }
 
 /** The file, or a directory above it, that belongs to another user than root, if there is one. */
-export function notRoots(path: string): string | undefined {
+export function findNonRootOwnedPath(path: string): string | undefined {
   if ((statSync(path, { throwIfNoEntry: false })?.uid ?? 0) !== 0) return path;
-  return dirname(path) === path ? undefined : notRoots(dirname(path));
+  return dirname(path) === path ? undefined : findNonRootOwnedPath(dirname(path));
 }
 
 /**
  * Checks that this machine knows the server's name. The service and commands connect to that name.
  * @throws NbosError usage
  */
-export async function checkName(url: string): Promise<void> {
-  const name = unbracketed(new URL(url).hostname);
+export async function checkHostnameResolves(url: string): Promise<void> {
+  const name = unbracketIpv6(new URL(url).hostname);
   await lookup(name).catch(() => {
     throw new NbosError(
       'usage',
@@ -88,12 +88,12 @@ export async function checkName(url: string): Promise<void> {
  * Makes the self-signed certificate for `url`, and renews it when its name or its time requires.
  * Returns false, and changes nothing, if the operator has put another certificate in its place.
  */
-export async function selfSign(machine: Machine, url: string): Promise<boolean> {
-  const { tlsCert, tlsKey } = SELF_SIGNED;
-  const name = unbracketed(new URL(url).hostname);
+export async function ensureSelfSignedCert(machine: MachineChanger, url: string): Promise<boolean> {
+  const { tlsCert, tlsKey } = SELF_SIGNED_TLS_PATHS;
+  const name = unbracketIpv6(new URL(url).hostname);
   const names = new Set([`${isIP(name) ? 'IP' : 'DNS'}:${name}`]);
   if (existsSync(tlsCert)) {
-    const certificate = certificateIn(tlsCert);
+    const certificate = readCertificate(tlsCert);
     if (certificate?.issuer !== SUBJECT) return false;
     const lasts = Date.parse(certificate.validTo) > Date.now() + RENEW_WITHIN_MS;
     // With OpenSSL 1.1.1, version 0.4.0 wrote this extension twice, which clients refuse.
@@ -101,7 +101,7 @@ export async function selfSign(machine: Machine, url: string): Promise<boolean> 
       certificate.raw.indexOf(CONSTRAINTS) === certificate.raw.lastIndexOf(CONSTRAINTS);
     if (lasts && isValid && isCertificateFor(certificate, name) && existsSync(tlsKey)) {
       // A key from a backup has root's group.
-      if (statSync(tlsKey).gid === 0) machine.run(['chown', `root:${NAME}`, tlsKey]);
+      if (statSync(tlsKey).gid === 0) machine.run(['chown', `root:${SERVICE_NAME}`, tlsKey]);
       return true;
     }
     // A running service takes the new certificate at once, but keeps its old name until a restart.
@@ -112,7 +112,7 @@ export async function selfSign(machine: Machine, url: string): Promise<boolean> 
     machine.run(['openssl', ...words.split(' '), ...more], 'Install openssl, or give --tls-cert.');
   if (!existsSync(tlsKey))
     openssl(`genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out ${tlsKey}`);
-  machine.run(['chown', `root:${NAME}`, tlsKey]);
+  machine.run(['chown', `root:${SERVICE_NAME}`, tlsKey]);
   machine.run(['chmod', '640', tlsKey]);
   const extensions = [
     `subjectAltName=${[...names].join()}`,
@@ -127,7 +127,7 @@ export async function selfSign(machine: Machine, url: string): Promise<boolean> 
 }
 
 /** Undefined if the file is no certificate, which the doctor then reports. */
-export function certificateIn(path: string): X509Certificate | undefined {
+export function readCertificate(path: string): X509Certificate | undefined {
   try {
     return new X509Certificate(readFileSync(path));
   } catch {

@@ -1,56 +1,59 @@
 import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { allGpuTypes } from '../../../core/state/gpu-types.ts';
-import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
+import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
+import { JOB_ID_PATTERN, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running.ts';
+import { findSystem } from '../../../live/client/running-systems.ts';
 import { fileIdAt } from '../../../live/files/notebook-identity.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
-import { signed } from '../../../live/jupyter/notes.ts';
+import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
 import {
-  type Arguments,
-  demandedText,
-  interruption,
-  isSet,
-  numberOf,
+  getNumber,
+  getString,
+  getStrings,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
   printNote,
   printResult,
-  textOf,
-  wordsOf,
+  requireString,
 } from '../../arguments.ts';
-import { attach, isInBackground, reportEnd, terminalSize } from './attach.ts';
-import { chooseEnvironment, shellEnvFor } from './environment.ts';
-import { memoryMbOf, parametersOf, variablesOf } from './flags.ts';
+import { attachToJob, isInBackground, reportJobEnd, terminalSize } from './attach.ts';
+import { chooseEnvironment, shellEnvForJob } from './environment.ts';
+import { parseEnvFlags, parseMemoryFlag, parseNotebookParameters } from './flags.ts';
 import { RemoteJob } from './remote-job.ts';
-import { jobsText, jobText } from './table.ts';
+import { jobDetailsText, jobTableText } from './table.ts';
 
 /** `nbos run`: submits a command or a notebook as a job. */
-export async function runJob(given: Arguments): Promise<void> {
+export async function runJob(given: ParsedArguments): Promise<void> {
   const work = workOf(given);
-  const retries = numberOf(given, 'retries') ?? 0;
-  const takesInput = work.kind === 'command' && !isSet(given, 'detach') && retries === 0;
+  const retries = getNumber(given, 'retries') ?? 0;
+  const takesInput = work.kind === 'command' && !isFlagSet(given, 'detach') && retries === 0;
   if (!takesInput && (fstatSync(0).isFIFO() || fstatSync(0).isFile()))
-    printNote(given, signed('a notebook, or a job with --detach or --retries, gets no input.'));
+    printNote(
+      given,
+      withSenderPrefix('a notebook, or a job with --detach or --retries, gets no input.'),
+    );
   const stdin = takesInput && !isInBackground();
-  await submit(given, { ...work, retries, stdin, background: isSet(given, 'background') });
+  await submit(given, { ...work, retries, stdin, background: isFlagSet(given, 'background') });
 }
 
-function workOf(given: Arguments): Partial<JobRequest> {
+function workOf(given: ParsedArguments): Partial<JobRequest> {
   // Read from the raw arguments, because yargs turns words such as 1e-3 into numbers.
   const dashes = process.argv.indexOf('--');
   const command = dashes < 0 ? [] : process.argv.slice(dashes + 1);
-  const [notebook, ...more] = wordsOf(given, 'notebook');
-  const output = textOf(given, 'output');
-  const parameters = parametersOf(given);
+  const [notebook, ...more] = getStrings(given, 'notebook');
+  const output = getString(given, 'output');
+  const parameters = parseNotebookParameters(given);
   if (notebook?.endsWith('.ipynb') && more.length + command.length === 0) {
-    if (textOf(given, 'cwd') === undefined && !existsSync(notebook))
+    if (getString(given, 'cwd') === undefined && !existsSync(notebook))
       throw new NbosError(
         'file-not-found',
         `${notebook}: no such notebook`,
         'If only the hosts have it, name its directory with --cwd.',
       );
-    const gpus = gpusOfNotebook(resolve(textOf(given, 'cwd') ?? '', notebook));
+    const gpus = gpusOfNotebook(resolve(getString(given, 'cwd') ?? '', notebook));
     // The jobs of a sweep must not write over each other's outputs.
     const usual = parameters ? notebook.replace(/ipynb$/, '{id}.ipynb') : notebook;
     return { kind: 'notebook', command: [notebook, output ?? usual], ...gpus, parameters };
@@ -103,14 +106,14 @@ function gpusOfNotebook(path: string): Pick<JobRequest, 'gpus' | 'gpuType'> {
   });
   const max = Math.max(0, ...needs.filter((need) => need !== 'default'));
   const gpus = max < 1 && needs.includes('default') ? undefined : max;
-  return { gpus, gpuType: (gpus !== 0 && allGpuTypes(...types)) || undefined };
+  return { gpus, gpuType: (gpus !== 0 && combineGpuTypes(...types)) || undefined };
 }
 
 /**
  * `nbos shell`: starts an interactive shell as a job. With a KERNEL argument, opens a local shell
  * in that kernel's directory and environment instead.
  */
-export async function openShell(given: Arguments): Promise<void> {
+export async function runShellCommand(given: ParsedArguments): Promise<void> {
   if (given['kernel'] !== undefined) {
     const ofJobs = [
       'gpus',
@@ -126,7 +129,7 @@ export async function openShell(given: Arguments): Promise<void> {
     const extra = ofJobs.find((name) => given[name] !== undefined);
     if (extra !== undefined)
       throw new NbosError('usage', `shell: --${extra} is for a new shell`, 'Leave the kernel out.');
-    return (await import('../inspect/change-actions.ts')).openShell(given);
+    return (await import('../inspect/admin-actions.ts')).openKernelShell(given);
   }
   const isTerminal = process.stdin.isTTY && process.stdout.isTTY;
   const name = process.env['TERM'] ?? 'xterm';
@@ -134,52 +137,53 @@ export async function openShell(given: Arguments): Promise<void> {
   await submit(given, { kind: 'shell', stdin: true, terminal });
 }
 
-async function submit(given: Arguments, request: Partial<JobRequest>): Promise<void> {
+async function submit(given: ParsedArguments, request: Partial<JobRequest>): Promise<void> {
   const client = new AdminClient(findSystem());
-  const [name, cwd] = [textOf(given, 'environment'), textOf(given, 'cwd') ?? process.cwd()];
+  const [name, cwd] = [getString(given, 'environment'), getString(given, 'cwd') ?? process.cwd()];
   const environment = name ? { name } : await chooseEnvironment(client, { ...request, cwd });
-  if (environment.note) printNote(given, signed(environment.note));
+  if (environment.note) printNote(given, withSenderPrefix(environment.note));
   const body = {
     ...request,
-    gpus: numberOf(given, 'gpus') ?? request.gpus,
+    gpus: getNumber(given, 'gpus') ?? request.gpus,
     gpuType:
-      textOf(given, 'gpu-type') ?? (numberOf(given, 'gpus') === 0 ? undefined : request.gpuType),
-    cpus: numberOf(given, 'cpus'),
-    memoryMb: memoryMbOf(given),
-    timeMs: numberOf(given, 'time'),
-    name: textOf(given, 'name'),
-    env: variablesOf(given),
-    shellEnv: request.kind === 'shell' ? undefined : await shellEnvFor(client),
+      getString(given, 'gpu-type') ??
+      (getNumber(given, 'gpus') === 0 ? undefined : request.gpuType),
+    cpus: getNumber(given, 'cpus'),
+    memoryMb: parseMemoryFlag(given),
+    timeMs: getNumber(given, 'time'),
+    name: getString(given, 'name'),
+    env: parseEnvFlags(given),
+    shellEnv: request.kind === 'shell' ? undefined : await shellEnvForJob(client),
     environment: environment.name,
     cwd,
   };
   // A laptop's folder can have the very path of one on the server, and still hold other files.
-  const folder = textOf(given, 'cwd') === undefined ? await fileIdAt(cwd) : '';
+  const folder = getString(given, 'cwd') === undefined ? await fileIdAt(cwd) : '';
   const status = await client.json<JobStatus>(`/nbos/jobs?folder=${folder}`, {
     method: 'POST',
     body,
   });
   const job = new RemoteJob(client, status.id, given);
-  if (interruption.signal.aborted) return job.stop('cancel');
-  if (isSet(given, 'detach')) {
+  if (interruptController.signal.aborted) return job.stop('cancel');
+  if (isFlagSet(given, 'detach')) {
     printResult(given, status.id, status);
     return job.printNotes();
   }
   if (process.stderr.isTTY) job.note(`job ${status.id}, GPUs: ${status.gpus}`);
-  if (request.terminal !== undefined) return attach(job, 'terminal');
-  return attach(job, request.stdin ? 'stream' : 'none');
+  if (request.terminal !== undefined) return attachToJob(job, 'terminal');
+  return attachToJob(job, request.stdin ? 'stream' : 'none');
 }
 
 /** `nbos logs`: the log of a job, or else the output of a kernel's cells. */
-export async function showLogs(given: Arguments): Promise<void> {
-  if (given['id'] !== undefined) return (await import('../exec/actions.ts')).showCell(given);
+export async function showJobOrKernelLogs(given: ParsedArguments): Promise<void> {
+  if (given['id'] !== undefined) return (await import('../exec/actions.ts')).showCellOutput(given);
   if (given['full'] !== undefined || given['out'] !== undefined)
     throw new NbosError('usage', '--full and --out need --id', 'Other logs are never shortened.');
-  const word = demandedText(given, 'kernel');
+  const word = requireString(given, 'kernel');
   const client = new AdminClient(findSystem());
-  const isId = JOB_ID.test(word) && (await client.json(pathOf(word)).catch(() => false));
+  const isId = JOB_ID_PATTERN.test(word) && (await client.json(pathOf(word)).catch(() => false));
   const id = isId ? word : await newestJobNamed(client, word, given);
-  const tail = numberOf(given, 'tail');
+  const tail = getNumber(given, 'tail');
   if (id === undefined && tail !== undefined)
     throw new NbosError(
       'job-unknown',
@@ -189,17 +193,17 @@ export async function showLogs(given: Arguments): Promise<void> {
   if (id === undefined) return showKernelLogs(given);
   // Ctrl-C ends this command at once, and leaves the job running.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
-  const follows = isSet(given, 'follow');
+  const follows = isFlagSet(given, 'follow');
   const remote = new RemoteJob(client, id, given);
   if (tail !== undefined) await remote.printTail(tail);
   const job = await remote.print(follows);
-  const code = job.endedAt === null ? 0 : await reportEnd(job);
+  const code = job.endedAt === null ? 0 : await reportJobEnd(job);
   if (follows) process.exitCode = code;
 }
 
-async function showKernelLogs(given: Arguments): Promise<void> {
+async function showKernelLogs(given: ParsedArguments): Promise<void> {
   try {
-    await (await import('../inspect/inspect-actions.ts')).showLogs(given);
+    await (await import('../inspect/inspect-actions.ts')).showKernelLogs(given);
   } catch (error) {
     if (!(error instanceof NbosError && error.code === 'kernel-unknown')) throw error;
     throw new NbosError(error.code, error.message, `${error.hint} For a job's id, see nbos jobs.`);
@@ -209,7 +213,7 @@ async function showKernelLogs(given: Arguments): Promise<void> {
 async function newestJobNamed(
   client: AdminClient,
   name: string,
-  given: Arguments,
+  given: ParsedArguments,
 ): Promise<string | undefined> {
   // A gateway from before 0.3.0 has no jobs.
   const all = await client.json<JobStatus[]>('/nbos/jobs').catch(() => []);
@@ -224,12 +228,13 @@ async function newestJobNamed(
 }
 
 /** `nbos jobs`: prints a table of all jobs or of those with a name, or all about one job. */
-export async function listJobs(given: Arguments): Promise<void> {
-  const word = textOf(given, 'job');
+export async function listJobs(given: ParsedArguments): Promise<void> {
+  const word = getString(given, 'job');
   const all = await new AdminClient(findSystem()).json<JobStatus[]>('/nbos/jobs');
   const jobs = word === undefined ? all : jobsCalled(word, all, all);
-  if (word !== undefined && jobs[0]!.id === word) printResult(given, jobText(jobs[0]!), jobs[0]);
-  else printResult(given, jobsText(jobs), jobs);
+  if (word !== undefined && jobs[0]!.id === word)
+    printResult(given, jobDetailsText(jobs[0]!), jobs[0]);
+  else printResult(given, jobTableText(jobs), jobs);
 }
 
 /** The job with this id among `all`, or else those with this name among `own`. */
@@ -248,12 +253,12 @@ function jobsCalled(word: string, all: JobStatus[], own: JobStatus[]): JobStatus
  * The jobs that a command is about. Names and --all never reach other users' jobs
  * without --user. A mistyped word fails before any job is changed.
  */
-async function selectedJobs(client: AdminClient, given: Arguments): Promise<JobStatus[]> {
-  const words = wordsOf(given, 'jobs');
-  if (isSet(given, 'all') === words.length > 0)
+async function selectedJobs(client: AdminClient, given: ParsedArguments): Promise<JobStatus[]> {
+  const words = getStrings(given, 'jobs');
+  if (isFlagSet(given, 'all') === words.length > 0)
     throw new NbosError('usage', 'expected either ids or names of jobs, or --all');
   const { identity } = await client.json<{ identity: { username: string } }>('/api/me');
-  const owner = textOf(given, 'user') ?? identity.username;
+  const owner = getString(given, 'user') ?? identity.username;
   if (owner !== identity.username) await refuseUnlessAdmin(client);
   const all = await client.json<JobStatus[]>('/nbos/jobs');
   const own = all.filter(({ user }) => user === owner);
@@ -272,7 +277,7 @@ async function refuseUnlessAdmin(client: AdminClient): Promise<void> {
 }
 
 /** `nbos cancel`: asks the gateway to cancel the given jobs, and prints the state of each. */
-export async function cancelJobs(given: Arguments): Promise<void> {
+export async function cancelJobs(given: ParsedArguments): Promise<void> {
   const client = new AdminClient(findSystem());
   const jobs: JobStatus[] = [];
   let refusal: unknown;
@@ -295,7 +300,7 @@ export async function cancelJobs(given: Arguments): Promise<void> {
 }
 
 /** `nbos release`: lets held jobs run. A job that cannot be released does not stop the others. */
-export async function releaseJobs(given: Arguments): Promise<void> {
+export async function releaseJobs(given: ParsedArguments): Promise<void> {
   const client = new AdminClient(findSystem());
   const held = (await selectedJobs(client, given)).filter(({ cause }) => cause === 'held');
   const jobs: JobStatus[] = [];

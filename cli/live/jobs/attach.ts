@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
 import pLimit from 'p-limit';
 import type { JobStatus, TerminalSize } from '../../../live/api/job-types.ts';
-import { noteContent } from '../../../live/jupyter/notes.ts';
-import { type RemoteJob, write } from './remote-job.ts';
+import { noteContent } from '../../../live/jupyter/user-notes.ts';
+import { type RemoteJob, writeToStream } from './remote-job.ts';
 
 /** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */
 const FAILED = 125;
@@ -52,7 +52,7 @@ function foregroundInput(): Readable {
 }
 
 /** Connects this process's streams and signals to a job, and exits as the job does. */
-export async function attach(
+export async function attachToJob(
   job: RemoteJob,
   input: 'none' | 'stream' | 'terminal',
 ): Promise<never> {
@@ -98,14 +98,14 @@ export async function attach(
     void report(job.feed(foregroundInput()));
     if (input === 'terminal') process.stdout.on('resize', resize).emit('resize');
   });
-  const code = await reportEnd(ended);
+  const code = await reportJobEnd(ended);
   // Fail if some of the job's output was lost, so that a script does not mistake truncated output
   // for a complete result.
   process.exit(code === 0 && job.hasMissedOutput ? FAILED : code);
 }
 
 /** Says why a job has ended, unless it simply exited. Returns the exit code for this command. */
-export async function reportEnd({
+export async function reportJobEnd({
   id,
   state,
   cause,
@@ -113,7 +113,10 @@ export async function reportEnd({
   exitCode,
 }: JobStatus): Promise<number> {
   if (reason !== '' || state === 'cancelled')
-    await write(process.stderr, noteContent(`job ${id} ${state}${reason && `: ${reason}`}`).text);
+    await writeToStream(
+      process.stderr,
+      noteContent(`job ${id} ${state}${reason && `: ${reason}`}`).text,
+    );
   if (cause === 'time-limit') return TIMED_OUT;
   return state === 'cancelled' ? exitCode || CANCELLED : (exitCode ?? FAILED);
 }

@@ -41,7 +41,7 @@ export async function chooseEnvironment(
 }
 
 /** This shell's variables for a job. They never leave this machine for a gateway elsewhere. */
-export async function shellEnvFor(
+export async function shellEnvForJob(
   client: Pick<AdminClient, 'json'>,
 ): Promise<Record<string, string> | undefined> {
   const gateway = await client.json<{ id: string }>('/nbos/machine').catch((error: unknown) => {

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
-import { type Arguments, textOf, wordsOf } from '../../arguments.ts';
+import { getString, getStrings, type ParsedArguments } from '../../arguments.ts';
 
 const MB_PER_UNIT: Readonly<Record<string, number>> = { M: 1, G: 2 ** 10, T: 2 ** 20 };
 const NUMBER = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i;
@@ -9,16 +9,16 @@ const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|[\w.+-]+|\S/g;
 
 type Named = Record<string, string>;
 
-export function memoryMbOf(given: Arguments): number | undefined {
-  const text = textOf(given, 'memory');
+export function parseMemoryFlag(given: ParsedArguments): number | undefined {
+  const text = getString(given, 'memory');
   if (text === undefined) return undefined;
   const [, amount, unit = ''] = /^(\d+(?:\.\d+)?) ?([MGT])I?B?$/.exec(text.toUpperCase()) ?? [];
   if (Number(amount) > 0) return Math.ceil(Number(amount) * MB_PER_UNIT[unit]!);
   throw new NbosError('usage', `--memory: expected a size such as 500M or 16G, found "${text}"`);
 }
 
-export function variablesOf(given: Arguments): Named | undefined {
-  const pairs = wordsOf(given, 'env').map((word) => {
+export function parseEnvFlags(given: ParsedArguments): Named | undefined {
+  const pairs = getStrings(given, 'env').map((word) => {
     const [name = '', ...rest] = word.split('=');
     const value = rest.length > 0 ? rest.join('=') : process.env[name];
     if (value !== undefined) return [name, value];
@@ -29,13 +29,13 @@ export function variablesOf(given: Arguments): Named | undefined {
 }
 
 /** A notebook's parameters as Python literals. Flags override the file. */
-export function parametersOf(given: Arguments): Named | undefined {
+export function parseNotebookParameters(given: ParsedArguments): Named | undefined {
   const pairsOf = (flag: string, literal: (text: string) => string): string[][] =>
-    wordsOf(given, flag).flatMap((word, at, all) =>
+    getStrings(given, flag).flatMap((word, at, all) =>
       at % 2 ? [[all[at - 1]!, literal(word)]] : [],
     );
   const pairs = [
-    ...wordsOf(given, 'parameters-file').flatMap(parametersIn),
+    ...getStrings(given, 'parameters-file').flatMap(parametersIn),
     ...pairsOf('parameter', literalOf),
     ...pairsOf('parameter-raw', JSON.stringify),
   ];

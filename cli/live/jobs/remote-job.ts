@@ -1,16 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import {
-  INPUT_BYTES,
   type JobInput,
   type JobLogPage,
   type JobOutput,
   type JobStatus,
+  MAX_JOB_INPUT_BYTES,
 } from '../../../live/api/job-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { noteContent } from '../../../live/jupyter/notes.ts';
-import { type Arguments, isSet, printNote } from '../../arguments.ts';
+import { noteContent } from '../../../live/jupyter/user-notes.ts';
+import { isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
 const RECONNECT_MS = 600_000;
@@ -25,24 +25,24 @@ export class RemoteJob {
   /** true if the gateway dropped some of the job's output before this command could print it */
   hasMissedOutput = false;
   readonly #client: AdminClient;
-  readonly #given: Arguments;
+  readonly #given: ParsedArguments;
   /** the position in the log at which `print` begins */
   #from = 0;
 
-  constructor(client: AdminClient, id: string, given: Arguments) {
+  constructor(client: AdminClient, id: string, given: ParsedArguments) {
     this.id = id;
     this.#client = client;
     this.#given = given;
   }
 
   note(text: string): void {
-    if (!isSet(this.#given, 'quiet')) process.stderr.write(noteContent(text).text);
+    if (!isFlagSet(this.#given, 'quiet')) process.stderr.write(noteContent(text).text);
   }
 
   /** Prints the last lines of the job's output, and makes `print` go on after them. */
   async printTail(lines: number): Promise<void> {
     let page = await this.#ask<JobLogPage>(`log?last=${TAIL_BYTES}`);
-    let tail = lastLines(page.outputs, lines);
+    let tail = tailJobOutputs(page.outputs, lines);
     if (tail === undefined && page.isCut) {
       tail = [];
       const { end } = page;
@@ -51,7 +51,7 @@ export class RemoteJob {
         tail = tail.concat(page.outputs);
         if (page.next === from) break;
       }
-      tail = lastLines(tail, lines) ?? tail;
+      tail = tailJobOutputs(tail, lines) ?? tail;
     }
     for (const output of tail ?? page.outputs) if (output.data !== '') await this.#write(output);
     this.#from = page.next;
@@ -77,7 +77,8 @@ export class RemoteJob {
       from = page.next;
       if (!follows || job.endedAt !== null) until = Math.min(until, page.end);
       if (from < until) continue;
-      if (isSet(this.#given, 'json')) await write(process.stdout, `${JSON.stringify({ job })}\n`);
+      if (isFlagSet(this.#given, 'json'))
+        await writeToStream(process.stdout, `${JSON.stringify({ job })}\n`);
       return job;
     }
   }
@@ -91,9 +92,10 @@ export class RemoteJob {
 
   async #write(output: JobOutput): Promise<void> {
     const bytes = Buffer.from(output.data, 'base64');
-    if (isSet(this.#given, 'json')) await write(process.stdout, `${JSON.stringify(output)}\n`);
-    else if (output.stream !== 'note') await write(process[output.stream], bytes);
-    else if (!isSet(this.#given, 'quiet')) await write(process.stderr, bytes);
+    if (isFlagSet(this.#given, 'json'))
+      await writeToStream(process.stdout, `${JSON.stringify(output)}\n`);
+    else if (output.stream !== 'note') await writeToStream(process[output.stream], bytes);
+    else if (!isFlagSet(this.#given, 'quiet')) await writeToStream(process.stderr, bytes);
   }
 
   async stop(how: 'interrupt' | 'cancel'): Promise<void> {
@@ -104,8 +106,8 @@ export class RemoteJob {
   async feed(source: AsyncIterable<Buffer>): Promise<void> {
     let offset = 0;
     for await (const chunk of source)
-      for (let at = 0; at < chunk.length; at += INPUT_BYTES) {
-        const part = chunk.subarray(at, at + INPUT_BYTES);
+      for (let at = 0; at < chunk.length; at += MAX_JOB_INPUT_BYTES) {
+        const part = chunk.subarray(at, at + MAX_JOB_INPUT_BYTES);
         await this.send({ offset, data: part.toString('base64') });
         offset += part.length;
       }
@@ -145,7 +147,10 @@ export class RemoteJob {
 }
 
 /** The outputs that make up the last `count` lines; undefined unless there are more lines. */
-export function lastLines(outputs: readonly JobOutput[], count: number): JobOutput[] | undefined {
+export function tailJobOutputs(
+  outputs: readonly JobOutput[],
+  count: number,
+): JobOutput[] | undefined {
   if (count === 0) return [];
   let [left, isLastByte] = [count, true];
   for (let index = outputs.length - 1; index >= 0; index--) {
@@ -170,6 +175,6 @@ function isTransient(error: unknown): boolean {
   return error.code === 'gateway-unreachable' || error.code === 'no-quorum';
 }
 
-export function write(stream: NodeJS.WriteStream, data: string | Buffer): Promise<void> {
+export function writeToStream(stream: NodeJS.WriteStream, data: string | Buffer): Promise<void> {
   return new Promise((resolve) => stream.write(data, () => resolve()));
 }

@@ -1,5 +1,5 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 
@@ -7,9 +7,9 @@ const COMMAND_COLUMNS = 60;
 const FAILURES_EXPLAINED = 3;
 
 /** The table of `nbos jobs`. */
-export function jobsText(jobs: readonly JobStatus[]): string {
+export function jobTableText(jobs: readonly JobStatus[]): string {
   if (jobs.length === 0) return 'no jobs';
-  const commands = shortened(jobs.map(commandOf));
+  const commands = shortenCommands(jobs.map(commandOf));
   const named = (name: string): string[] => (jobs.some((job) => job.name) ? [name || '-'] : []);
   const rows = jobs.map((job, at) => [
     job.id,
@@ -24,11 +24,13 @@ export function jobsText(jobs: readonly JobStatus[]): string {
     printable(commands[at]!),
   ]);
   const header = ['job', 'user', 'state', 'exit', 'GPUs', 'host', 'submitted', 'time'];
-  return textTable([...header, ...named('name'), 'command'], rows) + linesText(reasonLines(jobs));
+  return (
+    textTable([...header, ...named('name'), 'command'], rows) + linesText(jobReasonLines(jobs))
+  );
 }
 
 /** All about one job. A gateway of 0.3.0 lacks some of the fields. */
-export function jobText(job: JobStatus): string {
+export function jobDetailsText(job: JobStatus): string {
   const facts = Object.entries({
     command: commandOf(job),
     output: job.kind === 'notebook' && job.command[1],
@@ -40,18 +42,18 @@ export function jobText(job: JobStatus): string {
     retries: job.retries && `${job.restarts} of ${job.retries} used`,
   });
   const lines = facts.flatMap(([name, value]) => (value ? [`${name}: ${value}`] : []));
-  return jobsText([job]) + linesText(lines);
+  return jobTableText([job]) + linesText(lines);
 }
 
 function commandOf({ kind, command, parameters = {}, leftRunning = [] }: JobStatus): string {
   if (leftRunning.length > 0) return `(closed terminal) ${leftRunning.join(', ')}`;
-  if (kind === 'command') return command.map(shellWord).join(' ');
+  if (kind === 'command') return command.map(shellQuote).join(' ');
   const values = Object.entries(parameters).map(([name, value]) => `${name}=${value}`);
   return [command[0] ?? '(shell)', ...values].join(' ');
 }
 
 /** Shortens long commands to their start, and the words in which they differ from similar ones. */
-export function shortened(commands: readonly string[]): string[] {
+export function shortenCommands(commands: readonly string[]): string[] {
   const split = commands.map((command) => command.split(' '));
   const programOf = ([program, script = '']: string[]): string =>
     /^[\w./-]+\.[a-z]{1,2}$/i.test(script) ? `${program} ${script}` : program!;
@@ -96,7 +98,7 @@ function linesText(lines: readonly string[]): string {
  * Lines to print below the job table: why the latest failed jobs ended, then why unfinished jobs
  * are waiting. The waiting jobs come last, so that they do not scroll off the screen.
  */
-export function reasonLines(jobs: readonly JobStatus[]): string[] {
+export function jobReasonLines(jobs: readonly JobStatus[]): string[] {
   const explained = jobs.filter(({ reason }) => reason !== '');
   const ended = explained.filter(({ endedAt }) => endedAt !== null);
   const lines = ended

@@ -2,19 +2,25 @@ import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { HostShortage } from '../../../live/api/host-shortage.ts';
+import { HostShortageError } from '../../../live/api/host-shortage.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
-import { findSystem } from '../../../live/client/running.ts';
-import { notebookAt } from '../../../live/files/notebook-identity.ts';
-import { unwritable } from '../../../traces/files/output.ts';
-import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
+import { findSystem } from '../../../live/client/running-systems.ts';
+import { readNotebookIdentity } from '../../../live/files/notebook-identity.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
+import {
+  getString,
+  type ParsedArguments,
+  printNote,
+  printResult,
+  requireString,
+} from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 import { PendingKernel } from './pending-kernel.ts';
-import { type Ending, Relay, type Relayed, readConnectionFile } from './relay.ts';
-import { NotebookFile } from './renames.ts';
+import { Relay, type RelayExitReason, type RelayedKernel, readConnectionFile } from './relay.ts';
+import { NotebookRenameTracker } from './renames.ts';
 import { VsCodeKernel } from './vscode-kernel.ts';
-import { isOfVsCode } from './vscode-requests.ts';
+import { isVsCodeConnectionFile } from './vscode-requests.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
@@ -27,25 +33,25 @@ const TOKEN_RETRY_MS = 3_000;
  * How long `nbos kernelspec run` waits for an unreachable gateway. Eight hours let open notebooks
  * survive if the gateway is restarted within the working day.
  */
-export const AWAY_MS = 8 * 3_600_000;
+export const GATEWAY_RECONNECT_MS = 8 * 3_600_000;
 
-function namedFolder(given: Arguments): { name: string; folder: string } {
-  const name = demandedText(given, 'name');
+function namedFolder(given: ParsedArguments): { name: string; folder: string } {
+  const name = requireString(given, 'name');
   if (!NAME.test(name))
     throw new NbosError(
       'usage',
       `--name: expected letters, digits, ".", "_" and "-", found "${name}"`,
     );
-  return { name, folder: join(jupyterFolder(textOf(given, 'prefix')), 'kernels', name) };
+  return { name, folder: join(jupyterFolder(getString(given, 'prefix')), 'kernels', name) };
 }
 
 /**
  * `nbos kernelspec install`: writes a Jupyter kernelspec whose program, `nbos kernelspec run`,
  * forwards a local client's messages to a kernel on the gateway.
  */
-export async function installKernelspec(given: Arguments): Promise<void> {
+export async function installKernelspec(given: ParsedArguments): Promise<void> {
   const { name, folder } = namedFolder(given);
-  const spec = textOf(given, 'spec') ?? '';
+  const spec = getString(given, 'spec') ?? '';
   const described = await describedSpec(spec);
   const url = process.env['NBOS_URL'];
   const program = [process.execPath, ...process.execArgv, resolve(process.argv[1]!)];
@@ -72,7 +78,7 @@ export async function installKernelspec(given: Arguments): Promise<void> {
     mkdirSync(folder, { recursive: true });
     writeFileSync(join(folder, 'kernel.json'), `${JSON.stringify(kernelspec, null, 2)}\n`);
   } catch (error) {
-    throw unwritable(folder, error);
+    throw unwritableError(folder, error);
   }
   printResult(given, `${folder}: installed; papermill in.ipynb out.ipynb -k ${name} uses it`, {
     name,
@@ -115,31 +121,31 @@ async function describedSpec(
 }
 
 /** `nbos kernelspec uninstall`: deletes the kernelspec from Jupyter's data directory. */
-export function uninstallKernelspec(given: Arguments): Promise<void> {
+export function uninstallKernelspec(given: ParsedArguments): Promise<void> {
   const { name, folder } = namedFolder(given);
   if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory())
     throw new NbosError('file-not-found', `${folder}: no kernelspec is there`);
   try {
     rmSync(folder, { recursive: true });
   } catch (error) {
-    throw unwritable(folder, error);
+    throw unwritableError(folder, error);
   }
   printResult(given, `${folder}: removed`, { name, folder });
   return Promise.resolve();
 }
 
 /** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
-export async function runRelay(given: Arguments): Promise<void> {
+export async function runRelay(given: ParsedArguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
-  let resolveEnd: (ending: Ending) => void;
-  const end = new Promise<Ending>((resolve) => (resolveEnd = resolve));
-  const file = demandedText(given, 'file');
+  let resolveEnd: (ending: RelayExitReason) => void;
+  const end = new Promise<RelayExitReason>((resolve) => (resolveEnd = resolve));
+  const file = requireString(given, 'file');
   const relay = new Relay(readConnectionFile(file), {
     onNote,
     onShutdown: (restart) => resolveEnd(restart ? 'restart' : 'shutdown'),
   });
   await relay.open();
-  const spec = textOf(given, 'spec') ?? '';
+  const spec = getString(given, 'spec') ?? '';
   // Jupyter Server passes the notebook's path in JPY_SESSION_NAME.
   const name = process.env['JPY_SESSION_NAME'] ?? '';
   const onLost = (error: NbosError): void => {
@@ -147,8 +153,11 @@ export async function runRelay(given: Arguments): Promise<void> {
     resolveEnd('kernel-lost');
   };
   const onGone = (): void => resolveEnd('client-gone');
-  const wanted = { spec, env: kernelVariables(), path: '', awayMs: AWAY_MS, onLost };
-  const serve = async (kernel: Relayed, close: (ending: Ending) => Promise<void>) => {
+  const wanted = { spec, env: kernelVariables(), path: '', awayMs: GATEWAY_RECONNECT_MS, onLost };
+  const serve = async (
+    kernel: RelayedKernel,
+    close: (ending: RelayExitReason) => Promise<void>,
+  ) => {
     process.removeAllListeners('SIGINT');
     process.on('SIGINT', () => relay.interrupt().catch((error: Error) => onNote(error.message)));
     for (const signal of ['SIGTERM', 'SIGHUP'])
@@ -159,8 +168,8 @@ export async function runRelay(given: Arguments): Promise<void> {
     await relay.close();
     process.exit(ending === 'kernel-lost' ? 1 : 0);
   };
-  if (isOfVsCode(file) || process.env['JPY_PARENT_PID']) whenOrphaned(onGone);
-  if (isOfVsCode(file)) {
+  if (isVsCodeConnectionFile(file) || process.env['JPY_PARENT_PID']) whenOrphaned(onGone);
+  if (isVsCodeConnectionFile(file)) {
     const kernel = new VsCodeKernel({
       relay,
       client: new AdminClient(findSystem()),
@@ -175,7 +184,8 @@ export async function runRelay(given: Arguments): Promise<void> {
     });
     return serve(kernel, (ending) => kernel.close(ending));
   }
-  const notebook = name && (await NotebookFile.find(resolve(name), performance.timeOrigin));
+  const notebook =
+    name && (await NotebookRenameTracker.find(resolve(name), performance.timeOrigin));
   const renamed = async (): Promise<Record<string, string>> => {
     const path = notebook && (await notebook.locate());
     if (!path || path === resolve(name)) return {};
@@ -187,7 +197,7 @@ export async function runRelay(given: Arguments): Promise<void> {
       ...wanted,
       env: { ...wanted.env, ...(await renamed()) },
       successor: basename(file),
-      notebook: notebook ? await notebookAt(await notebook.locate()) : undefined,
+      notebook: notebook ? await readNotebookIdentity(await notebook.locate()) : undefined,
       onMessage: (channel, message, header) => relay.answer(channel, message, header),
     });
   const kernel = await create().catch(async (error: unknown) => {
@@ -220,7 +230,7 @@ export async function runRelay(given: Arguments): Promise<void> {
 function mayPass(error: unknown): error is NbosError {
   if (!(error instanceof NbosError)) return false;
   const needsLogin = error.code === 'token-invalid' || error.code === 'system-not-found';
-  return needsLogin || error instanceof HostShortage;
+  return needsLogin || error instanceof HostShortageError;
 }
 
 function reasonOf({ message, hint }: NbosError): string {
@@ -232,7 +242,7 @@ async function retryCreate(
   create: () => Promise<RemoteKernel>,
   pending: PendingKernel,
 ): Promise<RemoteKernel> {
-  const deadline = performance.now() + AWAY_MS;
+  const deadline = performance.now() + GATEWAY_RECONNECT_MS;
   for (;;) {
     try {
       const kernel = await create();

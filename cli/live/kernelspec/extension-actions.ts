@@ -1,20 +1,20 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { EXTENSION_NAME, ownExtension } from '../../../live/gateway/index.ts';
-import { unwritable } from '../../../traces/files/output.ts';
-import { type Arguments, printResult, textOf } from '../../arguments.ts';
+import { EXTENSION_NAME, loadNbosExtension } from '../../../live/gateway/index.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
+import { getString, type ParsedArguments, printResult } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 
 const MANIFEST = new URL('../../../../package.json', import.meta.url);
 
-function folderOf(given: Arguments): string {
-  return join(jupyterFolder(textOf(given, 'prefix')), 'labextensions', EXTENSION_NAME);
+function folderOf(given: ParsedArguments): string {
+  return join(jupyterFolder(getString(given, 'prefix')), 'labextensions', EXTENSION_NAME);
 }
 
 /** `nbos extension install`: writes a prebuilt extension as JupyterLab 4 and Notebook 7 load it. */
-export function installExtension(given: Arguments): void {
-  const { script, build } = ownExtension();
+export function installExtension(given: ParsedArguments): void {
+  const { script, build } = loadNbosExtension();
   const { version, license } = JSON.parse(readFileSync(MANIFEST, 'utf8'));
   const manifest = {
     name: EXTENSION_NAME,
@@ -32,20 +32,20 @@ export function installExtension(given: Arguments): void {
     // installed.
     writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   } catch (error) {
-    throw unwritable(folder, error);
+    throw unwritableError(folder, error);
   }
   printResult(given, `${folder}: installed; reload the page of JupyterLab or Notebook`, { folder });
 }
 
 /** `nbos extension uninstall`: deletes the JupyterLab extension from Jupyter's data directory. */
-export function uninstallExtension(given: Arguments): void {
+export function uninstallExtension(given: ParsedArguments): void {
   const folder = folderOf(given);
   if (!existsSync(folder))
     throw new NbosError('file-not-found', `${folder}: no extension is there`);
   try {
     rmSync(folder, { recursive: true });
   } catch (error) {
-    throw unwritable(folder, error);
+    throw unwritableError(folder, error);
   }
   printResult(given, `${folder}: removed`, { folder });
 }

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { parseHeader } from '../../../live/jupyter/fields.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
-import { LocalAnswers } from './local-answers.ts';
-import type { Relay, Relayed } from './relay.ts';
+import { FallbackResponder } from './fallback-responder.ts';
+import type { Relay, RelayedKernel } from './relay.ts';
 
 const MAX_QUEUED = 10_000;
 
@@ -16,9 +16,9 @@ interface Request {
  * Stands in for a kernel that waits for hosts, so that its notebook can show the reason. Answers
  * `kernel_info_request`, without which Jupyter sends no cells, and queues all other requests.
  */
-export class PendingKernel implements Relayed {
+export class PendingKernel implements RelayedKernel {
   readonly session = randomUUID();
-  readonly #local: LocalAnswers;
+  readonly #local: FallbackResponder;
   readonly #language: string;
   /** false if waiting cannot help, so that cells end at once with the reason */
   readonly #waits: boolean;
@@ -27,7 +27,7 @@ export class PendingKernel implements Relayed {
 
   constructor(relay: Pick<Relay, 'answer'>, language: string, reason: string, waits = true) {
     this.#waits = waits;
-    this.#local = new LocalAnswers(relay, this.session);
+    this.#local = new FallbackResponder(relay, this.session);
     this.#language = language;
     this.#reason = reason;
   }
@@ -53,7 +53,7 @@ export class PendingKernel implements Relayed {
   }
 
   /** Forwards the queued requests to the kernel that has started. */
-  handOver(kernel: Pick<Relayed, 'send'>): void {
+  handOver(kernel: Pick<RelayedKernel, 'send'>): void {
     this.#update('the kernel has started.');
     for (const { channel, message } of this.#queue.splice(0)) kernel.send(channel, message);
   }

@@ -3,7 +3,7 @@ import { Publisher, Router } from 'zeromq';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../../live/async/keyed-queue.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 
@@ -20,7 +20,7 @@ export interface ConnectionFile {
 }
 
 /** The kernel on the gateway to which a Relay forwards the local Jupyter client's messages. */
-export interface Relayed {
+export interface RelayedKernel {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
   interrupt(mayShutDown: boolean): Promise<void>;
@@ -35,7 +35,7 @@ const MAX_SENDERS = 10_000;
 const LINGER_MS = 500;
 
 /** Why a relay's process ends. */
-export type Ending = 'shutdown' | 'restart' | 'client-gone' | 'kernel-lost';
+export type RelayExitReason = 'shutdown' | 'restart' | 'client-gone' | 'kernel-lost';
 
 export interface RelayEvents {
   /** Called when a client requests a kernel shutdown or restart. The relay is still open then. */
@@ -63,7 +63,7 @@ export class Relay {
   readonly #iopub = new Publisher({ linger: LINGER_MS, sendHighWaterMark: 0 });
   readonly #outboxes = new KeyedQueue<Router | Publisher>();
   readonly #senders = new Map<string, readonly Uint8Array[]>();
-  #kernel: Relayed | undefined;
+  #kernel: RelayedKernel | undefined;
   #waiting: Waiting[] = [];
   #closed = false;
 
@@ -95,7 +95,7 @@ export class Relay {
   }
 
   /** Connects the kernel, and forwards the requests that were queued until now. */
-  attach(kernel: Relayed): void {
+  attach(kernel: RelayedKernel): void {
     this.#kernel = kernel;
     for (const { channel, message } of this.#waiting.splice(0)) kernel.send(channel, message);
   }
@@ -148,11 +148,11 @@ export class Relay {
       const parts = { header: newHeader(type, session), parent: message.header, content };
       const announce = (execution_state: string): void => {
         const status = { header: newHeader('status', session), content: { execution_state } };
-        this.answer('iopub', messageOf({ ...status, parent: message.header }), status.header);
+        this.answer('iopub', buildMessage({ ...status, parent: message.header }), status.header);
       };
       // VS Code counts a request as answered only once the status `idle` has followed its reply.
       announce('busy');
-      this.#send(this.#control, zmqFrames(messageOf(parts), this.#connection.key, identities));
+      this.#send(this.#control, zmqFrames(buildMessage(parts), this.#connection.key, identities));
       announce('idle');
     };
     if (header.msg_type === 'interrupt_request') {

@@ -8,7 +8,7 @@ const MAX_FOLDERS = 100;
 const LAUNCH_MS = 2_000;
 
 /** Follows a notebook through renames, because Jupyter does not tell a running kernel of them. */
-export class NotebookFile {
+export class NotebookRenameTracker {
   #path: string;
   #id: string;
 
@@ -21,9 +21,9 @@ export class NotebookFile {
    * Finds the notebook that Jupyter called `path` when it started this process at `startedAt`. If
    * that file is gone, and exactly one notebook near it was renamed since, this is that notebook.
    */
-  static async find(path: string, startedAt: number): Promise<NotebookFile> {
+  static async find(path: string, startedAt: number): Promise<NotebookRenameTracker> {
     const id = await fileId(path);
-    if (id !== '' || extname(path) !== '.ipynb') return new NotebookFile(path, id);
+    if (id !== '' || extname(path) !== '.ipynb') return new NotebookRenameTracker(path, id);
     const renamed: string[] = [];
     for await (const other of filesNear(path)) {
       // A rename sets only the change time. A save sets the modification time as well.
@@ -31,7 +31,7 @@ export class NotebookFile {
       if (ctimeMs > mtimeMs && ctimeMs > startedAt - LAUNCH_MS) renamed.push(other);
     }
     const found = renamed.length === 1 ? renamed[0]! : path;
-    return new NotebookFile(found, await fileId(found));
+    return new NotebookRenameTracker(found, await fileId(found));
   }
 
   /** The notebook's present path. */

@@ -2,21 +2,21 @@ import { randomUUID } from 'node:crypto';
 import pLimit from 'p-limit';
 import type { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { type CreateRemote, RemoteKernel } from '../../../live/client/remote-kernel.ts';
-import { notebookAt } from '../../../live/files/notebook-identity.ts';
+import { RemoteKernel, type RemoteKernelOptions } from '../../../live/client/remote-kernel.ts';
+import { readNotebookIdentity } from '../../../live/files/notebook-identity.ts';
 import { readField } from '../../../live/jupyter/fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../../live/jupyter/message.ts';
-import { LocalAnswers } from './local-answers.ts';
-import type { Ending, Relay, Relayed } from './relay.ts';
-import { type EditorRequest, editorRequestOf } from './vscode-requests.ts';
-import { type SessionRecord, SessionRecords } from './vscode-sessions.ts';
+import { FallbackResponder } from './fallback-responder.ts';
+import type { Relay, RelayExitReason, RelayedKernel } from './relay.ts';
+import { classifyVsCodeRequest, type VsCodeRequest } from './vscode-requests.ts';
+import { VsCodeSessionFiles, type VsCodeSessionRecord } from './vscode-sessions.ts';
 
 const SUPERSEDED_POLL_MS = 1_000;
 
-export interface VsCodeParts {
+export interface VsCodeKernelOptions {
   relay: Pick<Relay, 'answer'>;
   client: AdminClient;
-  wanted: Pick<CreateRemote, 'spec' | 'env' | 'path' | 'awayMs' | 'onLost'>;
+  wanted: Pick<RemoteKernelOptions, 'spec' | 'env' | 'path' | 'awayMs' | 'onLost'>;
   language(): Promise<string>;
   onNote(text: string): void;
   onFailure(error: NbosError): void;
@@ -27,14 +27,14 @@ export interface VsCodeParts {
  * Finds the kernel for a notebook of VS Code, which names the notebook only after a kernel has
  * answered its first questions. A temporary kernel answers those.
  */
-export class VsCodeKernel implements Relayed {
+export class VsCodeKernel implements RelayedKernel {
   readonly session = randomUUID();
-  readonly #parts: VsCodeParts;
-  readonly #local: LocalAnswers;
+  readonly #parts: VsCodeKernelOptions;
+  readonly #local: FallbackResponder;
   readonly #inOrder = pLimit(1);
-  #records: SessionRecords | undefined;
+  #records: VsCodeSessionFiles | undefined;
   /** undefined while `#kernel` is the temporary one */
-  #record: SessionRecord | undefined;
+  #record: VsCodeSessionRecord | undefined;
   #kernel: RemoteKernel | undefined;
   /**
    * Whether an earlier window's cell runs, and this window has sent none. VS Code offers no
@@ -46,9 +46,9 @@ export class VsCodeKernel implements Relayed {
   #isRestarting = false;
   #isEnding = false;
 
-  constructor(parts: VsCodeParts) {
+  constructor(parts: VsCodeKernelOptions) {
     this.#parts = parts;
-    this.#local = new LocalAnswers(parts.relay, this.session);
+    this.#local = new FallbackResponder(parts.relay, this.session);
   }
 
   send(channel: Channel, message: JupyterMessage): void {
@@ -66,7 +66,7 @@ export class VsCodeKernel implements Relayed {
     await this.#inOrder(() => this.#kernel?.interrupt());
   }
 
-  async close(ending: Ending = 'shutdown'): Promise<void> {
+  async close(ending: RelayExitReason = 'shutdown'): Promise<void> {
     this.#isEnding = true;
     await this.#inOrder(async () => {
       const kernel = this.#kernel;
@@ -82,7 +82,7 @@ export class VsCodeKernel implements Relayed {
   }
 
   async #take(channel: Channel, message: JupyterMessage): Promise<void> {
-    const request = editorRequestOf(message);
+    const request = classifyVsCodeRequest(message);
     const session = readField(message.header, 'session') ?? '';
     if (this.#records === undefined) await this.#begin(session);
     if (this.#record === undefined && 'notebook' in request)
@@ -98,7 +98,7 @@ export class VsCodeKernel implements Relayed {
 
   async #begin(session: string): Promise<void> {
     const { client, wanted, onNote } = this.#parts;
-    this.#records = new SessionRecords(session, onNote);
+    this.#records = new VsCodeSessionFiles(session, onNote);
     const old = await this.#records.restarted();
     if (old !== undefined && !old.isSuperseded) {
       await RemoteKernel.discard(client, old.kernel, session);
@@ -121,7 +121,7 @@ export class VsCodeKernel implements Relayed {
     await Promise.all([this.#kernel?.close(), records.supersede(notebook, spec)]);
     const kernel = await this.#create({
       env: { ...env, JPY_SESSION_NAME: notebook },
-      notebook: await notebookAt(notebook),
+      notebook: await readNotebookIdentity(notebook),
       successor: session,
     });
     this.#kernel = kernel;
@@ -135,7 +135,7 @@ export class VsCodeKernel implements Relayed {
     this.#isJoining = model.execution_state === 'busy';
   }
 
-  #create(more: Partial<CreateRemote>): Promise<RemoteKernel> {
+  #create(more: Partial<RemoteKernelOptions>): Promise<RemoteKernel> {
     return RemoteKernel.create(this.#parts.client, {
       ...this.#parts.wanted,
       ...more,
@@ -158,7 +158,7 @@ export class VsCodeKernel implements Relayed {
     this.#parts.relay.answer(channel, message, header);
   }
 
-  async #answerAlone(channel: Channel, message: JupyterMessage, { kind }: EditorRequest) {
+  async #answerAlone(channel: Channel, message: JupyterMessage, { kind }: VsCodeRequest) {
     if (kind === 'probe') this.#local.executed(message);
     else if (readField(message.header, 'msg_type') === 'kernel_info_request')
       this.#local.info(channel, message, await this.#parts.language());

@@ -8,18 +8,22 @@ import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 const NOTEBOOK_VARIABLE = /^__vsc_ipynb_file__ = "(.*)"$/m;
 const CELL_URI = /^vscode-notebook-cell:(?:\/\/[^/]*)?([^#?]*)/;
 
-export type EditorRequest =
+export type VsCodeRequest =
   /** `probe` asks for a version, such as that of ipywidgets; `other` runs no code */
   | { kind: 'probe' | 'other' }
   /** `setup` is code that the user does not see; `notebook` is '' unless a saved file is named */
   | { kind: 'cell' | 'setup'; notebook: string };
 
 /** Jupyter calls its connection files kernel-UUID.json, and VS Code kernel-v3HEX.json. */
-export function isOfVsCode(connectionFile: string): boolean {
+export function isVsCodeConnectionFile(connectionFile: string): boolean {
   return /^kernel-v\d/.test(basename(connectionFile));
 }
 
-export function editorRequestOf({ header, content, metadata }: JupyterMessage): EditorRequest {
+export function classifyVsCodeRequest({
+  header,
+  content,
+  metadata,
+}: JupyterMessage): VsCodeRequest {
   if (readField(header, 'msg_type') !== 'execute_request') return { kind: 'other' };
   const { code, silent, store_history: isStored } = parseObject(content) ?? {};
   if (silent !== true && isStored !== false) {

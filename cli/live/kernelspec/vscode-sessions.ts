@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { hostname } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { runningFolder } from '../../../live/client/running.ts';
+import { runningSystemsFolder } from '../../../live/client/running-systems.ts';
 import { parseObject } from '../../../live/jupyter/fields.ts';
 import { writeWholeFile } from '../../../traces/files/output.ts';
 
@@ -13,7 +13,7 @@ const MAX_EXIT_MS = 30_000;
 const RECORD_MS = 3_600_000;
 
 /** The kernel that a relay has for one client session of VS Code. */
-export interface SessionRecord {
+export interface VsCodeSessionRecord {
   /** the relay's process, or 0 once it has let go of the kernel */
   pid: number;
   kernel: string;
@@ -27,8 +27,8 @@ export interface SessionRecord {
  * The files by which one user's relays on one machine know of each other. VS Code ends a relay with
  * SIGTERM both to close and to restart, but only after a restart does it use the session id again.
  */
-export class SessionRecords {
-  readonly #folder = join(dirname(runningFolder()), 'vscode', hostname());
+export class VsCodeSessionFiles {
+  readonly #folder = join(dirname(runningSystemsFolder()), 'vscode', hostname());
   readonly #own: string;
   readonly #onNote: (text: string) => void;
 
@@ -38,12 +38,12 @@ export class SessionRecords {
   }
 
   /** The record of the relay that this one restarts, once that has ended. */
-  async restarted(): Promise<SessionRecord | undefined> {
+  async restarted(): Promise<VsCodeSessionRecord | undefined> {
     await released(this.#own);
     return read(this.#own);
   }
 
-  write(record: SessionRecord): void {
+  write(record: VsCodeSessionRecord): void {
     this.#change(() => writeWholeFile(this.#own, JSON.stringify(record)));
   }
 
@@ -85,15 +85,15 @@ export class SessionRecords {
   }
 }
 
-function read(path: string): SessionRecord | undefined {
+function read(path: string): VsCodeSessionRecord | undefined {
   try {
-    return parseObject(readFileSync(path)) as SessionRecord | undefined;
+    return parseObject(readFileSync(path)) as VsCodeSessionRecord | undefined;
   } catch {
     return undefined;
   }
 }
 
-function isRunning(record: SessionRecord | undefined): boolean {
+function isRunning(record: VsCodeSessionRecord | undefined): boolean {
   try {
     return record !== undefined && record.pid > 0 && process.kill(record.pid, 0);
   } catch {

@@ -1,17 +1,21 @@
-import { addCommand, type Program, word } from '../../arguments.ts';
+import { addCommand, type CommandParser, stringOption } from '../../arguments.ts';
 
 const needed = (describe: string) => ({ type: 'string', describe, demandOption: true }) as const;
 
 /** Adds the commands for a user's own computer: `nbos login | logout | cp`. */
-export function addLaptopCommands(program: Program): void {
+export function addLaptopCommands(program: CommandParser): void {
   addCommand(
     program,
     'login [url]',
     'store a server for all commands and the kernelspec; the token is asked for, or read from a pipe',
-    { certificate: word("PEM file of the server's self-signed certificate, or of its authority") },
+    {
+      certificate: stringOption(
+        "PEM file of the server's self-signed certificate, or of its authority",
+      ),
+    },
     async (given) => (await import('./login.ts')).logIn(given),
     {
-      url: word(
+      url: stringOption(
         "the server's URL; on the server itself, leave it out to get a sign-in link for your Unix account",
       ),
     },
@@ -24,7 +28,7 @@ export function addLaptopCommands(program: Program): void {
     'cp <from> <to>',
     'copy a file or folder to or from the server, whose paths are written as server:ann/data',
     {},
-    async (given) => (await import('./copy.ts')).copy(given),
+    async (given) => (await import('./copy.ts')).runCopyCommand(given),
     { from: needed('what to copy'), to: needed('its new path, or a folder to put it in') },
   );
 }

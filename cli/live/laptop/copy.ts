@@ -3,13 +3,18 @@ import { chmod, mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, posix, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { findSystem } from '../../../live/client/running.ts';
-import { kindOf } from '../../../traces/files/input.ts';
-import { reasonOf } from '../../../traces/files/output.ts';
-import { type Arguments, demandedText, interruption, printResult } from '../../arguments.ts';
+import { findSystem } from '../../../live/client/running-systems.ts';
+import { pathKindOf } from '../../../traces/files/input.ts';
+import { systemErrorText } from '../../../traces/files/output.ts';
+import {
+  interruptController,
+  type ParsedArguments,
+  printResult,
+  requireString,
+} from '../../arguments.ts';
 
 const REMOTE = 'server:';
 const PART = `.${process.pid}.part`;
@@ -33,8 +38,8 @@ const encoded = (path: string): string => path.split('/').map(encodeURIComponent
 const contents = (path: string): string => `/api/contents/${encoded(path)}?whole=1`;
 
 /** `nbos cp`: copies as `cp -rL` does, with modes, or fails. A file is replaced only once its copy is complete. */
-export async function copy(given: Arguments): Promise<void> {
-  const [from, to] = [demandedText(given, 'from'), demandedText(given, 'to')];
+export async function runCopyCommand(given: ParsedArguments): Promise<void> {
+  const [from, to] = [requireString(given, 'from'), requireString(given, 'to')];
   if (from.startsWith(REMOTE) === to.startsWith(REMOTE))
     throw new NbosError(
       'usage',
@@ -48,10 +53,10 @@ export async function copy(given: Arguments): Promise<void> {
   const path = await copying.catch((error: NodeJS.ErrnoException) => {
     if (error instanceof NbosError) throw error;
     const place = error.path === undefined ? '' : `${error.path.replace(PART, '')}: `;
-    const done = `${counted(copier.files, 'file')} had been copied.`;
-    throw new NbosError('file-unwritable', `cp: ${place}${reasonOf(error)}`, done);
+    const done = `${pluralize(copier.files, 'file')} had been copied.`;
+    throw new NbosError('file-unwritable', `cp: ${place}${systemErrorText(error)}`, done);
   });
-  printResult(given, `${path}: ${counted(copier.files, 'file')} copied`, {
+  printResult(given, `${path}: ${pluralize(copier.files, 'file')} copied`, {
     path,
     files: copier.files,
   });
@@ -71,7 +76,8 @@ class Copier {
     const there = await this.#entry(to).catch((error) => {
       if (!isNotFound(error)) throw error;
     });
-    const isInto = there?.type === 'directory' || (to.endsWith('/') && kindOf(from) !== 'folder');
+    const isInto =
+      there?.type === 'directory' || (to.endsWith('/') && pathKindOf(from) !== 'folder');
     const path = isInto ? posix.join(to, basename(resolve(from))) : to.replace(/\/+$/, '');
     await this.#upload(from, path).catch(async (error: unknown) => {
       if (!isNotFound(error)) throw error;
@@ -123,7 +129,7 @@ class Copier {
   async #upload(from: string, to: string, above: readonly string[] = []): Promise<void> {
     const found = await stat(from);
     const mode = found.mode & 0o777;
-    const wanted = { method: 'PUT', timeoutMs: CHUNK_MS, signal: interruption.signal };
+    const wanted = { method: 'PUT', timeoutMs: CHUNK_MS, signal: interruptController.signal };
     const put = (body: object) =>
       this.#client.send(contents(to), { ...wanted, body: { ...body, mode } });
     if (found.isDirectory()) {
@@ -164,7 +170,7 @@ class Copier {
     const part = to + PART;
     try {
       const url = `/files/${encoded(path)}?whole=1`;
-      const bytes = await this.#client.download(url, interruption.signal);
+      const bytes = await this.#client.download(url, interruptController.signal);
       await pipeline(bytes, createWriteStream(part, { mode: 0o600 }));
       await chmod(part, mode);
       await rename(part, to);

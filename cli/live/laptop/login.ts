@@ -7,28 +7,39 @@ import { NbosError } from '../../../core/errors.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { type Login, loginFile, storedLogin, storeLogin } from '../../../live/client/login.ts';
-import { findSystem, plainUrl } from '../../../live/client/running.ts';
 import {
-  LINK_MINUTES,
+  loginFile,
+  type StoredLogin,
+  storedLogin,
+  storeLogin,
+} from '../../../live/client/login.ts';
+import { findSystem, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
+import {
+  LOGIN_LINK_MINUTES,
   LOGIN_PATH,
   type LocalServer,
   type LoginAnswer,
   proofPath,
   SERVER_FILE,
 } from '../../../live/grants/login-proof.ts';
-import { unwritable } from '../../../traces/files/output.ts';
-import { type Arguments, demandedText, printNote, printResult, textOf } from '../../arguments.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
+import {
+  getString,
+  type ParsedArguments,
+  printNote,
+  printResult,
+  requireString,
+} from '../../arguments.ts';
 import { readSecret } from '../read-secret.ts';
 
 /** The address of a JupyterLab page. It captures the gateway's URL. */
 const LAB_ADDRESS = /^(\w+:\/\/.+?)\/(?:lab|doc)(?:\/(?:tree|workspaces)\/.*|\/tree)?$/;
 
 /** `nbos login URL`: checks a token, and stores it. */
-export async function logIn(given: Arguments): Promise<void> {
+export async function logIn(given: ParsedArguments): Promise<void> {
   if (given['url'] === undefined) return logInLocally(given);
-  const typed = plainUrl(demandedText(given, 'url').replace(/[?#].*/, ''), 'login');
-  const file = textOf(given, 'certificate');
+  const typed = normalizeGatewayUrl(requireString(given, 'url').replace(/[?#].*/, ''), 'login');
+  const file = getString(given, 'certificate');
   if (file !== undefined && !existsSync(file))
     throw new NbosError('file-not-found', `--certificate: ${file} does not exist`);
   const token = (await readSecret(`Your token for ${typed}`)).trim();
@@ -47,7 +58,7 @@ export async function logIn(given: Arguments): Promise<void> {
   printResult(given, `logged in to ${url} as ${user}`, { url, user });
 }
 
-async function keep(given: Arguments, login: Login): Promise<void> {
+async function keep(given: ParsedArguments, login: StoredLogin): Promise<void> {
   await storeLogin(login);
   const used = findSystem();
   if (used.url !== login.url || used.token !== login.token)
@@ -55,7 +66,7 @@ async function keep(given: Arguments, login: Login): Promise<void> {
 }
 
 /** `nbos login` on the server: proves the Unix account, and prints a link for a browser. */
-async function logInLocally(given: Arguments): Promise<void> {
+async function logInLocally(given: ParsedArguments): Promise<void> {
   const text = await readFile(SERVER_FILE, 'utf8').catch(() => '');
   if (text === '')
     throw new NbosError(
@@ -71,7 +82,7 @@ async function logInLocally(given: Arguments): Promise<void> {
   const secret = randomBytes(32).toString('hex');
   const body = { account: userInfo().username, secret, needsToken };
   const proof = proofPath(secret);
-  await mkdir(proof, 0o700).catch((error) => Promise.reject(unwritable(proof, error)));
+  await mkdir(proof, 0o700).catch((error) => Promise.reject(unwritableError(proof, error)));
   const { user, link, token } = await new AdminClient({ ...server, token: '' })
     .json<LoginAnswer>(LOGIN_PATH, { method: 'POST', body })
     .finally(() => succeeds(rmdir(proof)));
@@ -79,12 +90,12 @@ async function logInLocally(given: Arguments): Promise<void> {
   const page = `${publicUrl}/lab?token=${link}`;
   printResult(
     given,
-    `logged in to ${server.url} as ${user}\nThis link signs in one browser, within ${LINK_MINUTES} minutes:\n${page}`,
+    `logged in to ${server.url} as ${user}\nThis link signs in one browser, within ${LOGIN_LINK_MINUTES} minutes:\n${page}`,
     { url: server.url, user, link: page },
   );
 }
 
-export async function logOut(given: Arguments): Promise<void> {
+export async function logOut(given: ParsedArguments): Promise<void> {
   await rm(loginFile(), { force: true });
   printResult(given, 'No login is stored. The token itself is still valid.', {});
 }

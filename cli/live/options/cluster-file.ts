@@ -4,19 +4,19 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { runningData } from '../../../live/client/running.ts';
-import { refuseNewer } from '../../../live/files/format-version.ts';
-import { HeldFile } from '../../../live/files/held-file.ts';
-import { TAKE_GPUS } from '../../../live/gateway/index.ts';
-import { readJson } from '../../../traces/files/config.ts';
+import { runningDataFolder } from '../../../live/client/running-systems.ts';
+import { assertSupportedVersion } from '../../../live/files/format-version.ts';
+import { PreopenedFile } from '../../../live/files/preopened-file.ts';
+import { TAKE_GPUS_MODES } from '../../../live/gateway/index.ts';
+import { readJsonFile } from '../../../traces/files/config.ts';
 import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
-import { fromVersion1, VERSION_1_FIELDS } from './cluster-version-1.ts';
-import { DOCKER_SHAPE } from './docker-options.ts';
-import { ELASTIC_SHAPE } from './elastic-options.ts';
-import { GRANTS_SHAPE } from './grant-options.ts';
-import { SECOND_SHAPE } from './second-gateway.ts';
+import { AUTOSCALING_SCHEMA } from './autoscaling-options.ts';
+import { upgradeClusterFileV1, VERSION_1_FIELDS } from './cluster-version-1.ts';
+import { DOCKER_SCHEMA } from './docker-options.ts';
+import { FAILOVER_SCHEMA } from './failover-options.ts';
+import { GRANTS_SCHEMA } from './grant-options.ts';
 
-export const CLUSTER_FORMAT = 2;
+export const CLUSTER_FILE_VERSION = 2;
 
 const WORDS = z.array(z.string());
 const HOST = z.strictObject({
@@ -25,7 +25,7 @@ const HOST = z.strictObject({
   /** the host's GPUs, as device file paths or NVIDIA UUIDs; omitted for simulated GPUs */
   devices: z.array(z.string().min(1)).exactOptional(),
 });
-export type HostOfCluster = z.infer<typeof HOST>;
+export type ClusterHostEntry = z.infer<typeof HOST>;
 
 /** How users reach the gateway and authenticate. Files are stored by path, never copied. */
 const ACCESS = z
@@ -41,7 +41,7 @@ const ACCESS = z
     'jupyterhub-admins': z.boolean(),
   })
   .partial();
-export type Access = z.infer<typeof ACCESS>;
+export type ClusterAccessSettings = z.infer<typeof ACCESS>;
 
 /** Path and summary of the site file (--config) with which the gateway last started. */
 const SITE_IN_USE = z.object({
@@ -55,7 +55,7 @@ const SITE_IN_USE = z.object({
   /** the key=value arguments of --set, which override the options in the site file */
   set: WORDS,
 });
-export type SiteInUse = z.infer<typeof SITE_IN_USE>;
+export type SiteFileInUse = z.infer<typeof SITE_IN_USE>;
 
 /** What the processes of one system must agree on: DATA/cluster.json. It holds no secrets. */
 const CLUSTER = z.object({
@@ -103,7 +103,7 @@ const CLUSTER = z.object({
   hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
-  takeGpus: z.enum(TAKE_GPUS),
+  takeGpus: z.enum(TAKE_GPUS_MODES),
   // Defaults to true for files of older versions: they gave every user the whole workspace, so
   // users' files are not in per-user folders.
   sharedWorkspace: z.boolean().default(true),
@@ -114,12 +114,12 @@ const CLUSTER = z.object({
   /** terminals that closed before this time (Unix ms) keep their stored output for `jobDays` */
   terminalsKeptBefore: z.number().exactOptional(),
   /** container settings; absent if kernels run as plain processes */
-  docker: DOCKER_SHAPE.exactOptional(),
-  grants: GRANTS_SHAPE.exactOptional(),
+  docker: DOCKER_SCHEMA.exactOptional(),
+  grants: GRANTS_SCHEMA.exactOptional(),
   /** autoscaling settings; absent if all hosts are always in use */
-  elastic: ELASTIC_SHAPE.exactOptional(),
+  elastic: AUTOSCALING_SCHEMA.exactOptional(),
   /** failover settings for a pair of gateways; absent if this is the only gateway */
-  second: SECOND_SHAPE.exactOptional(),
+  second: FAILOVER_SCHEMA.exactOptional(),
 });
 /** The content of cluster.json: the settings that a gateway keeps between starts. */
 export type ClusterFile = z.infer<typeof CLUSTER>;
@@ -134,15 +134,15 @@ export function dataFolder(given: string | undefined, env = process.env): string
  * The data directory for commands that run on the gateway's machine: `given` (--data), else the
  * running system's directory, else the default.
  */
-export function servedFolder(given: string | undefined): string {
-  return dataFolder(given ?? runningData());
+export function gatewayDataFolder(given: string | undefined): string {
+  return dataFolder(given ?? runningDataFolder());
 }
 
 function fileOf(data: string): string {
   return join(data, 'cluster.json');
 }
 
-export function hasCluster(data: string): boolean {
+export function hasClusterFile(data: string): boolean {
   return existsSync(fileOf(data));
 }
 
@@ -150,15 +150,20 @@ export function hasCluster(data: string): boolean {
  * Reads cluster.json; undefined for a new data directory.
  * @throws NbosError file-corrupt, format-version
  */
-export function readCluster(data: string): ClusterFile | undefined {
+export function readClusterFile(data: string): ClusterFile | undefined {
   const path = fileOf(data);
   // A failed gateway start may leave an empty file.
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
-  const value = readJson(path);
-  refuseNewer(path, value, CLUSTER_FORMAT);
+  const value = readJsonFile(path);
+  assertSupportedVersion(path, value, CLUSTER_FILE_VERSION);
   const isVersion1 = (value as { v?: unknown } | null)?.v === 1;
-  const changes = isVersion1 && fromVersion1(validated(VERSION_1_FIELDS, value, path), Date.now());
-  return validated(CLUSTER, changes ? { ...value!, ...changes, v: CLUSTER_FORMAT } : value, path);
+  const changes =
+    isVersion1 && upgradeClusterFileV1(validated(VERSION_1_FIELDS, value, path), Date.now());
+  return validated(
+    CLUSTER,
+    changes ? { ...value!, ...changes, v: CLUSTER_FILE_VERSION } : value,
+    path,
+  );
 }
 
 function validated<T>(schema: z.ZodType<T>, value: unknown, path: string): T {
@@ -176,14 +181,14 @@ function validated<T>(schema: z.ZodType<T>, value: unknown, path: string): T {
  * Writes cluster.json, and creates the data directory if it is missing.
  * @throws NbosError file-unwritable
  */
-export function writeCluster(data: string, cluster: ClusterFile): void {
+export function writeClusterFile(data: string, cluster: ClusterFile): void {
   makeFolder(data, 0o700);
   writeWholeFile(fileOf(data), textOf(cluster));
 }
 
 /** Opens cluster.json now and returns a writer that still works after dropping root. */
-export function holdCluster(data: string): (cluster: ClusterFile) => void {
-  const file = new HeldFile(fileOf(data));
+export function openClusterFileWriter(data: string): (cluster: ClusterFile) => void {
+  const file = new PreopenedFile(fileOf(data));
   return (cluster) => file.write(textOf(cluster));
 }
 
@@ -192,7 +197,7 @@ function textOf(cluster: ClusterFile): string {
 }
 
 /** Returns a function that restores cluster.json to its current content. */
-export function clusterUndo(data: string): () => void {
+export function prepareClusterRollback(data: string): () => void {
   const path = fileOf(data);
   const textNow = (): string => (existsSync(path) ? readFileSync(path, 'utf8') : '');
   const before = textNow();
@@ -207,8 +212,8 @@ export function clusterUndo(data: string): () => void {
  * Reads cluster.json of a data directory in which a gateway has run before.
  * @throws NbosError system-not-found
  */
-export function knownCluster(data: string): ClusterFile {
-  const cluster = readCluster(data);
+export function requireClusterFile(data: string): ClusterFile {
+  const cluster = readClusterFile(data);
   if (cluster !== undefined) return cluster;
   throw new NbosError(
     'system-not-found',

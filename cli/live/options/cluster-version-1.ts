@@ -2,7 +2,7 @@
 // own values. Version 2 has only the operator's, so that every site gets today's defaults.
 
 import { z } from 'zod';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import { isRemovedOption } from '../../../traces/files/removed-options.ts';
 
 /** The fields of version 1 that tell a choice from a default. */
@@ -41,12 +41,15 @@ const STORED_DEFAULTS: Readonly<Record<string, number>> = {
 };
 
 /** The fields in which version 2 differs from this file of version 1. */
-export function fromVersion1(stored: z.infer<typeof VERSION_1_FIELDS>, now: number): object {
+export function upgradeClusterFileV1(
+  stored: z.infer<typeof VERSION_1_FIELDS>,
+  now: number,
+): object {
   const { chosen, policy, site } = stored;
   const takeGpusDefault = stored.refusesOpenNetworks ? 'auto' : 'always';
   const isTakeGpusChosen = chosen.includes('takeGpus') || stored.takeGpus !== takeGpusDefault;
   const isPolicyChosen =
-    chosen.includes('policy') || (!stored.isPolicyAuto && policy !== notebookos.name);
+    chosen.includes('policy') || (!stored.isPolicyAuto && policy !== notebookosPolicy.name);
   const set = site?.set.filter((word) => !isRemovedOption(word.split('=')[0]!));
   return {
     limits: chosenLimits(stored),

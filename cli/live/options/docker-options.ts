@@ -8,16 +8,16 @@ import {
   type GpuAccess,
   type InstalledSpecs,
   KERNEL_ARGV,
-  ownerOf,
+  parseContainerUser,
   type RuntimeFactory,
-  takePrecedence,
+  raiseAgentPriority,
 } from '../../../live/agent/index.ts';
-import type { GivenLimits } from '../../../live/options.ts';
-import { DOCKER, type Name, type Settings } from '../settings/settings.ts';
-import { mergedSection } from '../settings/stored.ts';
-import { workspaceFolder } from './workspace-folder.ts';
+import type { LimitOverrides } from '../../../live/options.ts';
+import { DOCKER_SETTINGS, type SettingName, type Settings } from '../settings/settings.ts';
+import { mergeClusterSection } from '../settings/stored-settings.ts';
+import { statWorkspaceFolder } from './workspace-folder.ts';
 
-export const DOCKER_SHAPE = z.object({
+export const DOCKER_SCHEMA = z.object({
   engine: z.string(),
   image: z.string().min(1),
   network: z.string().min(1),
@@ -29,7 +29,7 @@ export const DOCKER_SHAPE = z.object({
   mount: z.string(),
 });
 
-const OPTIONS = Object.keys(DOCKER).filter((name) => name !== 'docker') as Name[];
+const OPTIONS = Object.keys(DOCKER_SETTINGS).filter((name) => name !== 'docker') as SettingName[];
 const ENGINE = /^(unix:\/\/\/.+|tcp:\/\/[^/]+:\d+\/?)$/;
 const USER = /^\d+:\d+$/;
 const MOUNT = /^(nfs:[^:/]+:\/.*|volume:[A-Za-z0-9][\w.-]*)$/;
@@ -39,7 +39,7 @@ const MOUNT = /^(nfs:[^:/]+:\/.*|volume:[A-Za-z0-9][\w.-]*)$/;
  * Returns undefined if kernels run as plain processes.
  * @throws NbosError usage
  */
-export function describedDocker(
+export function resolveDockerSettings(
   given: Settings,
   before: DockerSettings | undefined,
 ): DockerSettings | undefined {
@@ -53,7 +53,7 @@ export function describedDocker(
       'Add --docker.',
     );
   }
-  const docker = mergedSection('docker', given, before);
+  const docker = mergeClusterSection('docker', given, before);
   check('docker', docker.engine, ENGINE, 'unix:///PATH or tcp://HOST:PORT');
   check('container-user', docker.user, USER, 'UID:GID');
   check('workspace-mount', docker.mount, MOUNT, 'nfs:HOST:/PATH or volume:NAME');
@@ -66,7 +66,7 @@ function check(option: string, text: string, shape: RegExp, expected: string): v
 }
 
 /** The only kernelspec offered when kernels use the Python of an image or of remote hosts. */
-export function plainSpecs(data: string): InstalledSpecs {
+export function defaultKernelspecs(data: string): InstalledSpecs {
   const spec = {
     argv: [...KERNEL_ARGV],
     env: {},
@@ -86,9 +86,9 @@ export function plainSpecs(data: string): InstalledSpecs {
  */
 export function checkWorkspace(docker: DockerSettings, workspace: string, log: Logger): void {
   if (docker.mount !== '') return;
-  const { uid, gid } = ownerOf(docker.user);
+  const { uid, gid } = parseContainerUser(docker.user);
   // The folder must exist: Docker would otherwise create it, owned by root.
-  const stat = workspaceFolder(workspace);
+  const stat = statWorkspaceFolder(workspace);
   const may = stat.uid === uid ? 0o200 : stat.gid === gid ? 0o020 : 0o002;
   if ((stat.mode & may) !== 0) return;
   // Log as an error: warnings do not reach the terminal.
@@ -116,7 +116,7 @@ export interface ContainerInputs {
   /** names of further variables, which only the kernels of the agent's own user inherit */
   own?: readonly string[];
   /** timeouts and other limits that the operator set, by option name */
-  limits: GivenLimits;
+  limits: LimitOverrides;
   log: Logger;
 }
 
@@ -124,12 +124,12 @@ export interface ContainerInputs {
  * Creates the factory that runs a host's kernels in containers.
  * @throws NbosError as containerFactory
  */
-export async function containersOf(place: ContainerInputs): Promise<RuntimeFactory> {
+export async function createContainerFactory(place: ContainerInputs): Promise<RuntimeFactory> {
   const { docker, workspace, host, gateway, gpus, folder, hidden, limits: waits, log } = place;
   const { engine, image, network, user, mount, cpus, memoryMb, pids, shmMb } = docker;
   // Imported lazily, so that systems without containers do not load the Docker client.
   const { containerFactory } = await import('../../../live/agent/container/containers.ts');
-  takePrecedence();
+  raiseAgentPriority();
   return containerFactory({
     engine,
     image,

@@ -4,22 +4,22 @@ import { NbosError } from '../../../core/errors.ts';
 import {
   AGENT_LIMITS,
   type AgentLimits,
-  type Capacity,
+  BrokenDriverGpuAccess,
   cellMemoryMb,
   type DockerSettings,
   findGpus,
-  findOrRecallGpus,
+  findGpusOrLastKnown,
   type GpuAccess,
   type GpuSelection,
   HostGpuAccess,
-  leftOutText,
-  RecalledGpuAccess,
+  type OfferedResources,
+  unusableGpuText,
 } from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 
 /** A host's GPUs, as passed to its agent. */
-export interface HostGpus {
-  capacity: Capacity;
+export interface AgentGpuSettings {
+  capacity: OfferedResources;
   /** controls kernels' access to the host's GPU devices; undefined if the GPUs are simulated */
   gpuAccess: GpuAccess | undefined;
 }
@@ -29,14 +29,14 @@ export interface HostGpus {
  * With the host's data `folder`, a broken driver does not stop a host that has had GPUs before.
  * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
-export async function gpusOf(
+export async function detectHostGpus(
   selection: GpuSelection,
   docker: DockerSettings | undefined,
   log: Logger,
   { gpuContextMb = AGENT_LIMITS.gpuContextMb }: Partial<AgentLimits> = {},
   folder?: string,
-): Promise<HostGpus> {
-  const isElsewhere = isEngineElsewhere(docker);
+): Promise<AgentGpuSettings> {
+  const isElsewhere = isDockerRemote(docker);
   if (isElsewhere && selection.devices.length > 0)
     throw new NbosError(
       'usage',
@@ -47,7 +47,7 @@ export async function gpusOf(
   const { inventory, failure } =
     folder === undefined
       ? { inventory: await findGpus({ devices, count }), failure: undefined }
-      : await findOrRecallGpus({ devices, count }, folder, log);
+      : await findGpusOrLastKnown({ devices, count }, folder, log);
   if (failure !== undefined) log.error(`this host starts without its GPUs: ${failure}`);
   const { kind, gpus } = inventory;
   const models = gpus.map(({ name, memoryMb }) => `${name}, ${Math.round(memoryMb / 1024)} GB`);
@@ -60,10 +60,10 @@ export async function gpusOf(
     }),
   };
   for (const gpu of inventory.leftOut ?? [])
-    log.warn({ reason: leftOutText(gpu) }, 'a GPU is left out');
+    log.warn({ reason: unusableGpuText(gpu) }, 'a GPU is left out');
   const isReal = kind === 'nvidia' ? gpus.length > 0 : gpus.some(({ node }) => node !== undefined);
   if (!isReal) return { capacity, gpuAccess: undefined };
-  const Access = failure === undefined ? HostGpuAccess : RecalledGpuAccess;
+  const Access = failure === undefined ? HostGpuAccess : BrokenDriverGpuAccess;
   const gpuAccess = new Access(inventory, log, { contained: docker !== undefined });
   const { enforced, reason } = gpuAccess;
   const names = gpus.map(({ name }) => name);
@@ -77,19 +77,19 @@ function engineOf(docker: DockerSettings | undefined): string {
 }
 
 /** Whether kernels run on a Docker engine that may be on another machine. */
-export function isEngineElsewhere(docker: DockerSettings | undefined): boolean {
+export function isDockerRemote(docker: DockerSettings | undefined): boolean {
   return engineOf(docker).startsWith('tcp:');
 }
 
 /** The capacity of a host with `gpus` GPUs. CPU and memory are simulator defaults, not measured. */
-function capacityOf(gpus: number): Capacity {
+function capacityOf(gpus: number): OfferedResources {
   const [type] = hostTypesOf(resolveConfig({ gpusPerHost: gpus }));
   const { cpuMillis, memoryMb, vramMb } = type!;
   return { gpus, cpuMillis, memoryMb, vramMb };
 }
 
 /** The GPUs requested for one host. By default, all that the driver reports. */
-export function describedGpus(given: Settings): GpuSelection {
+export function resolveGpuSelection(given: Settings): GpuSelection {
   return { devices: given['gpu-device'] ?? [], count: given['gpus-per-host'] };
 }
 
@@ -98,7 +98,7 @@ export function describedGpus(given: Settings): GpuSelection {
  * devices are named.
  * @throws NbosError usage, gpu-device-invalid, gpu-unusable
  */
-export async function sharedDevices(
+export async function divideGpusAmongHosts(
   given: Settings,
   hosts: number,
 ): Promise<string[][] | undefined> {

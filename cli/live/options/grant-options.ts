@@ -3,21 +3,30 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { InstalledSpecs } from '../../../live/agent/index.ts';
-import { containerOf, isIn, type KernelSpecs, specsOf } from '../../../live/gateway/index.ts';
-import { ACCOUNTS, GRANT_SECTIONS, type GrantSettings } from '../../../live/grants/settings.ts';
+import {
+  containerSettingsOf,
+  environmentKernelSpecs,
+  isInsideFolder,
+  type KernelSpecs,
+} from '../../../live/gateway/index.ts';
+import {
+  ACCOUNTS_SCHEMA,
+  GRANT_SECTIONS,
+  type GrantSettings,
+} from '../../../live/grants/settings.ts';
 import type { Settings } from '../settings/settings.ts';
-import { readSite } from '../settings/site-file.ts';
+import { readSiteFile } from '../settings/site-file.ts';
 
-export const GRANTS_SHAPE = z.object({ ...GRANT_SECTIONS, accounts: ACCOUNTS.optional() });
+export const GRANTS_SCHEMA = z.object({ ...GRANT_SECTIONS, accounts: ACCOUNTS_SCHEMA.optional() });
 
 /**
  * Accounts, environments and data sets from the --config file, or `before` if there is no file.
- * @throws NbosError as readSite
+ * @throws NbosError as readSiteFile
  */
-export function describedGrants(given: Settings, before: GrantSettings = {}): GrantSettings {
+export function resolveGrantSettings(given: Settings, before: GrantSettings = {}): GrantSettings {
   const path = given.config;
   if (path === undefined) return before;
-  const { accounts, environments, datasets } = readSite(path).grants;
+  const { accounts, environments, datasets } = readSiteFile(path).grants;
   if (accounts === undefined && before.accounts !== undefined)
     throw new NbosError(
       'config-bad-value',
@@ -32,14 +41,14 @@ export function describedGrants(given: Settings, before: GrantSettings = {}): Gr
  * rejects changes that need a restart.
  * @throws NbosError config-bad-value
  */
-export function changedGrants(
+export function reloadGrantSettings(
   given: Settings,
   before: GrantSettings,
   hasProcesses: boolean,
   log: Logger,
   workspace: string,
 ): GrantSettings {
-  const now = describedGrants(given, before);
+  const now = resolveGrantSettings(given, before);
   checkGrants(now, hasProcesses, log, workspace);
   const fixed = ({ accounts }: GrantSettings) => `${accounts?.minUid} ${accounts?.gatewayUser}`;
   if (fixed(now) === fixed(before)) return now;
@@ -50,12 +59,12 @@ export function changedGrants(
 }
 
 /** Adds a kernelspec for each environment. `image` is the default image, if known. */
-export function withEnvironments(
+export function withEnvironmentSpecs(
   installed: InstalledSpecs,
   image: string | undefined,
   { environments = {} }: GrantSettings,
 ): KernelSpecs & Pick<InstalledSpecs, 'problems'> {
-  const all = Object.entries({ ...installed.specs, ...specsOf(environments) });
+  const all = Object.entries({ ...installed.specs, ...environmentKernelSpecs(environments) });
   const specs = all.map(([name, spec]) => [name, { image, ...spec }] as const);
   return { ...installed, specs: Object.fromEntries(specs) };
 }
@@ -76,7 +85,7 @@ export function checkGrants(
     throw new NbosError('config-bad-value', message, hint);
   };
   for (const [name, environment] of Object.entries(environments)) {
-    const [member] = Object.keys(containerOf(environment) ?? {});
+    const [member] = Object.keys(containerSettingsOf(environment) ?? {});
     if (member !== undefined && hasProcesses)
       refuse(
         `environments.${name}.${member} applies to containers, but kernels are processes here`,
@@ -95,7 +104,7 @@ export function checkGrants(
   // the workspace, so the hosts check the actual permissions instead.
   if (accounts === undefined) written.push(workspace);
   for (const [name, { path }] of hasProcesses ? [] : Object.entries(datasets)) {
-    const open = written.find((folder) => isIn(dirname(path), folder));
+    const open = written.find((folder) => isInsideFolder(dirname(path), folder));
     if (open !== undefined)
       refuse(
         `datasets.${name}.path lies in ${open}, where users can replace it by a link to other people's files`,

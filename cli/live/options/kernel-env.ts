@@ -1,6 +1,10 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { isReserved, ownVariables, withheldVariables } from '../../../live/agent/index.ts';
+import {
+  isReservedVariable,
+  ownUserVariableNames,
+  withheldVariables,
+} from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
 import type { ClusterFile } from './cluster-file.ts';
 
@@ -10,7 +14,7 @@ const NAME = /^[A-Za-z_]\w*$/;
  * The environment variable names given with --kernel-env; undefined without that flag.
  * @throws NbosError usage
  */
-export function describedKernelEnv(given: Settings): string[] | undefined {
+export function parseKernelEnvFlag(given: Settings): string[] | undefined {
   if (given['kernel-env'] === undefined) return undefined;
   const names = given['kernel-env'].filter((name) => name !== 'none');
   // Do not echo the argument: it may be NAME=VALUE with a secret.
@@ -20,7 +24,7 @@ export function describedKernelEnv(given: Settings): string[] | undefined {
       '--kernel-env: expected names of environment variables, without values',
       'Set the variable in the environment of nbos, and give only its name.',
     );
-  const reserved = names.find(isReserved);
+  const reserved = names.find(isReservedVariable);
   if (reserved === undefined) return names;
   throw new NbosError(
     'usage',
@@ -40,7 +44,7 @@ const OF_STORES: readonly [RegExp, RegExp][] = [
  * The names of the variables that the kernels of the user who has started this system inherit: all
  * but NotebookOS's own secrets. None where kernels run under Unix accounts.
  */
-export function ownKernelEnv(
+export function ownerKernelEnvNames(
   { store, grants, docker, elastic }: Pick<ClusterFile, 'store' | 'grants' | 'docker' | 'elastic'>,
   outer = process.env,
 ): string[] {
@@ -48,7 +52,7 @@ export function ownKernelEnv(
   const secrets = OF_STORES.filter(([scheme]) => scheme.test(store)).map(([, names]) => names);
   // These may rent machines.
   if (elastic?.command) secrets.push(/^AWS_/);
-  const names = ownVariables(outer, docker !== undefined);
+  const names = ownUserVariableNames(outer, docker !== undefined);
   return names.filter((name) => !secrets.some((secret) => secret.test(name)));
 }
 

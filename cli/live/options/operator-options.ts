@@ -1,7 +1,7 @@
 import { QUOTAS } from '../../../live/api/quotas.ts';
 
 /** The options that `nbos config` and the manual lead with, by what an operator wants to do. */
-export const FOR_OPERATORS: Readonly<Record<string, readonly string[]>> = {
+export const OPERATOR_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   'Limit users': [...Object.values(QUOTAS).map(({ option }) => option), 'jobsPerUser'],
   'Limit cells': ['maxCellMs', 'unattendedMs', 'idleGpuMs', 'maxOutputMb'],
   'Share GPUs': ['timeSliceMs', 'userWeights', 'userPriorities', 'parking', 'parkedMb'],

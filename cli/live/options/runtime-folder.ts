@@ -3,10 +3,10 @@ import { chmodSync, lstatSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { userRuntimePath } from '../../../live/files/user-runtime.ts';
-import { unwritable } from '../../../traces/files/output.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
 
 /** The folder for a system's Unix sockets, inside a per-user folder. */
-export function runtimePath(data: string, env = process.env): string {
+export function socketFolderPath(data: string, env = process.env): string {
   return join(userRuntimePath(env), createHash('sha256').update(data).digest('hex').slice(0, 8));
 }
 
@@ -15,9 +15,9 @@ export function runtimePath(data: string, env = process.env): string {
  * 107 bytes.
  * @throws NbosError file-unwritable, also if another user owns the folder
  */
-export function runtimeFolder(data: string, env = process.env): string {
+export function createSocketFolder(data: string, env = process.env): string {
   const uid = process.getuid?.() ?? 0;
-  const folder = runtimePath(data, env);
+  const folder = socketFolderPath(data, env);
   const base = dirname(folder);
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -32,7 +32,7 @@ export function runtimeFolder(data: string, env = process.env): string {
       chmodSync(each, 0o700);
     }
   } catch (error) {
-    throw unwritable(folder, error);
+    throw unwritableError(folder, error);
   }
   return folder;
 }

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { plainUrl } from '../../../live/client/running.ts';
+import { normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import {
   type GatewayOptions,
-  OPENID_SETTINGS,
+  OPENID_SETTINGS_SCHEMA,
   type OpenIdSettings,
 } from '../../../live/gateway/index.ts';
 import type { Settings } from '../settings/settings.ts';
@@ -29,7 +29,7 @@ export function signInSettings(
 
 /** Accepts the hub's base URL or its API URL, and returns the API URL. */
 function apiOf(hub: string): string {
-  return `${plainUrl(hub, '--jupyterhub').replace(/\/hub(\/api)?$/, '')}/hub/api`;
+  return `${normalizeGatewayUrl(hub, '--jupyterhub').replace(/\/hub(\/api)?$/, '')}/hub/api`;
 }
 
 function openIdOf(path: string, url: string | undefined): OpenIdSettings {
@@ -50,7 +50,7 @@ function openIdOf(path: string, url: string | undefined): OpenIdSettings {
     // Omit the parser's message: it could quote the secret in the file.
     throw new NbosError('config-bad-value', `--openid: ${path} is not JSON`);
   }
-  const settings = OPENID_SETTINGS.safeParse({ url, ...(value as object) });
+  const settings = OPENID_SETTINGS_SCHEMA.safeParse({ url, ...(value as object) });
   if (settings.success) return settings.data;
   throw new NbosError('config-bad-value', `--openid: ${path}: ${z.prettifyError(settings.error)}`);
 }

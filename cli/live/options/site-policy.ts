@@ -1,5 +1,5 @@
-import { AUTO, autoPolicy } from '../../../core/auto-policy.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { AUTO_POLICY, chooseAutoPolicy } from '../../../core/auto-policy.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import type { ClusterFile } from './cluster-file.ts';
 
 type SiteHosts = Pick<ClusterFile, 'hosts' | 'joins'> & { elastic?: ClusterFile['elastic'] };
@@ -14,16 +14,17 @@ export function sitePolicy(
   before: ClusterFile | undefined,
   site: SiteHosts,
 ): SitePolicy {
-  const last = before?.isPolicyAuto ? AUTO.name : before?.policy;
+  const last = before?.isPolicyAuto ? AUTO_POLICY.name : before?.policy;
   const chosen = given ?? (before?.isPolicyChosen ? last : undefined);
-  const standard = before?.isPolicyAuto || suitsAuto(site) ? AUTO.name : notebookos.name;
+  const standard =
+    before?.isPolicyAuto || suitsAuto(site) ? AUTO_POLICY.name : notebookosPolicy.name;
   const policy = chosen ?? standard;
   const choice = chosen !== undefined && { isPolicyChosen: true as const };
-  if (policy !== AUTO.name) return { policy, ...choice };
+  if (policy !== AUTO_POLICY.name) return { policy, ...choice };
   const hosts = Math.max(site.joins?.most ?? 1, site.hosts.length);
   // A site that rents machines shares its GPUs, like one whose hosts are all fixed.
   const minHosts = site.elastic?.command ? hosts : (site.elastic?.minHosts ?? hosts);
-  const { name } = autoPolicy({ hosts, minHosts, gpuSharing: 'managed' });
+  const { name } = chooseAutoPolicy({ hosts, minHosts, gpuSharing: 'managed' });
   return { policy: name, isPolicyAuto: true, ...choice };
 }
 

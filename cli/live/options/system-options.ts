@@ -1,43 +1,43 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { AUTO } from '../../../core/auto-policy.ts';
+import { AUTO_POLICY } from '../../../core/auto-policy.ts';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from '../../../live/agent/index.ts';
-import { plainUrl } from '../../../live/client/running.ts';
-import { TAKE_GPUS } from '../../../live/gateway/index.ts';
+import { normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
+import { TAKE_GPUS_MODES } from '../../../live/gateway/index.ts';
 import {
-  consistentLimits,
-  type GivenLimits,
   LIVE_OPTIONS,
-  withOneTimer,
+  type LimitOverrides,
+  reconcileLimits,
+  withSingleHibernateTimer,
 } from '../../../live/options.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { loadStoreCipher, type StoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
-import { type Seal, sealOf } from '../../../live/stores/seal.ts';
-import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
-import { parseSettings } from '../../../traces/files/config.ts';
+import { absoluteStoreUrl, openStore } from '../../../live/stores/open-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import { type HostPort, parseAddress, unbracketIpv6 } from '../../../live/wire/addresses.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
+import { parseSetArguments } from '../../../traces/files/config.ts';
 import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
 import type { Settings } from '../settings/settings.ts';
-import { ALL_OPTIONS, readSite } from '../settings/site-file.ts';
-import { mergedSection } from '../settings/stored.ts';
-import { CLUSTER_FORMAT, type ClusterFile, readCluster } from './cluster-file.ts';
-import { describedDocker } from './docker-options.ts';
-import { describedElastic } from './elastic-options.ts';
-import { sharedDevices } from './gpu-options.ts';
-import { describedGrants } from './grant-options.ts';
-import { describedKernelEnv } from './kernel-env.ts';
-import { describedSecond } from './second-gateway.ts';
+import { ALL_OPTIONS, readSiteFile } from '../settings/site-file.ts';
+import { mergeClusterSection } from '../settings/stored-settings.ts';
+import { resolveAutoscaling } from './autoscaling-options.ts';
+import { CLUSTER_FILE_VERSION, type ClusterFile, readClusterFile } from './cluster-file.ts';
+import { resolveDockerSettings } from './docker-options.ts';
+import { resolveFailoverSettings } from './failover-options.ts';
+import { divideGpusAmongHosts } from './gpu-options.ts';
+import { resolveGrantSettings } from './grant-options.ts';
+import { parseKernelEnvFlag } from './kernel-env.ts';
 import { sitePolicy } from './site-policy.ts';
 
 /**
  * Loads a policy by name or path, layers options over its defaults and validates the result.
  * Injected into the commands, because the loader belongs to the simulator.
  */
-export type LoadPolicy = (
+export type PolicyLoader = (
   nameOrPath: string,
   layers: readonly PartialConfig[],
 ) => Promise<{ policy: Policy; config: Config; warnings?: readonly string[] }>;
@@ -48,10 +48,10 @@ const DEFAULT_GPUS = 2;
  * The settings of `nbos up` on a machine without GPUs: one host, with as many simulated GPUs as the
  * default cluster has in total.
  */
-export const LAPTOP: Settings = {
+export const NO_GPU_SETTINGS: Settings = {
   hosts: 1,
   'gpus-per-host': DEFAULT_HOSTS * DEFAULT_GPUS,
-  policy: AUTO.name,
+  policy: AUTO_POLICY.name,
 };
 const REPLICAS = 3;
 /** Default of --hosts on a site that autoscales. */
@@ -66,38 +66,42 @@ export const NO_STORE = 'none';
  * keep the values that the previous start stored in the data directory.
  * @throws NbosError usage, config-unknown-key, config-bad-value, file-corrupt, gpu-device-invalid
  */
-export async function describedCluster(given: Settings, data: string): Promise<ClusterFile> {
-  const before = readCluster(data);
+export async function buildClusterFile(given: Settings, data: string): Promise<ClusterFile> {
+  const before = readClusterFile(data);
   const link = await describedLink(given, before);
   const { joins } = link;
   const hosts = await hostsOf(given, before, link);
-  const docker = describedDocker(given, before?.docker);
+  const docker = resolveDockerSettings(given, before?.docker);
   const max = Math.max(joins?.most ?? 1, hosts.length);
-  const elastic = describedElastic(given, before?.elastic, max);
-  const second = describedSecond(given, before?.second, joins !== undefined && !link.invitePort);
-  const options = describedOptions(given);
-  const grants = describedGrants(given, before?.grants);
+  const elastic = resolveAutoscaling(given, before?.elastic, max);
+  const second = resolveFailoverSettings(
+    given,
+    before?.second,
+    joins !== undefined && !link.invitePort,
+  );
+  const options = readGivenOptions(given);
+  const grants = resolveGrantSettings(given, before?.grants);
   const checked: Settings = {
     ...given,
-    host: given.host && unbracketed(given.host),
+    host: given.host && unbracketIpv6(given.host),
     'take-gpus': describedTakeGpus(given),
-    store: describedStore(given.store),
+    store: parseStoreUrl(given.store),
     traces: describedTraces(given),
-    'kernel-env': describedKernelEnv(given),
+    'kernel-env': parseKernelEnvFlag(given),
   };
-  const top = mergedSection('', checked, before);
+  const top = mergeClusterSection('', checked, before);
   const limits = { ...withoutRemovedOptions(before?.limits ?? {}).options, ...options.limits };
   if (joins && link.invitePort && given['gpus-per-host'] === undefined) joins.gpusPerHost = 0;
   return {
     ...top,
-    v: CLUSTER_FORMAT,
+    v: CLUSTER_FILE_VERSION,
     workspace: resolve(top.workspace),
     ...(top.jupyterlab && top.jupyterlab !== 'none' && { jupyterlab: resolve(top.jupyterlab) }),
-    http: mergedSection('http', checked, before?.http),
+    http: mergeClusterSection('http', checked, before?.http),
     ...link,
     hosts,
     ...sitePolicy(given.policy && policyPath(given.policy), before, { ...link, hosts, elastic }),
-    limits: consistentLimits(limits),
+    limits: reconcileLimits(limits),
     config: { ...withoutRemovedOptions(before?.config ?? {}).options, ...options.config },
     ...(before?.terminalsKeptBefore && { terminalsKeptBefore: before.terminalsKeptBefore }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
@@ -109,11 +113,11 @@ export async function describedCluster(given: Settings, data: string): Promise<C
 }
 
 function describedTakeGpus({ 'take-gpus': given }: Settings): ClusterFile['takeGpus'] | undefined {
-  const known = TAKE_GPUS.find((each) => each === given);
+  const known = TAKE_GPUS_MODES.find((each) => each === given);
   if (known === given) return known;
   throw new NbosError(
     'config-bad-value',
-    `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS.join(', ')}, found "${given}"`,
+    `--take-gpus (gateway.takeGpus): expected one of ${TAKE_GPUS_MODES.join(', ')}, found "${given}"`,
   );
 }
 
@@ -138,13 +142,14 @@ async function hostsOf(
 /** Where the gateway listens for agents. --listen opens the system to other machines. */
 async function describedLink(given: Settings, before: ClusterFile | undefined): Promise<Link> {
   const listen = given.listen;
-  const at = listen === undefined ? undefined : addressOf('listen', listen);
+  const at = listen === undefined ? undefined : parseAddressOption('listen', listen);
   const deferred = given['listen-after-invite'];
-  const later = deferred === undefined ? undefined : addressOf('listen-after-invite', deferred);
+  const later =
+    deferred === undefined ? undefined : parseAddressOption('listen-after-invite', deferred);
   const host = (at ?? later ?? before?.joins)?.host;
   const invitePort = at ? undefined : (later?.port ?? before?.invitePort);
   const lastPort = before?.linkPort === invitePort ? undefined : before?.linkPort;
-  const linkPort = at?.port ?? lastPort ?? (await freePort());
+  const linkPort = at?.port ?? lastPort ?? (await findFreePort());
   if (host === undefined) return { linkPort };
   const max = given.hosts ?? defaultMaxHosts(given, before);
   const gpusPerHost = given['gpus-per-host'] ?? before?.joins?.gpusPerHost ?? 0;
@@ -154,14 +159,14 @@ async function describedLink(given: Settings, before: ClusterFile | undefined): 
 function defaultMaxHosts(given: Settings, before: ClusterFile | undefined): number {
   const remembered = before?.joins?.most ?? MAX_JOINED_HOSTS;
   if (remembered !== MAX_JOINED_HOSTS || before?.elastic) return before?.joins?.most ?? MAX_HOSTS;
-  return describedElastic(given, undefined, remembered) ? MAX_HOSTS : MAX_JOINED_HOSTS;
+  return resolveAutoscaling(given, undefined, remembered) ? MAX_HOSTS : MAX_JOINED_HOSTS;
 }
 
 /**
  * Parses an option's value as `HOST:PORT` or `[IPV6]:PORT`.
  * @throws NbosError usage, which names the option
  */
-export function addressOf(option: string, text: string): HostPort {
+export function parseAddressOption(option: string, text: string): HostPort {
   const address = parseAddress(text);
   if (address !== undefined && address.port > 0) return address;
   const hint = /:.*:.*:/.test(text) ? 'Put an IPv6 address in brackets: [fd00::1]:7400.' : '';
@@ -172,9 +177,9 @@ export function addressOf(option: string, text: string): HostPort {
  * Validates the store's URL without connecting.
  * @throws NbosError config-bad-value
  */
-export function describedStore(given: string | undefined): string | undefined {
+export function parseStoreUrl(given: string | undefined): string | undefined {
   if (given === undefined || given === NO_STORE) return given;
-  const url = absoluteStore(given);
+  const url = absoluteStoreUrl(given);
   openStore(url);
   return url;
 }
@@ -183,27 +188,27 @@ export function describedStore(given: string | undefined): string | undefined {
  * The store to which a system's hosts save state; undefined for none. Does not connect yet.
  * @throws NbosError config-bad-value, key-invalid
  */
-export async function kernelStoreOf(
+export async function openSystemKernelStore(
   data: string,
   { store, limits }: ClusterFile,
 ): Promise<KernelStore | undefined> {
   const url = store === '' ? `file:${join(data, 'store')}` : store;
-  return kernelStoreAt(url, await sealOf(join(data, 'keys')), limits);
+  return openKernelStore(url, await loadStoreCipher(join(data, 'keys')), limits);
 }
 
 /**
  * Opens the kernel state store at `url`, with `seal` to encrypt its content. Returns undefined if
  * `url` is 'none'.
  */
-export function kernelStoreAt(
+export function openKernelStore(
   url: string,
-  seal: Seal,
+  seal: StoreCipher,
   limits: Partial<AgentLimits>,
 ): KernelStore | undefined {
   if (url === NO_STORE) return undefined;
   const { storeTries, storeRetryMs, storeStallMs, ...waits } = { ...AGENT_LIMITS, ...limits };
   const retryLimits = { tries: storeTries, retryMs: storeRetryMs, stallMs: storeStallMs };
-  return new KernelStore(new CheckedStore(openStore(url, process.env, waits), retryLimits), seal);
+  return new KernelStore(new RetryingStore(openStore(url, process.env, waits), retryLimits), seal);
 }
 
 async function describedHosts(
@@ -212,7 +217,7 @@ async function describedHosts(
 ): Promise<ClusterFile['hosts']> {
   const count = given.hosts ?? before?.hosts.length ?? DEFAULT_HOSTS;
   const gpus = given['gpus-per-host'];
-  const shared = await sharedDevices(given, count).catch((error: NbosError) => {
+  const shared = await divideGpusAmongHosts(given, count).catch((error: NbosError) => {
     // While the driver is broken, hosts keep the GPUs of the last start. Their agents report the
     // driver's failure.
     const isKnown = before?.hosts.length === count && before.hosts.every(({ devices }) => devices);
@@ -251,12 +256,15 @@ function policyPath(policy: string): string {
  * Reads the options from --config, --set and --replicas, and splits them into scheduler options
  * (`config`) and limits of the gateway and hosts (`limits`).
  */
-export function describedOptions(given: Settings): { config: PartialConfig; limits: GivenLimits } {
+export function readGivenOptions(given: Settings): {
+  config: PartialConfig;
+  limits: LimitOverrides;
+} {
   const file = given.config;
   const replicas = given.replicas;
   const all = {
-    ...(file === undefined ? {} : readSite(file).options),
-    ...parseSettings(given.set ?? [], ALL_OPTIONS),
+    ...(file === undefined ? {} : readSiteFile(file).options),
+    ...parseSetArguments(given.set ?? [], ALL_OPTIONS),
     ...(replicas === undefined ? {} : { replicas }),
   };
   const isLimit = ([name]: [string, unknown]): boolean => Object.hasOwn(LIVE_OPTIONS, name);
@@ -264,7 +272,7 @@ export function describedOptions(given: Settings): { config: PartialConfig; limi
   const ofAgents = entries.filter((each) => isLimit(each) || Object.hasOwn(GPU_LIMITS, each[0]));
   return {
     config: Object.fromEntries(entries.filter((each) => !isLimit(each))),
-    limits: withOneTimer(
+    limits: withSingleHibernateTimer(
       Object.fromEntries(ofAgents.map(([name, value]) => [name, Number(value)])),
     ),
   };
@@ -281,7 +289,10 @@ const LIVE_ROUND_MS = 1_000;
  * no spare hosts by default.
  * @throws NbosError as `load`
  */
-export async function liveConfig(cluster: ClusterFile, load: LoadPolicy): ReturnType<LoadPolicy> {
+export async function loadLiveConfig(
+  cluster: ClusterFile,
+  load: PolicyLoader,
+): ReturnType<PolicyLoader> {
   const { policy: name, hosts, config: given, joins, elastic } = cluster;
   const count = Math.max(joins?.most ?? 1, hosts.length);
   const gpusPerHost = joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus));
@@ -327,7 +338,7 @@ export async function liveConfig(cluster: ClusterFile, load: LoadPolicy): Return
  * Reads the PEM files named by --tls-cert and --tls-key; undefined if neither flag is given.
  * @throws NbosError usage, file-not-found
  */
-export function describedTls(given: Settings): { cert: string; key: string } | undefined {
+export function readTlsFiles(given: Settings): { cert: string; key: string } | undefined {
   const cert = given['tls-cert'];
   const key = given['tls-key'];
   if (cert === undefined && key === undefined) return undefined;
@@ -340,11 +351,12 @@ export function describedTls(given: Settings): { cert: string; key: string } | u
  * Validates the gateway's public URL (--url), and returns it without a trailing slash.
  * @throws NbosError usage
  */
-export function describedUrl(given: Settings): string | undefined {
+export function parsePublicUrl(given: Settings): string | undefined {
   const text = given.url;
   if (text === undefined) return undefined;
-  const { origin, pathname, href } = new URL(plainUrl(text, '--url'));
-  if (href === origin + pathname && /^(\/[\w.~@-]+)*\/?$/.test(pathname)) return plainUrl(href);
+  const { origin, pathname, href } = new URL(normalizeGatewayUrl(text, '--url'));
+  if (href === origin + pathname && /^(\/[\w.~@-]+)*\/?$/.test(pathname))
+    return normalizeGatewayUrl(href);
   throw new NbosError(
     'usage',
     '--url: expected a host, and a path of letters, digits and . _ ~ @ - if any',

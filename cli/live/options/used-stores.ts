@@ -6,7 +6,10 @@ import { NO_STORE } from './system-options.ts';
  * URLs of the stores that hold a system's kernels. A host that joined has chosen its store itself
  * and told the gateway. All other hosts are taken to use the gateway's `--store`.
  */
-export function usedStores(data: string, { hosts, hostStores = {}, store }: ClusterFile): string[] {
+export function storeUrlsInUse(
+  data: string,
+  { hosts, hostStores = {}, store }: ClusterFile,
+): string[] {
   const own = store || `file:${join(data, 'store')}`;
   const reported = new Map(Object.entries(hostStores));
   // A revoked host is no longer in `hosts`, but its store may still hold kernels.
@@ -19,7 +22,12 @@ export function usedStores(data: string, { hosts, hostStores = {}, store }: Clus
  * A note that lists the joined hosts which have not reported their state store, and are therefore
  * assumed to use the gateway's --store. Returns '' if there are no such hosts.
  */
-export function assumedStores({ joins, invitePort, hosts, hostStores = {} }: ClusterFile): string {
+export function assumedStoresNote({
+  joins,
+  invitePort,
+  hosts,
+  hostStores = {},
+}: ClusterFile): string {
   const joined = invitePort === undefined ? hosts : hosts.slice(1);
   const silent = joined.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
   if (joins === undefined || silent.length === 0) return '';

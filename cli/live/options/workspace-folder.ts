@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
  * Checks that the workspace is a directory on this machine, and returns its file status.
  * @throws NbosError file-not-found
  */
-export function workspaceFolder(workspace: string): Stats {
+export function statWorkspaceFolder(workspace: string): Stats {
   const stat = statSync(workspace, { throwIfNoEntry: false });
   if (stat?.isDirectory()) return stat;
   throw new NbosError(

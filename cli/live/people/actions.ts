@@ -2,26 +2,32 @@ import { NbosError } from '../../../core/errors.ts';
 import {
   isWorkingLink,
   LINK_LABEL,
-  lastDayOf,
+  linkExpiryDay,
   linksCsv,
   signInLinkOf,
   siteUrlOf,
 } from '../../../live/api/people.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
-import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
-import { warnOfSilentHosts } from '../inspect/change-actions.ts';
-import { connect } from '../inspect/inspect-actions.ts';
-import { CHECKSUMS } from '../install/layout.ts';
-import { Machine } from '../install/machine.ts';
-import { namesOf } from './list.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/user-directory.ts';
+import {
+  getNumber,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../../arguments.ts';
+import { warnOfDownHosts } from '../inspect/admin-actions.ts';
+import { connectAdminClient } from '../inspect/inspect-actions.ts';
+import { CHECKSUMS_FILE } from '../install/layout.ts';
+import { MachineChanger } from '../install/machine.ts';
+import { readUserNames } from './list.ts';
 
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */
-export async function addPeople(given: Arguments): Promise<void> {
-  const names = await namesOf(given);
-  const createsAccounts = isSet(given, 'create-accounts');
+export async function addPeople(given: ParsedArguments): Promise<void> {
+  const names = await readUserNames(given);
+  const createsAccounts = isFlagSet(given, 'create-accounts');
   if (createsAccounts && process.getuid?.() !== 0)
     throw new NbosError('usage', '--create-accounts needs root', 'Run it with sudo on the server.');
-  const client = connect();
+  const client = connectAdminClient();
   const links = (await client.tokens()).filter(isWorkingLink);
   const known = names.filter((name) => links.some((link) => link.name === name));
   if (known.length > 0) printNote(given, `these users keep their links: ${known.join(', ')}`);
@@ -30,7 +36,7 @@ export async function addPeople(given: Arguments): Promise<void> {
     names.filter((name) => !known.includes(name)),
     async (name) => {
       if (createsAccounts) await createAccount(given, name);
-      const record = await client.addToken(name, false, numberOf(given, 'days'), LINK_LABEL);
+      const record = await client.addToken(name, false, getNumber(given, 'days'), LINK_LABEL);
       return signInLinkOf(record, url);
     },
   );
@@ -41,29 +47,28 @@ export async function addPeople(given: Arguments): Promise<void> {
 }
 
 /** `nbos users renew` */
-export async function renewPeople(given: Arguments): Promise<void> {
-  const names = await namesOf(given);
-  const client = connect();
+export async function renewPeople(given: ParsedArguments): Promise<void> {
+  const names = await readUserNames(given);
+  const client = connectAdminClient();
   const renewed = await forEach(names, async (name) => ({
     name,
-    until: lastDayOf(await client.renewToken(name, LINK_LABEL, numberOf(given, 'days')!)),
+    until: linkExpiryDay(await client.renewToken(name, LINK_LABEL, getNumber(given, 'days')!)),
   }));
   const lines = renewed.map(({ name, until }) => `${name}: the link works until ${until}`);
   printResult(given, lines.join('\n'), renewed);
 }
 
 /** `nbos users remove` */
-export async function removePeople(given: Arguments): Promise<void> {
-  const names = await namesOf(given);
-  const client = connect();
+export async function removePeople(given: ParsedArguments): Promise<void> {
+  const names = await readUserNames(given);
+  const client = connectAdminClient();
   const removed = await forEach(names, async (name) => {
     await client.removeToken(name);
-    const closed = isSet(given, 'keep-variables') ? [] : await client.closedNotebooks();
+    const closed = isFlagSet(given, 'keep-variables') ? [] : await client.closedNotebooks();
     for (const { id, user } of closed) if (user === name) await client.deleteClosed(id);
     return { name };
   });
-  if (removed.length > 0)
-    await warnOfSilentHosts(given, removed.map(({ name }) => name).join(', '));
+  if (removed.length > 0) await warnOfDownHosts(given, removed.map(({ name }) => name).join(', '));
   printResult(given, removed.map(({ name }) => `${name}: removed`).join('\n'), removed);
 }
 
@@ -85,9 +90,9 @@ async function forEach<Result>(
 }
 
 /** Creates an account without a password, and with a home that is closed to others. */
-async function createAccount(given: Arguments, name: string): Promise<void> {
+async function createAccount(given: ParsedArguments, name: string): Promise<void> {
   if (await SYSTEM_DIRECTORY.user(name)) return;
-  const machine = new Machine(CHECKSUMS, false, (text) => printNote(given, text));
+  const machine = new MachineChanger(CHECKSUMS_FILE, false, (text) => printNote(given, text));
   // useradd refuses a student number unless it is told otherwise.
   const lenient = /^\d+$/.test(name) ? ['--badname'] : [];
   machine.run(['useradd', '--create-home', '--shell', '/bin/bash', ...lenient, name]);

@@ -1,29 +1,30 @@
 import { SEMESTER_DAYS } from '../../../live/api/people.ts';
 import {
-  type Arguments,
   addCommand,
-  count,
-  flag,
-  type OptionTable,
-  type Program,
-  word,
+  booleanOption,
+  type CommandParser,
+  type FlagTable,
+  integerOption,
+  type ParsedArguments,
+  stringOption,
 } from '../../arguments.ts';
 
-const NAMES: OptionTable = { names: { type: 'string', array: true, describe: 'names of users' } };
+const NAMES: FlagTable = { names: { type: 'string', array: true, describe: 'names of users' } };
 const FROM = {
-  from: word('file with one name on each line, or CSV with a column "username"'),
-  column: word('heading or number of the column of --from that has the user names'),
+  from: stringOption('file with one name on each line, or CSV with a column "username"'),
+  column: stringOption('heading or number of the column of --from that has the user names'),
 };
 const DAYS = {
-  days: count('days', 1, 'days for which the links work', { default: SEMESTER_DAYS }),
+  days: integerOption('days', 1, 'days for which the links work', { default: SEMESTER_DAYS }),
 };
 
 function action(name: 'addPeople' | 'renewPeople' | 'removePeople') {
-  return async (given: Arguments): Promise<void> => (await import('./actions.ts'))[name](given);
+  return async (given: ParsedArguments): Promise<void> =>
+    (await import('./actions.ts'))[name](given);
 }
 
 /** Adds `add`, `renew` and `remove` to `nbos users`. */
-export function addPeopleCommands(users: Program): Program {
+export function addPeopleCommands(users: CommandParser): CommandParser {
   addCommand(
     users,
     'add [names..]',
@@ -31,7 +32,7 @@ export function addPeopleCommands(users: Program): Program {
     {
       ...FROM,
       ...DAYS,
-      'create-accounts': flag('as root on the server: also create missing Unix accounts'),
+      'create-accounts': booleanOption('as root on the server: also create missing Unix accounts'),
     },
     action('addPeople'),
     NAMES,
@@ -48,7 +49,7 @@ export function addPeopleCommands(users: Program): Program {
     users,
     'remove [names..]',
     "end these users' tokens, logins, secrets, jobs, kernels and variables; their files stay",
-    { ...FROM, 'keep-variables': flag('retain the variables, as after any shutdown') },
+    { ...FROM, 'keep-variables': booleanOption('retain the variables, as after any shutdown') },
     action('removePeople'),
     NAMES,
   );

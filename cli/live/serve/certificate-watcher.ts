@@ -4,20 +4,20 @@ import { createSecureContext } from 'node:tls';
 
 /**
  * A child process that stays root to read the gateway's certificate, which certbot keeps in a
- * directory that only root may enter. The child accepts a single `WatchOrder`, which the gateway
- * sends before dropping root.
+ * directory that only root may enter. The child accepts a single `CertificateWatchRequest`, which
+ * the gateway sends before dropping root.
  */
 
-export interface WatchOrder {
+export interface CertificateWatchRequest {
   cert: string;
   key: string;
   pollMs: number;
 }
 
 /** The content of the two files, or why they cannot be used. */
-export type Reading = { tls: { cert: string; key: string } } | { failure: string };
+export type CertificateReadResult = { tls: { cert: string; key: string } } | { failure: string };
 
-async function read(paths: WatchOrder): Promise<Reading> {
+async function read(paths: CertificateWatchRequest): Promise<CertificateReadResult> {
   try {
     const tls = {
       cert: await readFile(paths.cert, 'utf8'),
@@ -36,6 +36,6 @@ async function read(paths: WatchOrder): Promise<Reading> {
 // Exit only with the gateway, which may keep serving after a signal to the process group.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
 process.on('disconnect', () => process.exit(0));
-process.once('message', async (order: WatchOrder) => {
+process.once('message', async (order: CertificateWatchRequest) => {
   for (; ; await sleep(order.pollMs)) process.send!(await read(order));
 });

@@ -1,15 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../../live/async/within.ts';
-import { MAX_STOP_MS } from '../../../live/stop-times.ts';
-import { interruption } from '../../arguments.ts';
+import { finishesWithin } from '../../../live/async/with-timeout.ts';
+import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
+import { interruptController } from '../../arguments.ts';
 
 /** Environment variable that tells a child process to exit when its parent is gone. */
 const CHILD = 'NBOS_CHILD';
 
 /** A process of the system that `nbos up --split` starts. */
-export interface Child {
+export interface SplitChildProcess {
   readonly name: string;
   readonly pid: number;
   /** resolves when the child process ends, with its exit code, signal or spawn error as text */
@@ -19,7 +19,7 @@ export interface Child {
 }
 
 /** The command line that starts another instance of this program. */
-export function thisProgram(): string[] {
+export function selfCommandLine(): string[] {
   return [process.execPath, ...process.execArgv, process.argv[1]!];
 }
 
@@ -33,8 +33,8 @@ export async function startChild(
   words: readonly string[],
   limitMs: number,
   { variables = {}, detached = false }: { variables?: NodeJS.ProcessEnv; detached?: boolean } = {},
-): Promise<{ child: Child; ready: string }> {
-  const [node, ...program] = thisProgram();
+): Promise<{ child: SplitChildProcess; ready: string }> {
+  const [node, ...program] = selfCommandLine();
   const process_ = spawn(node!, [...program, ...words], {
     // The child's stdin closes when this process ends, even if it is killed.
     stdio: ['pipe', 'pipe', 'pipe'],
@@ -69,7 +69,7 @@ export async function startChild(
 }
 
 /** In a child process, shuts down as on Ctrl-C once the parent is gone. */
-export function endWithParent(): void {
+export function exitWithParent(): void {
   const isChild = process.env[CHILD] !== undefined;
   delete process.env[CHILD];
   if (!isChild) return;
@@ -77,7 +77,7 @@ export function endWithParent(): void {
   // Ignore pipe errors after the parent has exited.
   for (const stream of [stdin, stdout, stderr]) stream.on('error', () => undefined);
   stdin.once('close', () => {
-    interruption.abort();
+    interruptController.abort();
     setTimeout(() => process.exit(1), MAX_STOP_MS).unref();
   });
   stdin.resume();
@@ -98,7 +98,7 @@ async function stopped(
   limitMs: number,
 ): Promise<void> {
   child.kill('SIGTERM');
-  if (!(await isOverWithin(ended, limitMs))) {
+  if (!(await finishesWithin(ended, limitMs))) {
     child.kill('SIGKILL');
     process.stderr.write(
       `nbos: ${name} did not end within ${limitMs / 1000} s and was killed. The next start removes what it has left.\n`,

@@ -1,11 +1,11 @@
 import type { Agent } from '../../../live/agent/index.ts';
-import { isOverWithin } from '../../../live/async/within.ts';
-import { MAX_STOP_MS } from '../../../live/stop-times.ts';
+import { finishesWithin } from '../../../live/async/with-timeout.ts';
+import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
 
 /** Lets agents save their kernels and end them. Exits the process if that hangs. */
 export async function closeAgents(agents: readonly Agent[]): Promise<void> {
   const closed = Promise.all(agents.map((agent) => agent.close()));
-  if (await isOverWithin(closed, MAX_STOP_MS)) return;
+  if (await finishesWithin(closed, MAX_STOP_MS)) return;
   process.stderr.write(
     `nbos: the kernels did not end within ${MAX_STOP_MS / 1000} s. The next start removes what is left.\n`,
   );

@@ -1,19 +1,19 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { isHeld, openLock } from '../../../live/files/folder-lock.ts';
-import { makeFolder, unwritable } from '../../../traces/files/output.ts';
+import { isLockHeldError, lockFolder } from '../../../live/files/folder-lock.ts';
+import { makeFolder, unwritableError } from '../../../traces/files/output.ts';
 
 /**
  * Locks a data directory for one gateway, and returns the unlock function.
  * @throws NbosError data-locked, file-unwritable
  */
-export async function lockData(data: string): Promise<() => Promise<void>> {
+export async function lockDataFolder(data: string): Promise<() => Promise<void>> {
   const folder = join(data, 'lock');
   const pidFile = join(data, 'gateway.pid');
   makeFolder(data, 0o700);
-  const level = await openLock(folder).catch(async (error: unknown) => {
-    if (!isHeld(error)) throw unwritable(folder, (error as Error).cause ?? error);
+  const level = await lockFolder(folder).catch(async (error: unknown) => {
+    if (!isLockHeldError(error)) throw unwritableError(folder, (error as Error).cause ?? error);
     const pid = (await readFile(pidFile, 'utf8').catch(() => '')).trim();
     throw new NbosError(
       'data-locked',

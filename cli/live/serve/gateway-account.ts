@@ -5,22 +5,25 @@ import {
   gatewayAccount,
   HTTP_LIMITS,
 } from '../../../live/gateway/index.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/user-directory.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { ownFolders } from '../options/own-folders.ts';
-import { leavesRoot } from './leave-root.ts';
-import { hasLocalProcesses } from './own-hosts.ts';
+import { privateFolders } from '../options/private-folders.ts';
+import { mustDropPrivileges } from './drop-privileges.ts';
+import { hasLocalProcesses } from './local-hosts.ts';
 
 /**
  * With Unix accounts enabled: looks up the gateway's account, and starts the helper processes that
  * access files for the gateway after it drops root.
  * @throws NbosError account-refused
  */
-export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantOptions['unix']> {
+export async function setUpUnixAccounts(
+  data: string,
+  cluster: ClusterFile,
+): Promise<GrantOptions['unix']> {
   const { workspace, store, sharedWorkspace: isShared, limits } = cluster;
   const accounts = cluster.grants?.accounts;
   if (accounts === undefined) return undefined;
-  if (!leavesRoot(cluster))
+  if (!mustDropPrivileges(cluster))
     throw new NbosError(
       'account-refused',
       '"accounts" needs a gateway that is started as root, on Linux',
@@ -33,7 +36,7 @@ export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantO
     own,
     minUid: accounts.minUid,
     isContained: !hasLocalProcesses(cluster),
-    hidden: ownFolders(data, store),
+    hidden: privateFolders(data, store),
   };
   return { own, processes: await AccountProcesses.start(settings, { ...HTTP_LIMITS, ...limits }) };
 }

@@ -7,52 +7,65 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type Agent,
+  disableFailedOptions,
   type GpuAccess,
-  HostAccounts,
+  HostAccountChecker,
+  HostSetupService,
   type LogReader,
-  type Reach,
+  type PeerListenAddress,
   type RuntimeFactory,
-  recallHost,
+  readAgentState,
   replicaOpener,
-  Setup,
   startAgent,
-  withoutFailed,
 } from '../../../live/agent/index.ts';
 import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
-import { consistentLimits } from '../../../live/options.ts';
-import { sharedUrl } from '../../../live/stores/open-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
+import { reconcileLimits } from '../../../live/options.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
+import { portableStoreUrl } from '../../../live/stores/open-store.ts';
 import {
   endpointOf,
   type HostPort,
   isWildcard,
   needsIpv6,
-  unbracketed,
+  unbracketIpv6,
 } from '../../../live/wire/addresses.ts';
-import { KnownHosts } from '../../../live/wire/known-hosts.ts';
-import { unwritable } from '../../../traces/files/output.ts';
-import { type Arguments, demandedText, interruption, printNote } from '../../arguments.ts';
+import { AcceptedPeers } from '../../../live/wire/known-hosts.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
+import {
+  interruptController,
+  type ParsedArguments,
+  printNote,
+  requireString,
+} from '../../arguments.ts';
 import { installedHostData } from '../install/layout.ts';
 import { dataFolder } from '../options/cluster-file.ts';
-import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
-import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
-import { describedGrants } from '../options/grant-options.ts';
-import { checkKernelEnv, describedKernelEnv } from '../options/kernel-env.ts';
-import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
-import { runtimeFolder } from '../options/runtime-folder.ts';
 import {
-  addressOf,
-  describedOptions,
-  describedStore,
-  kernelStoreAt,
+  checkWorkspace,
+  createContainerFactory,
+  resolveDockerSettings,
+} from '../options/docker-options.ts';
+import {
+  type AgentGpuSettings,
+  detectHostGpus,
+  resolveGpuSelection,
+} from '../options/gpu-options.ts';
+import { resolveGrantSettings } from '../options/grant-options.ts';
+import { checkKernelEnv, parseKernelEnvFlag } from '../options/kernel-env.ts';
+import { privateFolders, rejectPrivateFolderOverlap } from '../options/private-folders.ts';
+import { createSocketFolder } from '../options/runtime-folder.ts';
+import {
+  openKernelStore,
+  parseAddressOption,
+  parseStoreUrl,
+  readGivenOptions,
 } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
-import { hostId } from '../site/host-id.ts';
+import { resolveHostId } from '../site/host-id.ts';
 import { HostLimits } from '../site/host-limits.ts';
 import { closeAgents } from './close-agents.ts';
-import { logReaderOf, openLog } from './log.ts';
-import { processesOf } from './run-agent.ts';
-import { untilInterrupted } from './until-interrupted.ts';
+import { openLog, openLogReader } from './log.ts';
+import { createProcessFactory } from './run-agent.ts';
+import { waitForInterrupt } from './until-interrupted.ts';
 
 /** Time without an answer from the gateway before the first troubleshooting hint is printed. */
 const QUIET_MS = 10_000;
@@ -67,7 +80,7 @@ interface Joining {
   keys: HostKeys;
   /** gateway addresses from --join, in the order in which this host tries them */
   gateways: HostPort[];
-  reach: Reach;
+  reach: PeerListenAddress;
   workspace: string;
   hostLimits: HostLimits;
   log: Logger;
@@ -75,40 +88,46 @@ interface Joining {
 }
 
 /** `nbos agent --join`: one host of a system whose gateway is elsewhere, until Ctrl-C. */
-export async function joinSystem(
+export async function runJoiningAgent(
   given: Settings,
-  output: Arguments,
+  output: ParsedArguments,
   isInvited: boolean,
 ): Promise<void> {
-  const keysFile = resolve(demandedText(given, 'keys'));
+  const keysFile = resolve(requireString(given, 'keys'));
   const join = given.join?.join(',') ?? '';
-  const gateways = join.split(',').map((each) => addressOf('join', each));
+  const gateways = join.split(',').map((each) => parseAddressOption('join', each));
   const keys = await readHostKeys(keysFile);
-  const id = hostId(given.host, keys.host);
+  const id = resolveHostId(given.host, keys.host);
   const data = dataFolder(given.data);
   const workspace = workspaceOf(given.workspace);
-  const docker = describedDocker(given, undefined);
-  refuseOwnFolders(data, { workspace, docker, store: given.store });
-  const { options: stored } = await recallHost(resolve(data, 'hosts', id));
-  const hostLimits = new HostLimits(consistentLimits(describedOptions(given).limits), stored);
+  const docker = resolveDockerSettings(given, undefined);
+  rejectPrivateFolderOverlap(data, { workspace, docker, store: given.store });
+  const { options: stored } = await readAgentState(resolve(data, 'hosts', id));
+  const hostLimits = new HostLimits(reconcileLimits(readGivenOptions(given).limits), stored);
   const limits = hostLimits.atStart;
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
-  const logReader = logReaderOf(data, id);
+  const logReader = openLogReader(data, id);
   const place = { id, data, keys, gateways, reach, workspace, hostLimits, log, logReader };
-  const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
+  const gpus = await detectHostGpus(
+    resolveGpuSelection(given),
+    docker,
+    log,
+    limits,
+    resolve(data, 'hosts', id),
+  );
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
     // Build the image here, so that an invited host joins with a single command.
     if (!isInvited || error.code !== 'image-missing' || docker === undefined) throw error;
-    const { provideImage } = await import('../image-actions.ts');
-    if (!(await provideImage(docker, output))) throw error;
+    const { buildImageIfMissing } = await import('../image-actions.ts');
+    if (!(await buildImageIfMissing(docker, output))) throw error;
     return runtimesOf(given, place, gpus.gpuAccess);
   });
   const wait = new Acceptance(output, join, keysFile);
   const agent = await startJoined(given, place, { gpus, runtimes }, wait);
-  const accepted = await Promise.race([wait.done.then(() => true), untilInterrupted()]);
+  const accepted = await Promise.race([wait.done.then(() => true), waitForInterrupt()]);
   if (accepted === true) process.stdout.write(`ready ${id}\n`);
-  await untilInterrupted();
+  await waitForInterrupt();
   wait.close();
   await agent.handOver();
   await closeAgents([agent]);
@@ -118,24 +137,24 @@ export async function joinSystem(
 async function startJoined(
   given: Settings,
   { id, data, keys, gateways, reach, workspace, hostLimits, log, logReader }: Joining,
-  { gpus, runtimes }: { gpus: HostGpus; runtimes: RuntimeFactory },
+  { gpus, runtimes }: { gpus: AgentGpuSettings; runtimes: RuntimeFactory },
   wait: Acceptance,
 ): Promise<Agent> {
-  const allowed = new KnownHosts(keys);
+  const allowed = new AcceptedPeers(keys);
   const [endpoint = '', ...others] = gateways.map(endpointOf);
-  const store = describedStore(given.store) ?? 'none';
+  const store = parseStoreUrl(given.store) ?? 'none';
   const limits = hostLimits.atStart;
-  const accounts = new HostAccounts(id, installedHostData() === data);
+  const accounts = new HostAccountChecker(id, installedHostData() === data);
   return startAgent({
     host: id,
     folder: join(data, 'hosts', id),
-    runtimeDir: runtimeFolder(data),
+    runtimeDir: createSocketFolder(data),
     gateway: { endpoint, others, key: keys.gateway },
     keys: keys.pair,
     allowed,
     reach,
     runtimes,
-    setup: runtimes.python ? new Setup(runtimes.python, accounts) : undefined,
+    setup: runtimes.python ? new HostSetupService(runtimes.python, accounts) : undefined,
     workspace,
     log,
     logReader,
@@ -150,15 +169,16 @@ async function startJoined(
       wait.accepted();
     },
     onAbandoned: () => {
-      if (!interruption.signal.aborted) log.error('no gateway within withoutGatewayMs: exiting');
-      interruption.abort();
+      if (!interruptController.signal.aborted)
+        log.error('no gateway within withoutGatewayMs: exiting');
+      interruptController.abort();
     },
     onRefused: (why) => wait.refused(why),
     ...gpus,
-    limits: await withoutFailed(limits, data, log),
+    limits: await disableFailedOptions(limits, data, log),
     openReplica: (parts, fresh) => replicaOpener(hostLimits.current)(parts, fresh),
-    store: kernelStoreAt(store, new Seal(Buffer.from(keys.seal, 'hex')), limits),
-    storeUrl: store === 'none' ? store : sharedUrl(store),
+    store: openKernelStore(store, new StoreCipher(Buffer.from(keys.seal, 'hex')), limits),
+    storeUrl: store === 'none' ? store : portableStoreUrl(store),
   });
 }
 
@@ -176,7 +196,7 @@ function workspaceOf(given: string | undefined): string {
         `nbos: the workspace ${workspace} was missing and is empty now. Is it mounted?\n`,
       );
   } catch (error) {
-    throw unwritable(workspace, error);
+    throw unwritableError(workspace, error);
   }
   return workspace;
 }
@@ -187,14 +207,14 @@ async function runtimesOf(
   gpus: GpuAccess | undefined,
 ): Promise<RuntimeFactory> {
   const { id, data, keys, reach, workspace, log } = place;
-  const docker = describedDocker(given, undefined);
+  const docker = resolveDockerSettings(given, undefined);
   const limits = place.hostLimits.atStart;
-  const kernelEnv = describedKernelEnv(given) ?? [];
+  const kernelEnv = parseKernelEnvFlag(given) ?? [];
   checkKernelEnv(kernelEnv, log);
-  const grants = describedGrants(given);
+  const grants = resolveGrantSettings(given);
   if (docker !== undefined) {
     if (grants.accounts === undefined) checkWorkspace(docker, workspace, log);
-    return containersOf({
+    return createContainerFactory({
       docker,
       workspace,
       kernelEnv,
@@ -204,7 +224,7 @@ async function runtimesOf(
       folder: join(data, 'hosts', id),
       gateway: keys.gateway,
       gpus,
-      hidden: ownFolders(data, given.store),
+      hidden: privateFolders(data, given.store),
     });
   }
   if (!given['trust-network'])
@@ -214,7 +234,7 @@ async function runtimesOf(
         'runs with all permissions of your account',
       'Add --docker, or --trust-network if you trust every user of the cluster with this account.',
     );
-  return processesOf(
+  return createProcessFactory(
     { workspace, python: given.python ?? '', kernelEnv, limits, grants },
     join(data, 'hosts', id),
     log,
@@ -225,7 +245,7 @@ async function runtimesOf(
  * The addresses on which this host listens and which it advertises.
  * @throws NbosError usage, gateway-unreachable if there is no route to the gateway
  */
-async function reachOf(given: Settings, gateway: HostPort): Promise<Reach> {
+async function reachOf(given: Settings, gateway: HostPort): Promise<PeerListenAddress> {
   const advertise = addressWithPort('advertise', given.advertise);
   const listen = addressWithPort('listen', given.listen);
   const own = advertise?.host ?? listen?.host;
@@ -241,9 +261,9 @@ async function reachOf(given: Settings, gateway: HostPort): Promise<Reach> {
 
 function addressWithPort(option: string, text: string | undefined): HostPort | undefined {
   if (text === undefined) return undefined;
-  if (isIP(unbracketed(text)) !== 0) return { host: unbracketed(text), port: 0 };
-  if (text.includes(':')) return addressOf(option, text);
-  return { host: addressOf(option, `${text}:1`).host, port: 0 };
+  if (isIP(unbracketIpv6(text)) !== 0) return { host: unbracketIpv6(text), port: 0 };
+  if (text.includes(':')) return parseAddressOption(option, text);
+  return { host: parseAddressOption(option, `${text}:1`).host, port: 0 };
 }
 
 /** Retries `ownAddress`, because DNS may not work yet right after boot. */
@@ -253,7 +273,7 @@ async function addressTowards(gateway: HostPort): Promise<string> {
     try {
       return await ownAddress(gateway);
     } catch (error) {
-      if (performance.now() > late || interruption.signal.aborted) throw error;
+      if (performance.now() > late || interruptController.signal.aborted) throw error;
       await sleep(NAME_AGAIN_MS);
     }
   }
@@ -288,7 +308,7 @@ class Acceptance {
   #resolve: () => void = () => undefined;
   #why = '';
 
-  constructor(output: Arguments, gateway: string, keysFile: string) {
+  constructor(output: ParsedArguments, gateway: string, keysFile: string) {
     this.#notify = (text) => printNote(output, text);
     this.done = new Promise((resolve) => {
       this.#resolve = resolve;

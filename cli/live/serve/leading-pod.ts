@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { askCluster, type Cluster } from '../cluster-api.ts';
+import { type KubernetesApi, requestKubernetes } from '../kubernetes-api.ts';
 
 const LABEL = 'nbos-leads';
 const AGAIN_MS = 1_000;
@@ -14,7 +14,7 @@ const [OK, NOT_FOUND] = [200, 404];
  */
 export async function labelLeadingPod(options: {
   pod: string;
-  cluster: Cluster;
+  cluster: KubernetesApi;
   leads: () => boolean;
   log: Logger;
 }): Promise<void> {
@@ -22,7 +22,7 @@ export async function labelLeadingPod(options: {
   const other = pod.replace(/[01]$/, (at) => (at === '0' ? '1' : '0'));
   const label = async (name: string, value: 'yes' | null): Promise<number> => {
     const content = { metadata: { labels: { [LABEL]: value } } };
-    const { status, answer } = await askCluster(cluster, 'PATCH', `pods/${name}`, content);
+    const { status, answer } = await requestKubernetes(cluster, 'PATCH', `pods/${name}`, content);
     if (status === OK || (status === NOT_FOUND && value === null)) return status;
     throw new NbosError(
       'request-invalid',

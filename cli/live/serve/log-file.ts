@@ -9,7 +9,7 @@ import {
 } from 'node:fs';
 
 /** Maximum bytes of log lines that wait for a slow disk or pipe. Further lines are dropped. */
-export const MAX_WAITING_BYTES = 8e6;
+export const MAX_LOG_BACKLOG_BYTES = 8e6;
 
 /**
  * A log file that is written in the background and rotated to FILE.1 above `maxBytes`. Lines that
@@ -36,7 +36,7 @@ export class LogFile {
   }
 
   write(line: string): void {
-    if (this.#waiting.length < MAX_WAITING_BYTES) this.#waiting += line;
+    if (this.#waiting.length < MAX_LOG_BACKLOG_BYTES) this.#waiting += line;
     if (!this.#isBusy) setImmediate(() => this.#flush());
     this.#isBusy = true;
   }

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { AGENT_LIMITS, LogReader } from '../../../live/agent/index.ts';
-import { unwritable } from '../../../traces/files/output.ts';
-import { sourceStack } from '../../source-stack.ts';
-import { LogFile, MAX_WAITING_BYTES } from './log-file.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
+import { sourceMapStack } from '../../source-stack.ts';
+import { LogFile, MAX_LOG_BACKLOG_BYTES } from './log-file.ts';
 
 /**
  * Opens a process's log: DATA/logs/NAME.ndjson, with errors also on stderr. NBOS_LOG sets the
@@ -18,7 +18,7 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
     ? [
         {
           level,
-          stream: pino.destination({ dest: 1, sync: false, maxLength: MAX_WAITING_BYTES }),
+          stream: pino.destination({ dest: 1, sync: false, maxLength: MAX_LOG_BACKLOG_BYTES }),
         },
       ]
     : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
@@ -43,7 +43,7 @@ function logsToStdout(): boolean {
 }
 
 /** A reader of the file that `openLog` has opened; undefined if lines go to stdout. */
-export function logReaderOf(data: string, name: string): LogReader | undefined {
+export function openLogReader(data: string, name: string): LogReader | undefined {
   return logsToStdout() ? undefined : new LogReader(join(data, 'logs', `${name}.ndjson`));
 }
 
@@ -61,7 +61,7 @@ export function openHostLogs(data: string, { logMb = AGENT_LIMITS.logMb }): LogF
  */
 function loggedError(error: Error): unknown {
   const logged = pino.stdSerializers.err(error);
-  if (error instanceof Error && !('code' in error)) logged.stack = sourceStack(logged.stack);
+  if (error instanceof Error && !('code' in error)) logged.stack = sourceMapStack(logged.stack);
   // Pino appends the cause's message, which the message of an NbosError already quotes.
   if (error instanceof NbosError) logged.message = error.message;
   return logged;
@@ -80,7 +80,7 @@ function openFile(data: string, name: string, maxBytes: number): LogFile {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
     return new LogFile(file, maxBytes);
   } catch (error) {
-    throw unwritable(file, error);
+    throw unwritableError(file, error);
   }
 }
 

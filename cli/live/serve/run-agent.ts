@@ -2,43 +2,43 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import {
   type Agent,
-  accountPlace,
-  checkedPlace,
+  createAccountLauncher,
+  createLocalLauncher,
+  disableFailedOptions,
   findPython,
   type GpuAccess,
+  HostSetupService,
   KernelFactory,
-  localPlace,
-  openUserGroups,
+  openUserCgroups,
+  type PeerListenAddress,
   prepareLaunch,
-  type Reach,
   type RuntimeFactory,
   replicaOpener,
-  Setup,
   startAgent,
-  withoutFailed,
+  withFolderCheck,
 } from '../../../live/agent/index.ts';
-import { AllowList, allow, keyPair, publicKeyOf } from '../../../live/keys/keys.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair, publicKeyOf } from '../../../live/keys/keys.ts';
 import { endpointOf, isWildcard } from '../../../live/wire/addresses.ts';
-import type { Nearby } from '../../../live/wire/nearby.ts';
+import type { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { containersOf } from '../options/docker-options.ts';
-import { gpusOf } from '../options/gpu-options.ts';
-import { checkKernelEnv, ownKernelEnv } from '../options/kernel-env.ts';
-import { ownFolders } from '../options/own-folders.ts';
-import { runtimeFolder } from '../options/runtime-folder.ts';
-import { kernelStoreOf } from '../options/system-options.ts';
-import { workspaceFolder } from '../options/workspace-folder.ts';
+import { createContainerFactory } from '../options/docker-options.ts';
+import { detectHostGpus } from '../options/gpu-options.ts';
+import { checkKernelEnv, ownerKernelEnvNames } from '../options/kernel-env.ts';
+import { privateFolders } from '../options/private-folders.ts';
+import { createSocketFolder } from '../options/runtime-folder.ts';
+import { openSystemKernelStore } from '../options/system-options.ts';
+import { statWorkspaceFolder } from '../options/workspace-folder.ts';
 
 /** The inputs for starting the agent of a host that shares the gateway's data directory. */
-export interface AgentPlace {
+export interface LocalAgentOptions {
   data: string;
   cluster: ClusterFile;
   host: ClusterFile['hosts'][number];
   log: Logger;
   /** on a site that other machines join: this host's address for them, and its `gpuDevice` */
-  joinable?: { reach: Reach; devices?: readonly string[] } | undefined;
+  joinable?: { reach: PeerListenAddress; devices?: readonly string[] } | undefined;
   /** in-memory transport to a gateway and other agents that run in this same process */
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   /** creates the kernels' processes or containers; by default, chosen from `cluster.docker` */
   runtimes?: RuntimeFactory;
 }
@@ -48,11 +48,11 @@ export interface AgentPlace {
  * @throws NbosError python-missing, file-not-found, key-invalid, data-locked, log-corrupt,
  *   file-unwritable, gpu-device-invalid, gpu-unusable
  */
-export async function runAgent(place: AgentPlace): Promise<Agent> {
+export async function runAgent(place: LocalAgentOptions): Promise<Agent> {
   const { data, cluster, host, log, joinable } = place;
   const keysFolder = join(data, 'keys');
-  const keys = await keyPair(keysFolder, host.id);
-  await allow(keysFolder, host.id, keys.publicKey);
+  const keys = await loadOrCreateKeyPair(keysFolder, host.id);
+  await allowKey(keysFolder, host.id, keys.publicKey);
   const listen = joinable?.reach.listen ?? '0.0.0.0';
   const endpoint = endpointOf({
     host: isWildcard(listen) ? '127.0.0.1' : listen,
@@ -61,12 +61,18 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
   const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
   const { devices = [], gpus: count } = joinable?.devices ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
-  const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
+  const gpus = await detectHostGpus(
+    { devices, count },
+    cluster.docker,
+    log,
+    cluster.limits,
+    folder,
+  );
   const runtimes = place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess));
   return startAgent({
     host: host.id,
     folder,
-    runtimeDir: runtimeFolder(data),
+    runtimeDir: createSocketFolder(data),
     gateway,
     keys,
     ...(joinable && { reach: joinable.reach }),
@@ -76,27 +82,27 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     workspace: cluster.workspace,
     asksGrants: true,
     runtimes,
-    setup: joinable && runtimes.python ? new Setup(runtimes.python) : undefined,
-    limits: await withoutFailed(cluster.limits, data, log),
+    setup: joinable && runtimes.python ? new HostSetupService(runtimes.python) : undefined,
+    limits: await disableFailedOptions(cluster.limits, data, log),
     openReplica: replicaOpener(cluster.limits),
-    store: await kernelStoreOf(data, cluster),
+    store: await openSystemKernelStore(data, cluster),
     log,
   });
 }
 
 function runtimesOf(
-  place: AgentPlace,
+  place: LocalAgentOptions,
   gateway: string,
   gpus: GpuAccess | undefined,
 ): Promise<RuntimeFactory> {
   const { cluster, data, host, log } = place;
   const { docker, workspace, limits, kernelEnv } = cluster;
-  const own = ownKernelEnv(cluster);
+  const own = ownerKernelEnvNames(cluster);
   checkKernelEnv(kernelEnv, log, own);
   const folder = join(data, 'hosts', host.id);
-  if (docker === undefined) return processesOf(cluster, folder, log, own);
-  const hidden = ownFolders(data, cluster.store);
-  return containersOf({
+  if (docker === undefined) return createProcessFactory(cluster, folder, log, own);
+  const hidden = privateFolders(data, cluster.store);
+  return createContainerFactory({
     docker,
     workspace,
     host: host.id,
@@ -113,17 +119,17 @@ function runtimesOf(
 
 /**
  * Creates the factory that runs kernels as plain processes. `folder` is the host's data folder.
- * `own` is the result of `ownKernelEnv`.
+ * `own` is the result of `ownerKernelEnvNames`.
  * @throws NbosError python-missing, file-not-found
  */
-export async function processesOf(
+export async function createProcessFactory(
   cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
   folder: string,
   log: Logger,
   own: readonly string[] = [],
 ): Promise<KernelFactory> {
   const { workspace } = cluster;
-  workspaceFolder(workspace);
+  statWorkspaceFolder(workspace);
   // Root must not run a Python that a user has put in the workspace.
   const cwd = cluster.grants?.accounts === undefined ? workspace : '/';
   const python = await findPython({ python: cluster.python, outer: process.env, cwd });
@@ -140,8 +146,10 @@ export async function processesOf(
   };
   const isRoot = process.getuid?.() === 0;
   if (!isRoot) prepareLaunch(host);
-  const groups = isRoot && cluster.grants?.accounts ? openUserGroups(process.env, log) : undefined;
-  const unchecked = isRoot ? accountPlace(host, folder, groups) : localPlace(host);
-  const place = checkedPlace(unchecked, workspace, cluster.limits['mountCheckMs']);
+  const groups = isRoot && cluster.grants?.accounts ? openUserCgroups(process.env, log) : undefined;
+  const unchecked = isRoot
+    ? createAccountLauncher(host, folder, groups)
+    : createLocalLauncher(host);
+  const place = withFolderCheck(unchecked, workspace, cluster.limits['mountCheckMs']);
   return new KernelFactory({ ...host, place });
 }

@@ -8,78 +8,82 @@ import {
   findKernelSpecs,
   findPython,
   type InstalledSpecs,
-  pythonsBeside,
+  probeWorkspaceVenvs,
 } from '../../../live/agent/index.ts';
 import type { EffectiveSettings } from '../../../live/api/admin-types.ts';
-import { inBackground } from '../../../live/async/background.ts';
+import { runInBackground } from '../../../live/async/background.ts';
 import { succeeds } from '../../../live/async/succeeds.ts';
-import { holdRunning } from '../../../live/client/running.ts';
+import { registerRunningSystem } from '../../../live/client/running-systems.ts';
 import { measuredCosts } from '../../../live/doctor/gpu/costs.ts';
 import {
-  type Changeable,
+  type ChangeableSettings,
   GATEWAY_LIMITS,
   type GatewayOptions,
-  liveConfig as gatewayConfig,
-  isIn,
-  KeptGateway,
+  toLiveSchedulerConfig as gatewayConfig,
+  isInsideFolder,
   type KernelSpecs,
   Leadership,
   OneTimeLink,
+  RestartingGateway,
   reservePort,
-  type WorkloadParts,
+  type WorkloadDependencies,
   type WorkspaceSettings,
 } from '../../../live/gateway/index.ts';
-import { offerLogin } from '../../../live/grants/login-proof.ts';
+import { prepareLocalLogin } from '../../../live/grants/login-proof.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
-import { type GivenLimits, limitsOfHosts } from '../../../live/options.ts';
-import { sealKeyOf } from '../../../live/stores/seal.ts';
+import { type LimitOverrides, limitsOfHosts } from '../../../live/options.ts';
+import { loadEncryptionKey } from '../../../live/stores/encryption.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
-import type { Nearby } from '../../../live/wire/nearby.ts';
-import { parseSettings } from '../../../traces/files/config.ts';
+import type { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
+import { parseSetArguments } from '../../../traces/files/config.ts';
 import { isRemovedOption, removedOptionsWarnings } from '../../../traces/files/removed-options.ts';
-import { type Arguments, isSet, printNote } from '../../arguments.ts';
-import { clusterOf } from '../cluster-api.ts';
-import { connectText, oneTimeText } from '../inspect/connect-text.ts';
+import { isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
+import { oneTimeLinkMessage, startupMessage } from '../inspect/connect-text.ts';
+import { kubernetesApiFromEnv } from '../kubernetes-api.ts';
+import { rentedHostInvitation } from '../options/autoscaling-options.ts';
 import {
   type ClusterFile,
   dataFolder,
-  holdCluster,
-  readCluster,
-  writeCluster,
+  openClusterFileWriter,
+  readClusterFile,
+  writeClusterFile,
 } from '../options/cluster-file.ts';
-import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
-import { rentalInvitation } from '../options/elastic-options.ts';
-import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
-import { labPlaces } from '../options/lab-places.ts';
-import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
+import { checkWorkspace, defaultKernelspecs } from '../options/docker-options.ts';
+import {
+  checkGrants,
+  reloadGrantSettings,
+  withEnvironmentSpecs,
+} from '../options/grant-options.ts';
+import { jupyterLabSearchPaths } from '../options/jupyterlab-paths.ts';
+import { privateFolders, rejectPrivateFolderOverlap } from '../options/private-folders.ts';
 import { signInSettings } from '../options/sign-in.ts';
 import {
-  describedCluster,
-  describedTls,
-  describedUrl,
-  type LoadPolicy,
-  liveConfig,
+  buildClusterFile,
+  loadLiveConfig,
   NO_STORE,
+  type PolicyLoader,
+  parsePublicUrl,
+  readTlsFiles,
 } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
-import { ALL_OPTIONS, readSite, type Site } from '../settings/site-file.ts';
-import { effectiveSettings } from '../site/effective.ts';
-import { gatewayStart, outsideFiles } from '../site/remembered.ts';
-import { startCommandOf } from './agent-command.ts';
-import { followFiles, startCertificateWatcher } from './changed-files.ts';
-import { thisProgram } from './children.ts';
-import { lockData } from './data-lock.ts';
-import { freshSpecs } from './fresh-specs.ts';
-import { unixOf } from './gateway-account.ts';
+import { ALL_OPTIONS, readSiteFile, type SiteFile } from '../settings/site-file.ts';
+import { effectiveSettings } from '../site/effective-settings.ts';
+import { mergeGatewaySettings, requiredExternalFiles } from '../site/start-settings.ts';
+import { agentRestartCommand } from './agent-command.ts';
+import { selfCommandLine } from './children.ts';
+import { startCertificateWatcher, watchConfigFiles } from './config-file-watcher.ts';
+import { lockDataFolder } from './data-lock.ts';
+import { dropPrivileges, type GatewayFolderPaths, mustDropPrivileges } from './drop-privileges.ts';
+import { setUpUnixAccounts } from './gateway-account.ts';
+import { reloadingKernelspecs } from './kernelspec-reload.ts';
 import { labelLeadingPod } from './leading-pod.ts';
-import { leaveRoot, leavesRoot, type Reached } from './leave-root.ts';
-import { openHostLogs, openLog } from './log.ts';
 import {
-  afterInvitation,
+  endpointAfterInvitation,
   hasLocalProcesses,
-  siteForHosts,
+  siteFileForHosts,
   withoutJoinedHost,
-} from './own-hosts.ts';
+} from './local-hosts.ts';
+import { openHostLogs, openLog } from './log.ts';
 
 type Specs = KernelSpecs & Pick<InstalledSpecs, 'problems'>;
 
@@ -101,27 +105,27 @@ export interface RunningGateway {
  * @throws NbosError data-locked, python-missing, port-taken, and the errors of invalid options
  */
 export async function runGateway(
-  typed: Arguments,
-  load: LoadPolicy,
-  nearby?: Nearby,
+  typed: ParsedArguments,
+  load: PolicyLoader,
+  nearby?: InProcessTransport,
 ): Promise<RunningGateway> {
-  const start = gatewayStart(typed);
+  const start = mergeGatewaySettings(typed);
   const { given, kept } = start;
   const data = dataFolder(given.data);
-  const described = { ...(await describedCluster(given, data)), ...kept };
-  refuseOwnFolders(data, described);
-  const last = readCluster(data);
+  const described = { ...(await buildClusterFile(given, data)), ...kept };
+  rejectPrivateFolderOverlap(data, described);
+  const last = readClusterFile(data);
   const removed = Object.keys({ ...last?.limits, ...last?.config }).filter(isRemovedOption);
   const damaged: object[] = [];
   const costs = measuredCosts(data, (fields) => damaged.push(fields));
   const measured = { ...described, config: { ...costs, ...described.config } };
-  const { policy, config, warnings: unused = [] } = await liveConfig(measured, load);
+  const { policy, config, warnings: unused = [] } = await loadLiveConfig(measured, load);
   const http = httpOf(described, given);
   let { tls } = http;
   let grants = described.grants ?? {};
   const { find: installed, python } = await specsOf(described, data);
-  const find = async () => withEnvironments(await installed(), described.docker?.image, grants);
-  const unlock = await lockData(data);
+  const find = async () => withEnvironmentSpecs(await installed(), described.docker?.image, grants);
+  const unlock = await lockDataFolder(data);
   const { keys } = given;
   let cluster = described;
   try {
@@ -133,20 +137,20 @@ export async function runGateway(
     const { joins, invitePort } = described;
     // Open the file now, because the gateway cannot create it once it has left root.
     const hostLogs = joins && openHostLogs(data, described.limits);
-    const [token, announce] = [givenToken(process.env), holdRunning()];
+    const [token, announce] = [givenToken(process.env), registerRunningSystem()];
     let isWritten = false;
     const hasProcesses = described.docker === undefined && (!joins || invitePort !== undefined);
     checkGrants(grants, hasProcesses, log, described.workspace);
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
     const siteNow = start.site && currentSite(start.site);
-    const flagOptions = parseSettings(given.set ?? [], ALL_OPTIONS);
+    const flagOptions = parseSetArguments(given.set ?? [], ALL_OPTIONS);
     const site =
       joins &&
       kept.site &&
       siteNow &&
-      (() => ({ ...siteForHosts(data, described, siteNow()), ...flagOptions }));
-    let reloaded: GivenLimits = {};
+      (() => ({ ...siteFileForHosts(data, described, siteNow()), ...flagOptions }));
+    let reloaded: LimitOverrides = {};
     const refused = new Map<string, string>();
     const settings = (): EffectiveSettings =>
       effectiveSettings({
@@ -168,22 +172,23 @@ export async function runGateway(
     const remembered = removed.filter((name) => !start.site?.removed.includes(name));
     warn(removedOptionsWarnings('the settings of the last start', remembered));
     warn(settings().warnings);
-    const unix = await unixOf(data, described);
-    const announceLogin = unix && grants.accounts?.localLogin ? offerLogin(unix.own) : undefined;
+    const unix = await setUpUnixAccounts(data, described);
+    const announceLogin =
+      unix && grants.accounts?.localLogin ? prepareLocalLogin(unix.own) : undefined;
     const watcher = unix && startCertificateWatcher(given);
-    if (leavesRoot(described) && described.second === undefined) await reservePort(http);
+    if (mustDropPrivileges(described) && described.second === undefined) await reservePort(http);
     const { write, reached } = await staying(data, described, log, unix?.own);
     // Joining hosts get the store's key from the gateway, which could not read a file that its own
     // host had created as root.
-    if (invitePort) await sealKeyOf(join(reached.data, 'keys'));
-    const oneTimeLink = isSet(typed, 'one-time-link') ? new OneTimeLink() : undefined;
-    const gateway = await KeptGateway.start({
+    if (invitePort) await loadEncryptionKey(join(reached.data, 'keys'));
+    const oneTimeLink = isFlagSet(typed, 'one-time-link') ? new OneTimeLink() : undefined;
+    const gateway = await RestartingGateway.start({
       data: reached.data,
       http: { ...http, oneTimeLink },
       linkPort: described.linkPort,
       ...(joins && { mostHosts: joins.most }),
       ...(invitePort
-        ? { deferredLink: afterInvitation(reached.data, described, invitePort) }
+        ? { deferredLink: endpointAfterInvitation(reached.data, described, invitePort) }
         : joins && { linkHost: joins.host }),
       // Remember joined hosts, so that the gateway waits for them after a restart.
       onJoined: (id, store) => {
@@ -191,7 +196,7 @@ export async function runGateway(
         cluster = withHost(cluster, id, store, log);
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
-      startCommandOf: (id) => startCommandOf(id, data, described),
+      startCommandOf: (id) => agentRestartCommand(id, data, described),
       onRevoked: (id) => {
         cluster = withoutJoinedHost(cluster, id);
         if (isWritten) rewrite(() => write(cluster), log);
@@ -202,7 +207,7 @@ export async function runGateway(
       elastic: described.elastic && {
         ...described.elastic,
         inheritsHosts: last?.areAllHostsRented === true,
-        invitationOf: (secret) => site && rentalInvitation(http.publicUrl, tls?.cert, secret),
+        invitationOf: (secret) => site && rentedHostInvitation(http.publicUrl, tls?.cert, secret),
       },
       leadership: leadershipOf(described, reached.data, typed, log),
       hosts: described.hosts.map(({ id }) => id),
@@ -213,8 +218,8 @@ export async function runGateway(
       limits: described.limits,
       httpLimits: described.limits,
       workspace: workspaceOf(described, data, reached),
-      labPlaces: labPlaces({ ...described, python }),
-      specs: freshSpecs(specs, find, log),
+      labPlaces: jupyterLabSearchPaths({ ...described, python }),
+      specs: reloadingKernelspecs(specs, find, log),
       grants: { settings: () => grants, unix },
       trustUsers: described.trustUsers,
       workloads: workloadsOf(described),
@@ -243,15 +248,15 @@ export async function runGateway(
       pid: process.pid,
       startedAt: Date.now(),
     });
-    const reload = (now: Changeable): void => {
+    const reload = (now: ChangeableSettings): void => {
       if (now.tls === undefined)
-        grants = changedGrants(given, grants, hasProcesses, log, described.workspace);
+        grants = reloadGrantSettings(given, grants, hasProcesses, log, described.workspace);
       gateway.change(now);
       tls = now.tls ?? tls;
       reloaded = { ...reloaded, ...now.limits };
       if (now.tls === undefined) warn(settings().warnings);
     };
-    followFiles(given, log, reload, refused, undefined, watcher);
+    watchConfigFiles(given, log, reload, refused, undefined, watcher);
     const joinsAt =
       joins === undefined ? '' : endpointOf({ ...joins, port: invitePort ?? gateway.linkPort });
     return {
@@ -259,8 +264,8 @@ export async function runGateway(
       cluster,
       log,
       text: oneTimeLink
-        ? oneTimeText(cluster, url, oneTimeLink.secret)
-        : connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
+        ? oneTimeLinkMessage(cluster, url, oneTimeLink.secret)
+        : startupMessage({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
       close: async (drain) => {
         withdraw();
         await gateway.close(drain);
@@ -280,18 +285,20 @@ export async function runGateway(
 function warnOfWorkspace(cluster: ClusterFile, log: Logger): void {
   const { workspace, docker, joins } = cluster;
   if (docker === undefined && joins === undefined) return;
-  for (const path of outsideFiles(cluster).filter((each) => isIn(each, workspace)))
+  for (const path of requiredExternalFiles(cluster).filter((each) =>
+    isInsideFolder(each, workspace),
+  ))
     log.error(`${path} lies in the workspace, where kernels may reach it: move it elsewhere`);
 }
 
 /** Returns a getter that rereads the site file, and falls back to the last valid content. */
-function currentSite(first: Site): () => Site {
+function currentSite(first: SiteFile): () => SiteFile {
   let site = first;
   return () => {
     try {
-      site = readSite(site.path);
+      site = readSiteFile(site.path);
     } catch {
-      // Keep the last valid site file. `followFiles` logs why the new one cannot be used.
+      // Keep the last valid site file. `watchConfigFiles` logs why the new one cannot be used.
     }
     return site;
   };
@@ -326,15 +333,18 @@ async function staying(
   const { workspace, docker, joins } = cluster;
   // Check the workspace's permissions only for local hosts. Remote hosts run this check themselves.
   if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
-  if (!leavesRoot(cluster)) {
+  if (!mustDropPrivileges(cluster)) {
     if (joins !== undefined) await warnIfUnwritable(workspace, workspace, log);
-    return { reached: { data, workspace }, write: (now: ClusterFile) => writeCluster(data, now) };
+    return {
+      reached: { data, workspace },
+      write: (now: ClusterFile) => writeClusterFile(data, now),
+    };
   }
-  const write = holdCluster(data);
-  const reached = await leaveRoot(data, cluster, own);
+  const write = openClusterFileWriter(data);
+  const reached = await dropPrivileges(data, cluster, own);
   const { openid, 'tls-cert': cert, 'tls-key': key } = cluster.access ?? {};
   const readByRoot = own ? [openid, cert, key] : [openid];
-  for (const path of outsideFiles(cluster).filter((each) => !readByRoot.includes(each)))
+  for (const path of requiredExternalFiles(cluster).filter((each) => !readByRoot.includes(each)))
     if (!(await succeeds(access(path, constants.R_OK))))
       log.error(
         `the gateway runs as user ${process.getuid?.()}, who may not read ${path}: changes of ` +
@@ -357,14 +367,18 @@ async function warnIfUnwritable(workspace: string, reached: string, log: Logger)
   );
 }
 
-function workspaceOf(cluster: ClusterFile, data: string, reached: Reached): WorkspaceSettings {
+function workspaceOf(
+  cluster: ClusterFile,
+  data: string,
+  reached: GatewayFolderPaths,
+): WorkspaceSettings {
   const { workspace: folder, store, sharedWorkspace: isShared } = cluster;
   return {
     folder,
     reached: reached.workspace,
     isShared,
     isContained: !hasLocalProcesses(cluster),
-    hidden: [reached.data, ...ownFolders(data, store)],
+    hidden: [reached.data, ...privateFolders(data, store)],
     data: reached.data,
   };
 }
@@ -372,13 +386,13 @@ function workspaceOf(cluster: ClusterFile, data: string, reached: Reached): Work
 function leadershipOf(
   { second, limits }: ClusterFile,
   data: string,
-  given: Arguments,
+  given: ParsedArguments,
   log: Logger,
 ): Leadership | undefined {
   if (second === undefined) return undefined;
   const { followMs } = { ...GATEWAY_LIMITS, ...limits };
   const pod = process.env['NBOS_POD'];
-  const cluster = pod ? clusterOf(process.env, 'NBOS_POD') : undefined;
+  const cluster = pod ? kubernetesApiFromEnv(process.env, 'NBOS_POD') : undefined;
   const leadership: Leadership = new Leadership({
     ...second,
     data,
@@ -388,15 +402,15 @@ function leadershipOf(
     onLead: () => {
       if (!pod || cluster === undefined) return;
       const labelled = labelLeadingPod({ pod, cluster, leads: () => leadership.leads, log });
-      inBackground(log, 'the pod has no label', labelled);
+      runInBackground(log, 'the pod has no label', labelled);
     },
   });
   return leadership;
 }
 
 /** Settings for trace replays, which the gateway runs by starting this `nbos` program again. */
-function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadParts {
-  return { program: thisProgram(), folders, limits };
+function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadDependencies {
+  return { program: selfCommandLine(), folders, limits };
 }
 
 /**
@@ -404,7 +418,7 @@ function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadParts {
  * @throws NbosError usage, file-not-found
  */
 function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] {
-  const [tls, publicUrl] = [describedTls(given), describedUrl(given)];
+  const [tls, publicUrl] = [readTlsFiles(given), parsePublicUrl(given)];
   return {
     ...http,
     ...(publicUrl === undefined ? {} : { publicUrl }),
@@ -463,12 +477,12 @@ async function specsOf(
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
   // Do not search this machine for Python if kernels use that of an image or of remote hosts.
   if (docker !== undefined || (joins !== undefined && !invitePort && wanted === ''))
-    return { find: () => Promise.resolve(plainSpecs(data)), python: wanted };
+    return { find: () => Promise.resolve(defaultKernelspecs(data)), python: wanted };
   // Root must not run a Python that a user has put in the workspace.
   const cwd = grants?.accounts === undefined ? workspace : '/';
   const python = await findPython({ python: wanted, outer: process.env, cwd });
   const find = async (): Promise<InstalledSpecs> =>
-    findKernelSpecs(python, process.env, await pythonsBeside(cwd, process.env));
+    findKernelSpecs(python, process.env, await probeWorkspaceVenvs(cwd, process.env));
   return { find, python: python.path };
 }
 

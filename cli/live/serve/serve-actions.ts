@@ -1,14 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
-import { type Arguments, demandedText, isSet } from '../../arguments.ts';
-import { dataFolder, knownCluster } from '../options/cluster-file.ts';
-import type { LoadPolicy } from '../options/system-options.ts';
+import { isFlagSet, type ParsedArguments, requireString } from '../../arguments.ts';
+import { dataFolder, requireClusterFile } from '../options/cluster-file.ts';
+import type { PolicyLoader } from '../options/system-options.ts';
 import { hostSettings } from '../settings/site-file.ts';
-import { joinedArguments } from '../site/joined.ts';
-import { endWithParent } from './children.ts';
+import { joiningAgentArguments } from '../site/joined-host.ts';
+import { exitWithParent } from './children.ts';
 import { closeAgents } from './close-agents.ts';
 import { openLog } from './log.ts';
-import { putSessionFirst } from './session-first.ts';
-import { untilInterrupted } from './until-interrupted.ts';
+import { raiseSessionPriority } from './session-priority.ts';
+import { waitForInterrupt } from './until-interrupted.ts';
 
 /** Settings of `nbos agent` that only a host with --join uses. */
 const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-network'] as const;
@@ -17,17 +17,17 @@ const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-net
 // slow down their start.
 
 /** `nbos gateway`: serves until Ctrl-C; kernels stay with their agents. */
-export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<void> {
-  endWithParent();
-  putSessionFirst();
+export async function serveGateway(given: ParsedArguments, load: PolicyLoader): Promise<void> {
+  exitWithParent();
+  raiseSessionPriority();
   const { runGateway } = await import('./run-gateway.ts');
-  const gateway = await Promise.race([runGateway(given, load), untilInterrupted()]);
+  const gateway = await Promise.race([runGateway(given, load), waitForInterrupt()]);
   // Ctrl-C came before the gateway had started, for example while it waited as the standby of a
   // failover pair. There is nothing to close.
   if (gateway === undefined) process.exit(0);
   process.stdout.write(`ready ${gateway.url}\n`);
-  if (!isSet(given, 'quiet')) process.stdout.write(`${gateway.text}\n`);
-  await untilInterrupted();
+  if (!isFlagSet(given, 'quiet')) process.stdout.write(`${gateway.text}\n`);
+  await waitForInterrupt();
   await gateway.close(false);
   process.exit(0);
 }
@@ -35,22 +35,26 @@ export async function serveGateway(given: Arguments, load: LoadPolicy): Promise<
 /**
  * `nbos agent`: runs one host's agent until Ctrl-C, for a remote gateway or a local data directory.
  */
-export async function serveAgent(typed: Arguments): Promise<void> {
-  endWithParent();
-  putSessionFirst();
-  const joined = await joinedArguments(typed);
+export async function serveAgent(typed: ParsedArguments): Promise<void> {
+  exitWithParent();
+  raiseSessionPriority();
+  const joined = await joiningAgentArguments(typed);
   const given = hostSettings(joined ?? typed);
   if (given.join !== undefined) {
-    const { joinSystem } = await import('./join-actions.ts');
-    await joinSystem(given, { quiet: isSet(joined ?? typed, 'quiet') }, joined !== undefined);
+    const { runJoiningAgent } = await import('./join-actions.ts');
+    await runJoiningAgent(
+      given,
+      { quiet: isFlagSet(joined ?? typed, 'quiet') },
+      joined !== undefined,
+    );
     return;
   }
   const idle = JOIN_OPTIONS.find((name) => given[name] !== undefined);
   if (idle !== undefined)
     throw new NbosError('usage', `--${idle} is for a host that joins from another machine: --join`);
   const data = dataFolder(given.data);
-  const cluster = knownCluster(data);
-  const id = demandedText(given, 'host');
+  const cluster = requireClusterFile(data);
+  const id = requireString(given, 'host');
   const host = cluster.hosts.find((each) => each.id === id);
   if (host === undefined)
     throw new NbosError(
@@ -62,7 +66,7 @@ export async function serveAgent(typed: Arguments): Promise<void> {
   const { runAgent } = await import('./run-agent.ts');
   const agent = await runAgent({ data, cluster, host, log });
   process.stdout.write(`ready ${id}\n`);
-  await untilInterrupted();
+  await waitForInterrupt();
   await agent.handOver();
   await closeAgents([agent]);
   process.exit(0);

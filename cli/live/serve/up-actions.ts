@@ -3,34 +3,40 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Agent } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { type Address, findSystem } from '../../../live/client/running.ts';
-import { Nearby } from '../../../live/wire/nearby.ts';
-import { type Arguments, interruption, isSet, printNote, textOf } from '../../arguments.ts';
-import { connectText } from '../inspect/connect-text.ts';
+import { findSystem, type GatewayAddress } from '../../../live/client/running-systems.ts';
+import { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
+import {
+  getString,
+  interruptController,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+} from '../../arguments.ts';
+import { startupMessage } from '../inspect/connect-text.ts';
 import { SITE_FILE } from '../install/layout.ts';
 import {
   type ClusterFile,
-  clusterUndo,
   dataFolder,
-  knownCluster,
-  readCluster,
+  prepareClusterRollback,
+  readClusterFile,
+  requireClusterFile,
 } from '../options/cluster-file.ts';
-import { describedDocker } from '../options/docker-options.ts';
-import { describedGrants } from '../options/grant-options.ts';
-import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
-import { commandLineOf, settingsOf } from '../settings/flags.ts';
-import { isOwnHost } from '../settings/site-file.ts';
-import { gatewayStart } from '../site/remembered.ts';
-import { ownAgentCommand } from './agent-command.ts';
-import { type Child, endWithParent, startChild } from './children.ts';
+import { resolveDockerSettings } from '../options/docker-options.ts';
+import { resolveGrantSettings } from '../options/grant-options.ts';
+import { loadLiveConfig, type PolicyLoader } from '../options/system-options.ts';
+import { settingsFromFlags, settingsToArguments } from '../settings/flags.ts';
+import { gatewayRunsKernels } from '../settings/site-file.ts';
+import { mergeGatewaySettings } from '../site/start-settings.ts';
+import { localAgentCommand } from './agent-command.ts';
+import { exitWithParent, type SplitChildProcess, startChild } from './children.ts';
 import { closeAgents } from './close-agents.ts';
-import { startDoctorRounds } from './doctor-rounds.ts';
-import { leavesRoot } from './leave-root.ts';
+import { mustDropPrivileges } from './drop-privileges.ts';
+import { disabledGpuFeatureLines, localGpuSettings } from './local-gpus.ts';
+import { localHosts } from './local-hosts.ts';
 import { openLog } from './log.ts';
-import { featuresOff, ownGpuSettings } from './own-gpus.ts';
-import { ownHosts } from './own-hosts.ts';
-import { putSessionFirst } from './session-first.ts';
-import { untilInterrupted } from './until-interrupted.ts';
+import { startPeriodicDoctor } from './periodic-doctor.ts';
+import { raiseSessionPriority } from './session-priority.ts';
+import { waitForInterrupt } from './until-interrupted.ts';
 
 /** Timeout for a process to start, and for hosts to connect. */
 const START_MS = 60_000;
@@ -39,59 +45,64 @@ const RESTART_MS = 1_000;
 const MAX_RESTART_MS = 30_000;
 
 /** Waits for the hosts of the gateway at this address, and then prints the start-up text. */
-type NotifyReady = (address: Address, text: string) => Promise<void>;
+type NotifyReady = (address: GatewayAddress, text: string) => Promise<void>;
 
 /** `nbos up`: runs a gateway and its hosts on this machine until Ctrl-C. */
-export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void> {
-  endWithParent();
-  putSessionFirst();
-  const { given: start, isNew, site } = gatewayStart(typed);
+export async function serveGatewayAndHosts(
+  typed: ParsedArguments,
+  load: PolicyLoader,
+): Promise<void> {
+  exitWithParent();
+  raiseSessionPriority();
+  const { given: start, isNew, site } = mergeGatewaySettings(typed);
   const data = dataFolder(start.data);
   refuseCommand(data);
   const isFirstOfSeveral =
     start.listen !== undefined &&
-    isOwnHost(start) &&
-    !isSet(typed, 'split') &&
-    readCluster(data)?.hosts[0]?.devices !== undefined;
+    gatewayRunsKernels(start) &&
+    !isFlagSet(typed, 'split') &&
+    readClusterFile(data)?.hosts[0]?.devices !== undefined;
   if (start.listen !== undefined && !isFirstOfSeveral)
     throw new NbosError(
       'usage',
       `${start.config} has gateway.listen: its hosts are other machines`,
       'Start it with nbos gateway.',
     );
-  if (start['listen-after-invite'] !== undefined && isSet(typed, 'split'))
+  if (start['listen-after-invite'] !== undefined && isFlagSet(typed, 'split'))
     throw new NbosError(
       'usage',
       `--split: ${start.config} has gateway.listenAfterInvite`,
       'Leave --split out.',
     );
   const warn = (text: string): void => printNote(typed, `warning: ${text}`);
-  const lendsOwn = isNew && !isSet(typed, 'split');
+  const lendsOwn = isNew && !isFlagSet(typed, 'split');
   // A gateway that other machines join ignores the site file's Python, but the local host needs it.
   const python = isFirstOfSeveral && site?.hosts.python;
   const given = {
     ...typed,
     ...(python && { python: typed['python'] ?? python }),
-    ...(lendsOwn && (await ownGpuSettings(start, warn))),
+    ...(lendsOwn && (await localGpuSettings(start, warn))),
   };
-  const forget = clusterUndo(data);
+  const forget = prepareClusterRollback(data);
   let isReady = false;
   const ready: NotifyReady = async ({ url, token }, text) => {
     const hosts = await untilHostsUp(
       new AdminClient({ url, token }),
-      ownHosts(data, knownCluster(data)).map(({ host }) => host.id),
+      localHosts(data, requireClusterFile(data)).map(({ host }) => host.id),
     );
-    const off = await featuresOff(hosts, knownCluster(data), data);
+    const off = await disabledGpuFeatureLines(hosts, requireClusterFile(data), data);
     isReady = true;
-    if (start.config === SITE_FILE) startDoctorRounds(SITE_FILE, data);
+    if (start.config === SITE_FILE) startPeriodicDoctor(SITE_FILE, data);
     notifyReady(given, url, [text, ...off].join('\n'));
   };
   try {
-    const docker = describedDocker(start, readCluster(data)?.docker);
-    const grants = describedGrants(start, readCluster(data)?.grants);
+    const docker = resolveDockerSettings(start, readClusterFile(data)?.docker);
+    const grants = resolveGrantSettings(start, readClusterFile(data)?.grants);
     // A gateway that drops root cannot share a process with hosts that need root.
     const isApart =
-      isSet(given, 'split') || isSet(given, 'restart-gateway') || leavesRoot({ docker, grants });
+      isFlagSet(given, 'split') ||
+      isFlagSet(given, 'restart-gateway') ||
+      mustDropPrivileges({ docker, grants });
     if (isApart) await serveSplit({ ...given, data }, load, ready);
     else await serveTogether(given, load, ready);
   } catch (error) {
@@ -104,7 +115,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
 
 /** Rejects --provision-command, which would stop this whole process when it stops a host. */
 function refuseCommand(data: string): void {
-  const { elastic, joins, site } = readCluster(data) ?? {};
+  const { elastic, joins, site } = readClusterFile(data) ?? {};
   // Where other machines join, this machine's host is the site's own, and is never stopped.
   if (!elastic?.command || (joins && site)) return;
   throw new NbosError(
@@ -115,14 +126,14 @@ function refuseCommand(data: string): void {
 }
 
 async function serveTogether(
-  given: Arguments,
-  load: LoadPolicy,
+  given: ParsedArguments,
+  load: PolicyLoader,
   ready: NotifyReady,
 ): Promise<void> {
   // Imported lazily, because `nbos up --split` runs the gateway in a child process and does not
   // need the gateway's code itself.
   const { runGateway } = await import('./run-gateway.ts');
-  const nearby = new Nearby();
+  const nearby = new InProcessTransport();
   const gateway = await runGateway(given, load, nearby);
   const { data, cluster } = gateway;
   let agents: Agent[];
@@ -133,24 +144,28 @@ async function serveTogether(
     await gateway.close(false);
     throw error;
   }
-  await untilInterrupted();
+  await waitForInterrupt();
   await gateway.close(true);
   await closeAgents(agents);
 }
 
 /** Runs the gateway as a child process. Hosts are children too with --split, else in-process. */
-async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady): Promise<void> {
-  const data = dataFolder(textOf(given, 'data'));
-  const children: Child[] = [];
+async function serveSplit(
+  given: ParsedArguments,
+  load: PolicyLoader,
+  ready: NotifyReady,
+): Promise<void> {
+  const data = dataFolder(getString(given, 'data'));
+  const children: SplitChildProcess[] = [];
   let agents: Agent[] = [];
   let handOverMs = 0;
   try {
-    const quiet = isSet(given, 'quiet') ? ['--quiet'] : [];
-    const words = ['gateway', ...commandLineOf(settingsOf(given)), ...quiet];
+    const quiet = isFlagSet(given, 'quiet') ? ['--quiet'] : [];
+    const words = ['gateway', ...settingsToArguments(settingsFromFlags(given)), ...quiet];
     const { child, ready: url } = await startChild('the gateway', words, START_MS);
     children.push(child);
-    const cluster = knownCluster(data);
-    if (isSet(given, 'split')) {
+    const cluster = requireClusterFile(data);
+    if (isFlagSet(given, 'split')) {
       handOverMs = cluster.limits['handOverMs'] ?? 0;
       const started = await Promise.all(
         cluster.hosts.map(({ id }) =>
@@ -160,13 +175,13 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady
       children.push(...started.map((each) => each.child));
     } else agents = await agentsHere(data, cluster);
     const { token } = findSystem({ ...process.env, NBOS_URL: url });
-    const { config } = await liveConfig(cluster, load);
+    const { config } = await loadLiveConfig(cluster, load);
     const { replicas } = config;
-    await ready({ url, token }, connectText({ url, token, cluster, replicas, data }));
-    const restarts = isSet(given, 'restart-gateway');
+    await ready({ url, token }, startupMessage({ url, token, cluster, replicas, data }));
+    const restarts = isFlagSet(given, 'restart-gateway');
     for (const each of children.slice(Number(restarts))) notifyExit(given, each, data);
     if (restarts) children[0] = await keepRestarting(child, words);
-    await untilInterrupted();
+    await waitForInterrupt();
   } finally {
     await Promise.all(children.map((child) => child.stop(handOverMs)));
     await closeAgents(agents);
@@ -177,9 +192,12 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady
  * Restarts a child whenever it ends, until Ctrl-C, and returns the last one. It never gives up,
  * because ending this process would also end the cells of its hosts.
  */
-async function keepRestarting(first: Child, words: readonly string[]): Promise<Child> {
-  const { signal } = interruption;
-  const interrupted = untilInterrupted();
+async function keepRestarting(
+  first: SplitChildProcess,
+  words: readonly string[],
+): Promise<SplitChildProcess> {
+  const { signal } = interruptController;
+  const interrupted = waitForInterrupt();
   for (let [child, delayMs] = [first, RESTART_MS]; ; ) {
     const how = await Promise.race([child.ended, interrupted]);
     await sleep(delayMs, undefined, { signal }).catch(() => undefined);
@@ -193,29 +211,37 @@ async function keepRestarting(first: Child, words: readonly string[]): Promise<C
 }
 
 /** Starts the agents of all hosts in this process. */
-async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): Promise<Agent[]> {
+async function agentsHere(
+  data: string,
+  cluster: ClusterFile,
+  nearby?: InProcessTransport,
+): Promise<Agent[]> {
   const { runAgent } = await import('./run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
-    ownHosts(data, cluster).map(({ host, joinable }) =>
+    localHosts(data, cluster).map(({ host, joinable }) =>
       runAgent({ data, cluster, host, joinable, log: log.child({ host: host.id }), nearby }),
     ),
   );
 }
 
-function notifyReady(given: Arguments, url: string, text: string): void {
-  if (interruption.signal.aborted) return;
+function notifyReady(given: ParsedArguments, url: string, text: string): void {
+  if (interruptController.signal.aborted) return;
   process.stdout.write(`ready ${url}\n`);
-  if (!isSet(given, 'quiet')) process.stdout.write(`${text}\n`);
+  if (!isFlagSet(given, 'quiet')) process.stdout.write(`${text}\n`);
 }
 
 /** Reports a child's exit and the command that restarts it. */
-function notifyExit(given: Arguments, { name, pid, ended }: Child, data: string): void {
+function notifyExit(
+  given: ParsedArguments,
+  { name, pid, ended }: SplitChildProcess,
+  data: string,
+): void {
   const host = /^host (.*)$/.exec(name)?.[1];
   const again =
-    host === undefined ? `npx nbos gateway --data ${data}` : ownAgentCommand(host, data);
+    host === undefined ? `npx nbos gateway --data ${data}` : localAgentCommand(host, data);
   void ended.then((how) => {
-    if (interruption.signal.aborted) return;
+    if (interruptController.signal.aborted) return;
     printNote(given, `${name} (pid ${pid}) has ended: ${how}. To start it again: ${again}`);
   });
 }
@@ -223,7 +249,7 @@ function notifyExit(given: Arguments, { name, pid, ended }: Child, data: string)
 /** Waits until all hosts have connected, so that the first kernels need not wait for them. */
 async function untilHostsUp(client: AdminClient, own: readonly string[]): Promise<HostStatus[]> {
   const late = performance.now() + START_MS;
-  while (!interruption.signal.aborted) {
+  while (!interruptController.signal.aborted) {
     const hosts = (await client.status()).hosts.filter(({ id }) => own.includes(id));
     const missing = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
     if (hosts.length > 0 && missing.length === 0) return hosts;

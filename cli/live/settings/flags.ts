@@ -1,89 +1,89 @@
 import type { Options } from 'yargs';
 import {
-  type Arguments,
-  amount,
-  count,
-  flag,
-  type OptionTable,
-  switchOf,
-  tcpPort,
-  textOf,
-  word,
-  wordsOf,
+  booleanOption,
+  type FlagTable,
+  getBoolean,
+  getString,
+  getStrings,
+  integerOption,
+  numberOption,
+  type ParsedArguments,
+  portOption,
+  stringOption,
 } from '../../arguments.ts';
 import {
-  AGENT,
-  CLUSTER,
-  DOCKER,
-  GATEWAY,
-  type Kind,
-  OF_GATEWAY,
-  OF_HOST,
-  type Setting,
+  AGENT_SETTINGS,
+  ALL_GATEWAY_SETTINGS,
+  ALL_HOST_SETTINGS,
+  DOCKER_SETTINGS,
+  GATEWAY_SETTINGS,
+  MULTI_HOST_SETTINGS,
+  type SettingDefinition,
+  type SettingKind,
   type Settings,
-  SHARED,
-  type Table,
+  type SettingTable,
+  SHARED_SETTINGS,
 } from './settings.ts';
 
 /** Builds the command-line flag of a setting. */
 
-function flagOf(name: string, { kind, meaning, default: standard }: Setting): Options {
+function flagOf(name: string, { kind, meaning, default: standard }: SettingDefinition): Options {
   const describe = standard === undefined ? meaning : `${meaning} (default ${standard})`;
   switch (kind) {
     case 'switch':
-      return flag(describe);
+      return booleanOption(describe);
     case 'count':
     case 'positive':
-      return count(name, kind === 'count' ? 0 : 1, describe);
+      return integerOption(name, kind === 'count' ? 0 : 1, describe);
     case 'port':
-      return tcpPort(0, describe);
+      return portOption(0, describe);
     case 'amount':
-      return amount(name, 0, describe);
+      return numberOption(name, 0, describe);
     case 'texts':
     case 'paths':
       return { type: 'array', string: true, requiresArg: true, describe };
     case 'commaList':
-      return word(`${describe}; separated by commas`);
+      return stringOption(`${describe}; separated by commas`);
     default:
-      return word(describe, { requiresArg: kind !== 'optionalText' });
+      return stringOption(describe, { requiresArg: kind !== 'optionalText' });
   }
 }
 
-function flagsOf(table: Table): OptionTable {
+function flagsOf(table: SettingTable): FlagTable {
   return Object.fromEntries(Object.entries(table).map(([name, row]) => [name, flagOf(name, row)]));
 }
 
-export const SHARED_FLAGS = flagsOf(SHARED);
-export const DOCKER_FLAGS = flagsOf(DOCKER);
-export const GATEWAY_FLAGS = flagsOf(GATEWAY);
-export const CLUSTER_FLAGS = flagsOf(CLUSTER);
-export const AGENT_FLAGS = flagsOf(AGENT);
+export const SHARED_FLAGS = flagsOf(SHARED_SETTINGS);
+export const DOCKER_FLAGS = flagsOf(DOCKER_SETTINGS);
+export const GATEWAY_FLAGS = flagsOf(GATEWAY_SETTINGS);
+export const CLUSTER_FLAGS = flagsOf(MULTI_HOST_SETTINGS);
+export const AGENT_FLAGS = flagsOf(AGENT_SETTINGS);
 
 /**
  * The `--config` flag of commands that only need the gateway's data directory from the site file.
  */
-export const SITE_FLAG = word("site file that names the gateway's data directory");
+export const SITE_FILE_FLAG = stringOption("site file that names the gateway's data directory");
 
 /** The settings of a parsed command line. @throws NbosError usage */
-export function settingsOf(given: Arguments): Settings {
-  const rows = Object.entries({ ...OF_GATEWAY, ...OF_HOST }).filter(
+export function settingsFromFlags(given: ParsedArguments): Settings {
+  const rows = Object.entries({ ...ALL_GATEWAY_SETTINGS, ...ALL_HOST_SETTINGS }).filter(
     ([name]) => given[name] !== undefined,
   );
   return Object.fromEntries(rows.map(([name, { kind }]) => [name, typed(given, name, kind)]));
 }
 
-function typed(given: Arguments, name: string, kind: Kind): unknown {
-  if (kind === 'switch') return switchOf(given, name);
-  if (kind === 'texts' || kind === 'paths') return wordsOf(given, name);
-  if (kind === 'commaList') return textOf(given, name)!.split(',');
-  return typeof given[name] === 'number' ? given[name] : textOf(given, name);
+function typed(given: ParsedArguments, name: string, kind: SettingKind): unknown {
+  if (kind === 'switch') return getBoolean(given, name);
+  if (kind === 'texts' || kind === 'paths') return getStrings(given, name);
+  if (kind === 'commaList') return getString(given, name)!.split(',');
+  return typeof given[name] === 'number' ? given[name] : getString(given, name);
 }
 
 /**
  * Converts settings to command-line arguments for a child process. Settings of the kind `commaList`
  * are not supported.
  */
-export function commandLineOf(settings: Settings): string[] {
+export function settingsToArguments(settings: Settings): string[] {
   return Object.entries(settings).flatMap(([name, value]) => {
     if (typeof value === 'boolean') return [value ? `--${name}` : `--no-${name}`];
     return [`--${name}`, ...[value].flat().map(String).filter(Boolean)];

@@ -2,22 +2,22 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 import {
-  AGENT,
-  CLUSTER,
-  DOCKER,
-  GATEWAY,
-  type Kind,
-  memberOf,
-  NONE,
-  SHARED,
-  type Table,
+  AGENT_SETTINGS,
+  DOCKER_SETTINGS,
+  GATEWAY_SETTINGS,
+  MULTI_HOST_SETTINGS,
+  NONE_VALUE,
+  type SettingKind,
+  type SettingTable,
+  SHARED_SETTINGS,
+  siteFileKeyOf,
 } from './settings.ts';
 
 const TEXT = z.string().min(1);
 const COUNT = z.int().min(0);
 
 /** A Zod schema for each kind of setting. Relative paths are resolved against `folder`. */
-function kindsAt(folder: string): Record<Kind, z.ZodType> {
+function kindsAt(folder: string): Record<SettingKind, z.ZodType> {
   const path = TEXT.transform((text) => resolve(folder, text));
   const pathIf = (isPath: (text: string) => boolean): z.ZodType =>
     TEXT.transform((text) => (isPath(text) ? resolve(folder, text) : text));
@@ -29,7 +29,7 @@ function kindsAt(folder: string): Record<Kind, z.ZodType> {
       url.replace(/^file:([^/].*)/, (_, rest: string) => `file:${resolve(folder, rest)}`),
     ),
     path,
-    pathOrNone: pathIf((text) => text !== NONE),
+    pathOrNone: pathIf((text) => text !== NONE_VALUE),
     nameOrPath: pathIf((text) => /\/|\.[cm]?[jt]s$/.test(text)),
     count: COUNT,
     positive: COUNT.min(1),
@@ -45,24 +45,24 @@ function kindsAt(folder: string): Record<Kind, z.ZodType> {
 /** Schema of a site file, apart from its options. `folder` is the file's directory. */
 export function siteSchema(folder: string) {
   const kinds = kindsAt(folder);
-  const membersOf = (table: Table): Record<string, z.ZodType> =>
+  const membersOf = (table: SettingTable): Record<string, z.ZodType> =>
     Object.fromEntries(
       Object.entries(table).flatMap(([name, row]) => {
-        const member = memberOf(name, row);
+        const member = siteFileKeyOf(name, row);
         const standard = row.default === undefined ? '' : ` (default ${row.default})`;
         return member ? [[member, kinds[row.kind].describe(row.meaning + standard)]] : [];
       }),
     );
-  const section = (table: Table) => z.strictObject(membersOf(table)).partial();
+  const section = (table: SettingTable) => z.strictObject(membersOf(table)).partial();
   return z
     .strictObject({
       $schema: TEXT,
-      ...membersOf(SHARED),
+      ...membersOf(SHARED_SETTINGS),
       docker: z
-        .union([z.boolean(), section(DOCKER)])
+        .union([z.boolean(), section(DOCKER_SETTINGS)])
         .describe('kernels run in containers: `true`, or settings'),
-      gateway: section({ ...GATEWAY, ...CLUSTER }),
-      agents: section(AGENT).refine(({ join }) => String(join) !== '', {
+      gateway: section({ ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }),
+      agents: section(AGENT_SETTINGS).refine(({ join }) => String(join) !== '', {
         path: ['join'],
         error: 'expected at least one HOST:PORT',
       }),

@@ -1,4 +1,4 @@
-import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
+import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
 
 /**
  * The table of all settings of a live system. Flags, the site file, its JSON Schema, the
@@ -26,10 +26,10 @@ interface Values {
   /** a list of strings, written on the command line as one comma-separated value */
   commaList: string[];
 }
-export type Kind = keyof Values;
+export type SettingKind = keyof Values;
 
 /** The definition of one setting, from which its flag and its site file entry are derived. */
-export interface Setting<K extends Kind = Kind> {
+export interface SettingDefinition<K extends SettingKind = SettingKind> {
   readonly kind: K;
   readonly meaning: string;
   readonly default?: Values[K];
@@ -48,21 +48,21 @@ export interface Setting<K extends Kind = Kind> {
   readonly stored?: string;
 }
 /** Definitions of settings, keyed by flag name. */
-export type Table = Readonly<Record<string, Setting>>;
+export type SettingTable = Readonly<Record<string, SettingDefinition>>;
 
-function setting<K extends Kind>(
+function setting<K extends SettingKind>(
   kind: K,
   meaning: string,
-  more: Omit<Setting<NoInfer<K>>, 'kind' | 'meaning'> = {},
-): Setting<K> {
+  more: Omit<SettingDefinition<NoInfer<K>>, 'kind' | 'meaning'> = {},
+): SettingDefinition<K> {
   return { kind, meaning, ...more };
 }
 
-export const NONE = 'none';
+export const NONE_VALUE = 'none';
 const FLAG_ONLY = { member: false } as const;
 
 /** Settings that both gateways and hosts use. They are at the top level of the site file. */
-export const SHARED = {
+export const SHARED_SETTINGS = {
   config: setting('text', 'site file (default for a gateway: the previous one)', {
     member: false,
     stored: 'site.path',
@@ -84,14 +84,14 @@ export const SHARED = {
   'kernel-env': setting(
     'texts',
     "names of variables that kernels get from their agent's environment, or none",
-    { whenDeleted: [NONE], stored: 'kernelEnv' },
+    { whenDeleted: [NONE_VALUE], stored: 'kernelEnv' },
   ),
 };
 
-const { image } = STANDARD_DOCKER;
+const { image } = DEFAULT_DOCKER_SETTINGS;
 
 /** Container settings of gateways and hosts. They form the site file's section `docker`. */
-export const DOCKER = {
+export const DOCKER_SETTINGS = {
   docker: setting(
     'optionalText',
     'run kernels in containers; may name the engine (unix:///PATH, tcp://HOST:PORT), or none',
@@ -102,8 +102,8 @@ export const DOCKER = {
     stored: 'docker.image',
   }),
   network: setting('text', 'Docker network of kernels', {
-    default: NONE,
-    whenDeleted: NONE,
+    default: NONE_VALUE,
+    whenDeleted: NONE_VALUE,
     stored: 'docker.network',
   }),
   'container-user': setting(
@@ -136,7 +136,7 @@ const GPU_DEVICE =
   'GPUs to use: uuids of NVIDIA GPUs, nvidia for all, or /dev/PATH for pretend ones';
 
 /** Settings of `nbos up` and `nbos gateway`. They are in the site file's section `gateway`. */
-export const GATEWAY = {
+export const GATEWAY_SETTINGS = {
   data: setting('path', 'data directory (default ~/.local/share/nbos)'),
   host: setting('text', 'address on which users are served; :: for all', {
     default: '127.0.0.1',
@@ -148,7 +148,7 @@ export const GATEWAY = {
     { stored: 'http.port' },
   ),
   url: setting('url', 'where users and new hosts find the gateway; it may have a path', {
-    whenDeleted: NONE,
+    whenDeleted: NONE_VALUE,
     stored: 'access.url',
   }),
   'tls-cert': setting(
@@ -164,7 +164,7 @@ export const GATEWAY = {
   'app-url': setting(
     'text',
     "where browsers find users' web apps, best under a host name of their own, or off (default: the gateway's host name)",
-    { whenDeleted: NONE, stored: 'access.app-url' },
+    { whenDeleted: NONE_VALUE, stored: 'access.app-url' },
   ),
   'app-port': setting(
     'port',
@@ -175,11 +175,11 @@ export const GATEWAY = {
     },
   ),
   openid: setting('pathOrNone', 'JSON file that names an OpenID provider for logins, or none', {
-    whenDeleted: NONE,
+    whenDeleted: NONE_VALUE,
     stored: 'access.openid',
   }),
   jupyterhub: setting('url', 'URL of a JupyterHub whose tokens are accepted', {
-    whenDeleted: NONE,
+    whenDeleted: NONE_VALUE,
     stored: 'access.jupyterhub',
   }),
   'jupyterhub-admins': setting('switch', "the hub's administrators are administrators here too", {
@@ -252,7 +252,7 @@ export const GATEWAY = {
  * Settings that `nbos gateway` has and `nbos up` lacks, for hosts on other machines. They are in
  * the site file's section `gateway`.
  */
-export const CLUSTER = {
+export const MULTI_HOST_SETTINGS = {
   listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
   'listen-after-invite': setting(
     'text',
@@ -273,7 +273,7 @@ export const CLUSTER = {
 };
 
 /** Settings of `nbos agent`. They form the site file's section `agents`. */
-export const AGENT = {
+export const AGENT_SETTINGS = {
   host: setting('text', 'id of the host, such as h1 (with --join: that of its keys)', FLAG_ONLY),
   data: setting(
     'path',
@@ -298,35 +298,47 @@ export const AGENT = {
   'trust-network': setting('switch', 'let a host join whose kernels are plain processes'),
 };
 
-export const OF_GATEWAY = { ...SHARED, ...DOCKER, ...GATEWAY, ...CLUSTER };
-export const OF_HOST = { ...SHARED, ...DOCKER, ...AGENT };
+export const ALL_GATEWAY_SETTINGS = {
+  ...SHARED_SETTINGS,
+  ...DOCKER_SETTINGS,
+  ...GATEWAY_SETTINGS,
+  ...MULTI_HOST_SETTINGS,
+};
+export const ALL_HOST_SETTINGS = { ...SHARED_SETTINGS, ...DOCKER_SETTINGS, ...AGENT_SETTINGS };
 
-type All = typeof OF_GATEWAY & typeof OF_HOST;
-export type Name = keyof All;
+type All = typeof ALL_GATEWAY_SETTINGS & typeof ALL_HOST_SETTINGS;
+export type SettingName = keyof All;
 
 /** Validated values of settings, keyed by flag name. Settings that were not given are absent. */
-export type Settings = { readonly [N in Name]?: Values[All[N]['kind']] | undefined };
+export type Settings = { readonly [N in SettingName]?: Values[All[N]['kind']] | undefined };
 
 /** The name of a setting in its section of the site file; false if it is only a flag. */
-export function memberOf(name: string, { member }: Setting): string | false {
+export function siteFileKeyOf(name: string, { member }: SettingDefinition): string | false {
   return member ?? name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
 }
 
 /** A gateway setting's full name in the site file, such as `gateway.tlsCert`, if it has one. */
-export function siteNameOf(name: string): string | undefined {
-  const row = (OF_GATEWAY as Table)[name];
-  const member = row && memberOf(name, row);
+export function siteFilePathOf(name: string): string | undefined {
+  const row = (ALL_GATEWAY_SETTINGS as SettingTable)[name];
+  const member = row && siteFileKeyOf(name, row);
   if (!member) return undefined;
-  return name in SHARED ? member : `${name in DOCKER ? 'docker' : 'gateway'}.${member}`;
+  return name in SHARED_SETTINGS
+    ? member
+    : `${name in DOCKER_SETTINGS ? 'docker' : 'gateway'}.${member}`;
 }
 
 /** The settings whose names pass a test. */
-export function only(settings: Settings, isWanted: (name: Name) => boolean): Settings {
-  return Object.fromEntries(Object.entries(settings).filter(([name]) => isWanted(name as Name)));
+export function filterSettings(
+  settings: Settings,
+  isWanted: (name: SettingName) => boolean,
+): Settings {
+  return Object.fromEntries(
+    Object.entries(settings).filter(([name]) => isWanted(name as SettingName)),
+  );
 }
 
 /** Removes the container settings from a site file's settings, for `--docker none`. */
-export function withoutContainers(settings: Settings): Settings {
+export function withoutDockerSettings(settings: Settings): Settings {
   if (settings.docker === undefined) return settings;
-  return { ...only(settings, (name) => !(name in DOCKER)), docker: NONE };
+  return { ...filterSettings(settings, (name) => !(name in DOCKER_SETTINGS)), docker: NONE_VALUE };
 }

@@ -4,30 +4,30 @@ import { OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
-import { bracketed, isWildcard, parseAddress } from '../../../live/wire/addresses.ts';
-import { parseConfig, readJson } from '../../../traces/files/config.ts';
+import { bracketIpv6, isWildcard, parseAddress } from '../../../live/wire/addresses.ts';
+import { parseConfig, readJsonFile } from '../../../traces/files/config.ts';
 import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
-import { suggestion } from '../../../traces/files/suggest.ts';
-import { type Arguments, textOf } from '../../arguments.ts';
-import { settingsOf } from './flags.ts';
+import { didYouMeanHint } from '../../../traces/files/suggest.ts';
+import { getString, type ParsedArguments } from '../../arguments.ts';
+import { settingsFromFlags } from './flags.ts';
 import { siteSchema } from './schema.ts';
 import {
-  AGENT,
-  CLUSTER,
-  DOCKER,
-  GATEWAY,
-  memberOf,
-  NONE,
+  AGENT_SETTINGS,
+  DOCKER_SETTINGS,
+  GATEWAY_SETTINGS,
+  MULTI_HOST_SETTINGS,
+  NONE_VALUE,
   type Settings,
-  SHARED,
-  type Table,
-  withoutContainers,
+  type SettingTable,
+  SHARED_SETTINGS,
+  siteFileKeyOf,
+  withoutDockerSettings,
 } from './settings.ts';
 
 type Content = z.infer<ReturnType<typeof siteSchema>>;
 
 /** A parsed and validated site file (the JSON file given with `--config`). */
-export interface Site {
+export interface SiteFile {
   /** absolute path of the site file */
   path: string;
   /** the site file's settings that apply to the gateway */
@@ -51,8 +51,8 @@ export const ALL_OPTIONS = { ...OPTIONS, ...LIVE_OPTIONS };
  * Reads and validates a site file, and splits it into settings for the gateway and for hosts.
  * @throws NbosError file-not-found, file-corrupt, config-unknown-key, config-bad-value
  */
-export function readSite(file: string): Site {
-  const json = readJson(file);
+export function readSiteFile(file: string): SiteFile {
+  const json = readJsonFile(file);
   if (typeof json !== 'object' || json === null || Array.isArray(json))
     throw new NbosError('config-bad-value', `${file}: expected an object of options`);
   const { content, removed } = withoutRemovedSettings(json as Record<string, unknown>);
@@ -64,8 +64,8 @@ export function readSite(file: string): Site {
   const parsed = schema.safeParse(part((key) => !isOption(key)));
   if (!parsed.success) throw mistake(file, schema, parsed.error.issues[0]!);
   const { data } = parsed;
-  const shared = { ...sectionOf(SHARED, data), ...containersOf(data) };
-  const gateway = sectionOf({ ...GATEWAY, ...CLUSTER }, data.gateway);
+  const shared = { ...sectionOf(SHARED_SETTINGS, data), ...containersOf(data) };
+  const gateway = sectionOf({ ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }, data.gateway);
   // If hosts join from other machines (`listen`), omit `python` from the gateway's settings: that
   // interpreter need not exist on the gateway's machine.
   const { python: _, ...withoutPython } = shared;
@@ -73,7 +73,7 @@ export function readSite(file: string): Site {
   return {
     path,
     gateway: { ...(gateway.listen === undefined ? shared : withoutPython), ...gateway },
-    hosts: { ...shared, ...linkTo(gateway), ...sectionOf(AGENT, data.agents) },
+    hosts: { ...shared, ...linkTo(gateway), ...sectionOf(AGENT_SETTINGS, data.agents) },
     grants: data,
     options: parseConfig(part(isOption), file, ALL_OPTIONS),
     removed,
@@ -93,18 +93,18 @@ function withoutRemovedSettings(json: Record<string, unknown>): {
 }
 
 /** Converts a validated section of the site file to settings keyed by flag name. */
-function sectionOf(table: Table, section: Record<string, unknown> = {}): Settings {
+function sectionOf(table: SettingTable, section: Record<string, unknown> = {}): Settings {
   const values = Object.entries(table).map(([name, row]) => [
     name,
-    section[memberOf(name, row) || ''],
+    section[siteFileKeyOf(name, row) || ''],
   ]);
   return Object.fromEntries(values.filter(([, value]) => value !== undefined));
 }
 
 function containersOf({ docker }: Content): Settings {
   if (docker === undefined) return {};
-  if (typeof docker === 'boolean') return { docker: docker ? '' : NONE };
-  return { docker: '', ...sectionOf(DOCKER, docker) };
+  if (typeof docker === 'boolean') return { docker: docker ? '' : NONE_VALUE };
+  return { docker: '', ...sectionOf(DOCKER_SETTINGS, docker) };
 }
 
 /** Derives the hosts' default --join address from the gateway's settings, if possible. */
@@ -112,7 +112,7 @@ function linkTo(gateway: Settings): Pick<Settings, 'join'> {
   const { listen = gateway['listen-after-invite'] ?? '', url } = gateway;
   const address = parseAddress(listen);
   if (address === undefined) return {};
-  if (!isWildcard(address.host)) return { join: [`${bracketed(address.host)}:${address.port}`] };
+  if (!isWildcard(address.host)) return { join: [`${bracketIpv6(address.host)}:${address.port}`] };
   return url === undefined ? {} : { join: [`${new URL(url).hostname}:${address.port}`] };
 }
 
@@ -120,25 +120,25 @@ function linkTo(gateway: Settings): Pick<Settings, 'join'> {
  * Whether the gateway's machine runs kernels. If other machines may join, it does so only when
  * `gpuDevice` is set.
  */
-export function isOwnHost(gateway: Settings): boolean {
+export function gatewayRunsKernels(gateway: Settings): boolean {
   return gateway.listen === undefined || gateway['gpu-device'] !== undefined;
 }
 
 /** A host's settings: those of the site file (--config), overridden by command-line flags. */
-export function hostSettings(given: Arguments): Settings {
-  const flags = settingsOf(given);
+export function hostSettings(given: ParsedArguments): Settings {
+  const flags = settingsFromFlags(given);
   if (flags.config === undefined) return flags;
-  const { hosts } = readSite(flags.config);
-  return { ...(flags.docker === NONE ? withoutContainers(hosts) : hosts), ...flags };
+  const { hosts } = readSiteFile(flags.config);
+  return { ...(flags.docker === NONE_VALUE ? withoutDockerSettings(hosts) : hosts), ...flags };
 }
 
 /**
  * The gateway's data directory as given by --data, or else by the site file that --config names.
  */
-export function gatewayData(given: Arguments): string | undefined {
-  const file = textOf(given, 'config');
-  const site = file === undefined || file === NONE ? undefined : readSite(file);
-  return textOf(given, 'data') ?? site?.gateway.data;
+export function configuredDataFolder(given: ParsedArguments): string | undefined {
+  const file = getString(given, 'config');
+  const site = file === undefined || file === NONE_VALUE ? undefined : readSiteFile(file);
+  return getString(given, 'data') ?? site?.gateway.data;
 }
 
 function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): NbosError {
@@ -159,16 +159,18 @@ function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): Nbos
     return new NbosError(
       'config-unknown-key',
       `${file}: ${place}: unknown member "${key}"`,
-      suggestion(key, Object.keys(membersAt(schema, issue.path)), SEE_REFERENCE),
+      didYouMeanHint(key, Object.keys(sectionSchemasAt(schema, issue.path)), SEE_REFERENCE),
     );
-  const top = membersAt(schema, []);
-  const home = Object.keys(top).find((name) => Object.hasOwn(membersAt(schema, [name]), key));
+  const top = sectionSchemasAt(schema, []);
+  const home = Object.keys(top).find((name) =>
+    Object.hasOwn(sectionSchemasAt(schema, [name]), key),
+  );
   const known = Object.keys({ ...top, ...ALL_OPTIONS });
   return new NbosError(
     'config-unknown-key',
     `${file}: unknown option "${key}"`,
     home === undefined
-      ? suggestion(key, known, '`nbos config --all` lists them all.')
+      ? didYouMeanHint(key, known, '`nbos config --all` lists them all.')
       : `It belongs in the section "${home}".`,
   );
 }
@@ -176,15 +178,17 @@ function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): Nbos
 const SEE_REFERENCE = 'docs/reference/site-file.md lists all settings.';
 
 /** The schema of each key in the site file section at `path`; empty if that is not a section. */
-export function membersAt(
+export function sectionSchemasAt(
   schema: unknown,
   path: readonly PropertyKey[],
 ): Readonly<Record<string, z.ZodType>> {
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodDefault)
-    return membersAt(schema.unwrap(), path);
-  if (schema instanceof z.ZodUnion) return membersAt(schema.options.at(-1), path);
+    return sectionSchemasAt(schema.unwrap(), path);
+  if (schema instanceof z.ZodUnion) return sectionSchemasAt(schema.options.at(-1), path);
   if (schema instanceof z.ZodRecord && path.length > 0)
-    return membersAt(schema.valueType, path.slice(1));
+    return sectionSchemasAt(schema.valueType, path.slice(1));
   if (!(schema instanceof z.ZodObject)) return {};
-  return path.length === 0 ? schema.shape : membersAt(schema.shape[String(path[0])], path.slice(1));
+  return path.length === 0
+    ? schema.shape
+    : sectionSchemasAt(schema.shape[String(path[0])], path.slice(1));
 }

@@ -3,34 +3,40 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
-import { basisOfLiveRun } from '../../../experiments/fidelity/fidelity.ts';
+import { loadLiveWhatIfBasis } from '../../../experiments/fidelity/fidelity.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
-import { type Arguments, demandedText, numberOf, printNote, printResult } from '../../arguments.ts';
-import { untilInterrupted } from '../../live/serve/until-interrupted.ts';
-import { basisOfSimulatedRun } from '../recorded.ts';
-import { aboutRun } from './about.ts';
-import { recordedParts, simulatedParts } from './parts.ts';
+import {
+  getNumber,
+  type ParsedArguments,
+  printNote,
+  printResult,
+  requireString,
+} from '../../arguments.ts';
+import { waitForInterrupt } from '../../live/serve/until-interrupted.ts';
+import { loadSimulatedWhatIfBasis } from '../recorded-workload.ts';
+import { writeRecordedJournal, writeSimulatedJournal } from './journal-parts.ts';
+import { describeViewedRun } from './run-description.ts';
 import { serveView } from './serve.ts';
 
 /** `nbos view`: serves the dashboard for a finished run until Ctrl-C. */
-export async function viewRun(given: Arguments): Promise<void> {
-  const run = runIn(given, demandedText(given, 'run'));
+export async function viewRun(given: ParsedArguments): Promise<void> {
+  const run = runIn(given, requireString(given, 'run'));
   const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));
   try {
     const isLive = existsSync(join(run, JOURNAL_FILE));
-    const basis = () => (isLive ? basisOfLiveRun(run) : basisOfSimulatedRun(given, run));
+    const basis = () => (isLive ? loadLiveWhatIfBasis(run) : loadSimulatedWhatIfBasis(given, run));
     const note = isLive
-      ? await recordedParts(folder, run)
-      : await simulatedParts(given, folder, run);
+      ? await writeRecordedJournal(folder, run)
+      : await writeSimulatedJournal(given, folder, run);
     if (note !== '') printNote(given, note);
     const { url, close } = await serveView(
       folder,
-      numberOf(given, 'port') ?? 0,
-      aboutRun(run),
+      getNumber(given, 'port') ?? 0,
+      describeViewedRun(run),
       basis,
     );
     printResult(given, `Open ${url}\nCtrl-C ends it.`, { url, note });
-    await untilInterrupted();
+    await waitForInterrupt();
     close();
   } finally {
     rmSync(folder, { recursive: true, force: true });
@@ -41,7 +47,7 @@ export async function viewRun(given: Arguments): Promise<void> {
 /**
  * Resolves the run to view: `folder` if it is a run folder, else a run folder inside it.
  */
-function runIn(given: Arguments, folder: string): string {
+function runIn(given: ParsedArguments, folder: string): string {
   if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
   if (!statSync(folder).isDirectory())
     throw new NbosError(

@@ -9,12 +9,12 @@ import { pageQuery } from '../../../live/api/page-address.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
+  dashboardRoutes,
   HTTP_LIMITS,
-  hostAllowed,
+  isHostHeaderAllowed,
+  JournalChunkReader,
+  JournalStreams,
   listen,
-  Parts,
-  pageRoutes,
-  Streams,
 } from '../../../live/gateway/index.ts';
 import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
 
@@ -44,7 +44,8 @@ export async function serveView(
   const app = new Hono<ApiEnvironment & { Bindings: HttpBindings }>();
   const cookie = `nbos-view-${token.slice(0, 8)}`;
   app.use(async (context, next) => {
-    if (!hostAllowed(context.req.header('host') ?? '')) return context.text('wrong host', 403);
+    if (!isHostHeaderAllowed(context.req.header('host') ?? ''))
+      return context.text('wrong host', 403);
     if (context.req.query('token') === token) {
       setCookie(context, cookie, token, { httpOnly: true, sameSite: 'Lax', path: '/' });
       return context.redirect(`./${pageQuery(new URL(context.req.url).searchParams)}`, 303);
@@ -67,9 +68,9 @@ export async function serveView(
       return context.text(error.message, 404);
     }
   });
-  const parts = new Parts(folder);
-  const streams = new Streams(() => parts, HTTP_LIMITS, { isOver: true });
-  for (const { method, path, handle } of [...pageRoutes(), ...streams.routes()])
+  const parts = new JournalChunkReader(folder);
+  const streams = new JournalStreams(() => parts, HTTP_LIMITS, { isOver: true });
+  for (const { method, path, handle } of [...dashboardRoutes(), ...streams.routes()])
     app.on(method, path, (context) => handle(context as ApiContext));
   const server = createAdaptorServer({ fetch: app.fetch });
   await listen(server, { host: '127.0.0.1', port });

@@ -1,6 +1,6 @@
 import { assert } from '../../errors.ts';
 import { type Configuration, NO_CONFIGURATION } from './configuration.ts';
-import type { Entry } from './entry.ts';
+import type { RaftEntry } from './entry.ts';
 
 interface Since {
   /** index of the entry (or the snapshot's last entry) at which the configuration takes effect */
@@ -37,7 +37,7 @@ export class ConfigHistory {
     this.#since = [{ index, config }];
   }
 
-  add(entries: readonly Entry[]): void {
+  add(entries: readonly RaftEntry[]): void {
     for (const { index, config } of entries) {
       if (config === undefined) continue;
       assert(index > this.latestIndex, 'configurations come in the order of the log');

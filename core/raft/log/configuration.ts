@@ -2,7 +2,7 @@
 export type MemberId = number;
 
 /** No member: no vote cast, no leader known. */
-export const NOBODY: MemberId = 0;
+export const NO_MEMBER: MemberId = 0;
 
 /**
  * The membership of a group. Voters decide elections and commits; learners only receive the log.
@@ -26,7 +26,7 @@ export type ConfigChange =
   | { readonly type: 'demote'; readonly member: MemberId }
   | { readonly type: 'remove'; readonly member: MemberId };
 
-export type ConfigMistake =
+export type ConfigChangeError =
   | 'already-member'
   | 'not-a-learner'
   | 'not-a-voter'
@@ -50,16 +50,16 @@ export function isMember(config: Configuration, member: MemberId): boolean {
 }
 
 /** The ids of all members of the group: first the voters, then the learners. */
-export function membersOf(config: Configuration): readonly MemberId[] {
+export function allMemberIds(config: Configuration): readonly MemberId[] {
   return config.learners.length === 0 ? config.voters : [...config.voters, ...config.learners];
 }
 
 /** The configuration after `change`, or the reason why the change is invalid. */
-export function changed(
+export function applyConfigChange(
   config: Configuration,
   change: ConfigChange,
   maxMembers: number,
-): Configuration | ConfigMistake {
+): Configuration | ConfigChangeError {
   const { member } = change;
   const voter = isVoter(config, member);
   const learner = config.learners.includes(member);
@@ -67,7 +67,7 @@ export function changed(
   switch (change.type) {
     case 'add-learner':
       if (voter || learner) return 'already-member';
-      if (membersOf(config).length >= maxMembers) return 'too-many-members';
+      if (allMemberIds(config).length >= maxMembers) return 'too-many-members';
       return configurationOf(config.voters, [...config.learners, member]);
     case 'promote':
       if (!learner) return 'not-a-learner';

@@ -1,7 +1,7 @@
 import { NbosError } from '../../errors.ts';
-import { type Configuration, type MemberId, NOBODY } from './configuration.ts';
+import { type Configuration, type MemberId, NO_MEMBER } from './configuration.ts';
 
-export { type MemberId, NOBODY } from './configuration.ts';
+export { type MemberId, NO_MEMBER } from './configuration.ts';
 
 /** Application data, opaque to Raft. */
 export type Payload = string | Uint8Array;
@@ -12,7 +12,7 @@ export const LOG_FORMAT = 1;
 export type EntryKind = 'data' | 'config' | 'empty';
 
 /** An entry of the replicated log. Immutable, because logs share entry objects. */
-export interface Entry {
+export interface RaftEntry {
   /** format version, LOG_FORMAT when written by this build */
   readonly v: number;
   readonly term: number;
@@ -30,7 +30,7 @@ export interface Entry {
 }
 
 /** The state machine after entry `index`. Replaces all entries up to and including that one. */
-export interface Snapshot {
+export interface RaftSnapshot {
   readonly v: number;
   readonly index: number;
   readonly term: number;
@@ -47,7 +47,7 @@ export interface HardState {
   readonly commit: number;
 }
 
-export const NO_HARD_STATE: HardState = { term: 0, vote: NOBODY, commit: 0 };
+export const NO_HARD_STATE: HardState = { term: 0, vote: NO_MEMBER, commit: 0 };
 
 /** Fixed size charged per entry, so that empty payloads also count against limits. */
 export const ENTRY_OVERHEAD_BYTES = 32;
@@ -60,18 +60,21 @@ export function payloadBytes(data: Payload): number {
   return data.length;
 }
 
-export function entryBytes(entry: Entry): number {
+export function entryBytes(entry: RaftEntry): number {
   return ENTRY_OVERHEAD_BYTES + entry.data.length;
 }
 
-export function bytesOf(entries: readonly Entry[]): number {
+export function totalEntryBytes(entries: readonly RaftEntry[]): number {
   let sum = 0;
   for (const entry of entries) sum += entryBytes(entry);
   return sum;
 }
 
 /** The longest prefix of `entries` that fits in `maxBytes`, but always at least one entry. */
-export function withinBytes(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
+export function entriesWithinBytes(
+  entries: readonly RaftEntry[],
+  maxBytes: number,
+): readonly RaftEntry[] {
   let sum = 0;
   for (let at = 0; at < entries.length; at++) {
     sum += entryBytes(entries[at]!);

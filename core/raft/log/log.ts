@@ -1,11 +1,11 @@
 import { assert } from '../../errors.ts';
 import { ConfigHistory } from './config-history.ts';
-import { assertReadable, type Entry, type Snapshot, withinBytes } from './entry.ts';
+import { assertReadable, entriesWithinBytes, type RaftEntry, type RaftSnapshot } from './entry.ts';
 import type { RaftStorage } from './storage.ts';
-import { Unstable } from './unstable.ts';
+import { UnstableLog } from './unstable.ts';
 
 /** The index and term of an entry at which a leader's and a follower's logs may match. */
-export interface Place {
+export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
@@ -16,7 +16,7 @@ export interface Place {
  */
 export class RaftLog {
   readonly #storage: RaftStorage;
-  readonly #unstable: Unstable;
+  readonly #unstable: UnstableLog;
   readonly configs = new ConfigHistory();
   committed: number;
   /** index of the last committed entry that was given to the application to apply */
@@ -28,7 +28,7 @@ export class RaftLog {
    */
   constructor(storage: RaftStorage, committed: number, applied: number) {
     this.#storage = storage;
-    this.#unstable = new Unstable(storage.lastIndex() + 1);
+    this.#unstable = new UnstableLog(storage.lastIndex() + 1);
     const snapshot = storage.snapshot();
     assertReadable(snapshot.v, 'the snapshot');
     assert(applied >= snapshot.index, 'the state machine is at least as new as the snapshot');
@@ -69,11 +69,11 @@ export class RaftLog {
     return this.#unstable.offset - 1;
   }
 
-  get unstableSnapshot(): Snapshot | undefined {
+  get unstableSnapshot(): RaftSnapshot | undefined {
     return this.#unstable.snapshot;
   }
 
-  get unstableEntries(): readonly Entry[] {
+  get unstableEntries(): readonly RaftEntry[] {
     return this.#unstable.entries;
   }
 
@@ -98,18 +98,19 @@ export class RaftLog {
   }
 
   /** Entries with from ≤ index ≤ to, which must exist. Limited to `maxBytes`, but at least one. */
-  slice(from: number, to: number, maxBytes: number): readonly Entry[] {
+  slice(from: number, to: number, maxBytes: number): readonly RaftEntry[] {
     if (from > to) return [];
     assert(from >= this.first && to <= this.last, 'the entries asked for are there');
     const { offset, entries } = this.#unstable;
-    if (from >= offset) return withinBytes(entries.slice(from - offset, to + 1 - offset), maxBytes);
+    if (from >= offset)
+      return entriesWithinBytes(entries.slice(from - offset, to + 1 - offset), maxBytes);
     const stored = this.#storage.entries(from, Math.min(to + 1, offset), maxBytes);
     if (to < offset || from + stored.length < offset) return stored;
-    return withinBytes([...stored, ...entries.slice(0, to + 1 - offset)], maxBytes);
+    return entriesWithinBytes([...stored, ...entries.slice(0, to + 1 - offset)], maxBytes);
   }
 
   /** Appends the leader's own new entries. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     assert(entries[0]!.index === this.last + 1, 'a leader only appends (section 5.3)');
     this.#unstable.append(entries);
     this.configs.add(entries);
@@ -120,7 +121,11 @@ export class RaftLog {
    * first conflict, because a delayed message may hold fewer entries than this log (section 5.3).
    * Returns the last index known to match, or undefined if the logs differ at `prevIndex`.
    */
-  tryAppend(prevIndex: number, prevTerm: number, entries: readonly Entry[]): number | undefined {
+  tryAppend(
+    prevIndex: number,
+    prevTerm: number,
+    entries: readonly RaftEntry[],
+  ): number | undefined {
     if (!this.has(prevIndex, prevTerm)) return undefined;
     const at = entries.findIndex((entry) => !this.has(entry.index, entry.term));
     if (at >= 0) {
@@ -137,7 +142,7 @@ export class RaftLog {
    * The last position at or before `index` whose term is at most `term`. Given the other log's term
    * at `index`, this skips whole terms that cannot match.
    */
-  conflictHint(index: number, term: number): Place {
+  conflictHint(index: number, term: number): LogPosition {
     for (let at = Math.min(index, this.last); at >= this.first - 1; at--) {
       const found = this.term(at)!;
       if (found <= term) return { index: at, term: found };
@@ -154,7 +159,7 @@ export class RaftLog {
   }
 
   /** The next committed entries to apply. Empty while a snapshot waits to be installed. */
-  nextCommitted(maxBytes: number): readonly Entry[] {
+  nextCommitted(maxBytes: number): readonly RaftEntry[] {
     if (this.#unstable.snapshot !== undefined) return [];
     return this.slice(this.handed + 1, this.committed, maxBytes);
   }
@@ -163,7 +168,7 @@ export class RaftLog {
     return this.#unstable.snapshot === undefined && this.handed < this.committed;
   }
 
-  restore(snapshot: Snapshot): void {
+  restore(snapshot: RaftSnapshot): void {
     assert(snapshot.index > this.committed, 'a snapshot never takes back what is committed');
     this.#unstable.restore(snapshot);
     this.committed = snapshot.index;
@@ -174,13 +179,13 @@ export class RaftLog {
     this.#unstable.stableTo(index, term);
   }
 
-  snapshotStable(snapshot: Snapshot): void {
+  snapshotStable(snapshot: RaftSnapshot): void {
     this.handed = Math.max(this.handed, snapshot.index);
     this.#unstable.snapshotStable(snapshot);
   }
 
   /** The latest snapshot, for members that need compacted entries. */
-  get snapshot(): Snapshot {
+  get snapshot(): RaftSnapshot {
     return this.#unstable.snapshot ?? this.#storage.snapshot();
   }
 }

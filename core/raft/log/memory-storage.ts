@@ -2,26 +2,26 @@ import { assert, NbosError } from '../../errors.ts';
 import type { Ready } from '../ready.ts';
 import type { Configuration } from './configuration.ts';
 import {
-  type Entry,
   entryBytes,
   type HardState,
   LOG_FORMAT,
   NO_HARD_STATE,
-  type Snapshot,
+  type RaftEntry,
+  type RaftSnapshot,
 } from './entry.ts';
 import type { RaftStorage } from './storage.ts';
 
 /** An in-memory log: the whole storage in tests, and the read cache of a durable storage. */
 export class MemoryStorage implements RaftStorage {
   #hardState: HardState = NO_HARD_STATE;
-  #snapshot: Snapshot;
+  #snapshot: RaftSnapshot;
   /** term of the log entry just before the first entry that this storage still holds */
   #termBefore: number;
   #first: number;
-  #entries: Entry[] = [];
+  #entries: RaftEntry[] = [];
 
   /** Starts from `snapshot`, with no entries after it. */
-  constructor(snapshot: Snapshot) {
+  constructor(snapshot: RaftSnapshot) {
     this.#snapshot = snapshot;
     this.#first = snapshot.index + 1;
     this.#termBefore = snapshot.term;
@@ -36,7 +36,7 @@ export class MemoryStorage implements RaftStorage {
     return this.#hardState;
   }
 
-  snapshot(): Snapshot {
+  snapshot(): RaftSnapshot {
     return this.#snapshot;
   }
 
@@ -53,9 +53,9 @@ export class MemoryStorage implements RaftStorage {
     return this.#entries[index - this.#first]?.term;
   }
 
-  entries(from: number, to: number, maxBytes: number): readonly Entry[] {
+  entries(from: number, to: number, maxBytes: number): readonly RaftEntry[] {
     assert(from >= this.#first && to <= this.lastIndex() + 1, 'the entries asked for are there');
-    const found: Entry[] = [];
+    const found: RaftEntry[] = [];
     let bytes = 0;
     for (let index = from; index < to; index++) {
       const entry = this.#entries[index - this.#first]!;
@@ -80,7 +80,7 @@ export class MemoryStorage implements RaftStorage {
   }
 
   /** Appends entries, replacing any existing ones from the first new index on. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
     assert(from >= this.#first && from <= this.lastIndex() + 1, 'a log has no holes');
@@ -89,7 +89,7 @@ export class MemoryStorage implements RaftStorage {
   }
 
   /** Replaces everything by a snapshot that the leader sent. */
-  restore(snapshot: Snapshot): void {
+  restore(snapshot: RaftSnapshot): void {
     this.#snapshot = snapshot;
     this.#first = snapshot.index + 1;
     this.#termBefore = snapshot.term;
@@ -97,7 +97,7 @@ export class MemoryStorage implements RaftStorage {
   }
 
   /** Stores a snapshot of the member's own state, unless the current one is at least as new. */
-  keep(snapshot: Snapshot): void {
+  keep(snapshot: RaftSnapshot): void {
     if (snapshot.index <= this.#snapshot.index) return;
     assert(snapshot.index <= this.lastIndex(), 'a snapshot is of entries that are in the log');
     this.#snapshot = snapshot;

@@ -1,4 +1,4 @@
-import type { Entry, HardState, Snapshot } from './entry.ts';
+import type { HardState, RaftEntry, RaftSnapshot } from './entry.ts';
 
 /**
  * Read access to a member's durable log. The library never writes: the caller persists each Ready
@@ -9,7 +9,7 @@ import type { Entry, HardState, Snapshot } from './entry.ts';
 export interface RaftStorage {
   hardState(): HardState;
   /** The newest snapshot. For a new group it has index 0 and the initial members. */
-  snapshot(): Snapshot;
+  snapshot(): RaftSnapshot;
   /**
    * Index of the first log entry that is not compacted away; at most the snapshot's index plus 1.
    */
@@ -19,5 +19,5 @@ export interface RaftStorage {
   /** Term of entry `index`, from firstIndex - 1 to lastIndex; undefined outside. */
   term(index: number): number | undefined;
   /** Entries with from ≤ index < to, which must exist. Limited to `maxBytes`, but at least one. */
-  entries(from: number, to: number, maxBytes: number): readonly Entry[];
+  entries(from: number, to: number, maxBytes: number): readonly RaftEntry[];
 }

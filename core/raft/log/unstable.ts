@@ -1,12 +1,12 @@
 import { assert } from '../../errors.ts';
-import type { Entry, Snapshot } from './entry.ts';
+import type { RaftEntry, RaftSnapshot } from './entry.ts';
 
 /** The tail of the log that is not durable yet, and a snapshot that waits to be written. */
-export class Unstable {
+export class UnstableLog {
   /** index of the first entry that is not durable yet; all earlier entries are in the storage */
   offset: number;
-  entries: Entry[] = [];
-  snapshot: Snapshot | undefined;
+  entries: RaftEntry[] = [];
+  snapshot: RaftSnapshot | undefined;
 
   constructor(offset: number) {
     this.offset = offset;
@@ -27,7 +27,7 @@ export class Unstable {
   }
 
   /** Appends entries, replacing any from the first new index on, even those in storage. */
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly RaftEntry[]): void {
     const from = entries[0]!.index;
     assert(from <= this.last + 1, 'a log has no holes');
     if (from <= this.offset) {
@@ -49,11 +49,11 @@ export class Unstable {
     this.offset = index + 1;
   }
 
-  snapshotStable(snapshot: Snapshot): void {
+  snapshotStable(snapshot: RaftSnapshot): void {
     if (this.snapshot === snapshot) this.snapshot = undefined;
   }
 
-  restore(snapshot: Snapshot): void {
+  restore(snapshot: RaftSnapshot): void {
     this.snapshot = snapshot;
     this.offset = snapshot.index + 1;
     this.entries = [];

@@ -1,8 +1,15 @@
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
-import { LINE_HEIGHT, linesOf, roomOf, textWidth } from './labels.ts';
+import { LINE_HEIGHT, labelBoxSize, textWidth, wrapLabel } from './labels.ts';
 import type { SeriesStyle } from './series-styles.ts';
-import { darkRules, FONT, GRID, INK, MUTED, PAPER } from './theme.ts';
+import {
+  BACKGROUND_COLOR,
+  darkModeCss,
+  FONT,
+  GRID_COLOR,
+  MUTED_COLOR,
+  TEXT_COLOR,
+} from './theme.ts';
 
 /**
  * One chart within a panel. `options` go to Observable Plot, with the width and height given here.
@@ -46,7 +53,7 @@ export const PANEL_WIDTH = 400;
 const MARGIN = 6;
 const LINE = 17;
 /** Length in px of the short line that shows a series' colour and dash pattern in a legend. */
-export const SAMPLE = 28;
+export const LEGEND_LINE_PX = 28;
 
 /** Draws a panel as a standalone SVG document. */
 export function drawPanel(layout: PanelLayout): string {
@@ -60,7 +67,7 @@ export function drawPanel(layout: PanelLayout): string {
     let y = legend.bottom;
     if (axes.title) parts.push(text(x, (y += LINE), axes.title, 'font-weight="600"'));
     if (axes.note)
-      parts.push(text(x, (y += LINE - 1), axes.note, `fill="${MUTED}" font-size="11"`));
+      parts.push(text(x, (y += LINE - 1), axes.note, `fill="${MUTED_COLOR}" font-size="11"`));
     parts.push(drawAxes(axes, x, y + 4, width));
     bottom = Math.max(bottom, y + 4 + axes.height);
     x += width;
@@ -80,11 +87,11 @@ export function withFootnote(svg: string, note: string): string {
 }
 
 function wrapSvg({ title, words }: PanelLayout, height: number, body: string): string {
-  const paper = `<rect width="${PANEL_WIDTH}" height="${height}" fill="${PAPER}"/>`;
-  return `<svg xmlns="http://www.w3.org/2000/svg" width="${PANEL_WIDTH}" height="${height}" viewBox="0 0 ${PANEL_WIDTH} ${height}" font-family="${FONT}" font-size="12" fill="${INK}" role="img">
+  const paper = `<rect width="${PANEL_WIDTH}" height="${height}" fill="${BACKGROUND_COLOR}"/>`;
+  return `<svg xmlns="http://www.w3.org/2000/svg" width="${PANEL_WIDTH}" height="${height}" viewBox="0 0 ${PANEL_WIDTH} ${height}" font-family="${FONT}" font-size="12" fill="${TEXT_COLOR}" role="img">
 <title>${escapeText(title)}</title>
 <desc>${escapeText(words)}</desc>
-<style>${darkRules(`fill="${INK}"${paper}${body}`)}</style>
+<style>${darkModeCss(`fill="${TEXT_COLOR}"${paper}${body}`)}</style>
 ${paper}
 ${body}
 </svg>
@@ -108,9 +115,9 @@ function drawAxes(axes: Axes, x: number, y: number, width: number): string {
     .replace(/<style>[\s\S]*?<\/style>/g, '')
     .replace(
       /^<svg[^>]*>/,
-      `<svg x="${x}" y="${y}" width="${width}" height="${axes.height}" viewBox="0 0 ${width} ${axes.height}" text-anchor="middle" fill="${INK}">`,
+      `<svg x="${x}" y="${y}" width="${width}" height="${axes.height}" viewBox="0 0 ${width} ${axes.height}" text-anchor="middle" fill="${TEXT_COLOR}">`,
     )
-    .replaceAll('currentColor', INK)
+    .replaceAll('currentColor', TEXT_COLOR)
     // Strip the ARIA labels of bars, lines and dots: screen readers use the SVG's <desc>.
     .replace(/ aria-[a-z]+="[^"]*"/g, '')
     .replace(/<[^>]+>/g, rounded);
@@ -133,14 +140,14 @@ function rounded(tag: string): string {
 }
 
 /** The right margin needed for the series labels. */
-export function endMargin(labels: readonly string[]): number {
-  return 22 + roomOf(labels).width;
+export function labelMarginPx(labels: readonly string[]): number {
+  return 22 + labelBoxSize(labels).width;
 }
 
 /** Draws each series' label beside the end of its line, and moves overlapping labels apart. */
 function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom: number): string {
   const sorted = [...ends].sort((a, b) => a.y - b.y);
-  const names = sorted.map(({ label }) => linesOf(label));
+  const names = sorted.map(({ label }) => wrapLabel(label));
   // Minimum distance between the centres of two adjacent labels.
   const apart = (i: number) => (LINE_HEIGHT * (names[i]!.length + names[i - 1]!.length)) / 2 + 1;
   const places = sorted.map(({ y }) => y);
@@ -175,21 +182,21 @@ function drawLegend(
   let y = MARGIN + 10;
   for (const { style, ...entry } of entries) {
     const label = style.name ?? entry.label;
-    const size = SAMPLE + 18 + textWidth(label);
+    const size = LEGEND_LINE_PX + 18 + textWidth(label);
     if (x > MARGIN && x + size > MARGIN + width) {
       x = MARGIN;
       y += 18;
     }
-    parts.push(lineSample(style, x, y), text(x + SAMPLE + 6, y + 4, label));
+    parts.push(legendLineSample(style, x, y), text(x + LEGEND_LINE_PX + 6, y + 4, label));
     x += size;
   }
   return { svg: parts.join('\n'), bottom: y + 12 };
 }
 
 /** A short sample line in a series' style, for legends. */
-export function lineSample({ color, dash }: SeriesStyle, x: number, y: number): string {
+export function legendLineSample({ color, dash }: SeriesStyle, x: number, y: number): string {
   const dashes = dash === '' ? '' : ` stroke-dasharray="${dash}"`;
-  return `<line x1="${x}" x2="${x + SAMPLE}" y1="${y}" y2="${y}" stroke="${color}" stroke-width="2.5"${dashes}/>`;
+  return `<line x1="${x}" x2="${x + LEGEND_LINE_PX}" y1="${y}" y2="${y}" stroke="${color}" stroke-width="2.5"${dashes}/>`;
 }
 
 function text(x: number, y: number, value: string, attributes = ''): string {
@@ -209,8 +216,8 @@ export function escapeText(value: string): string {
  * Creates a chart's grid lines. List them first in Observable Plot's `marks`, so that they are
  * drawn behind the data. `ticks` gives the positions of the vertical lines.
  */
-export function backdrop(axis: 'x' | 'y' | 'both', ticks?: readonly number[]): Plot.Markish[] {
-  const grid = { stroke: GRID, strokeOpacity: 1 };
+export function gridLines(axis: 'x' | 'y' | 'both', ticks?: readonly number[]): Plot.Markish[] {
+  const grid = { stroke: GRID_COLOR, strokeOpacity: 1 };
   const marks: Plot.Markish[] = [];
   if (axis !== 'y') marks.push(ticks ? Plot.gridX([...ticks], grid) : Plot.gridX(grid));
   if (axis !== 'x') marks.push(Plot.gridY(grid));

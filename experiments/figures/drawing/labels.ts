@@ -3,7 +3,7 @@ const LINE_LENGTH = 14;
 export const LINE_HEIGHT = 14;
 
 /** Wraps a label into lines that fit beside a chart, breaking after spaces, "-", "/" and "=". */
-export function linesOf(name: string): string[] {
+export function wrapLabel(name: string): string[] {
   const lines = [''];
   for (const part of name.split(/(?<=[\s\-/=])/)) {
     if (`${lines.at(-1)}${part}`.trimEnd().length > LINE_LENGTH && lines.at(-1) !== '')
@@ -19,8 +19,8 @@ export function textWidth(text: string): number {
 }
 
 /** The size in px needed for the largest of these names, after line wrapping. */
-export function roomOf(names: readonly string[]): { width: number; height: number } {
-  const lines = names.map(linesOf);
+export function labelBoxSize(names: readonly string[]): { width: number; height: number } {
+  const lines = names.map(wrapLabel);
   return {
     width: Math.max(0, ...lines.flat().map(textWidth)),
     height: LINE_HEIGHT * Math.max(1, ...lines.map(({ length }) => length)),

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
-import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './document.ts';
-import { shortNumber, tickNumber } from './numbers.ts';
+import { drawPanel, gridLines, labelMarginPx, type Point, seriesLine } from './document.ts';
+import { formatThreeDigits, tickNumber } from './numbers.ts';
 import type { SeriesStyle } from './series-styles.ts';
 
 /** One line of a line chart: its label, style and points. */
@@ -34,7 +34,7 @@ export function linesPanel(layout: LinesLayout): string {
     style,
     ...points.at(-1)!,
   }));
-  const numbers = ends.map(({ label, y }) => `${label} ${shortNumber(y)}`);
+  const numbers = ends.map(({ label, y }) => `${label} ${formatThreeDigits(y)}`);
   return drawPanel({
     title: layout.heading ? `${layout.title}: ${layout.heading}` : layout.title,
     words: `${layout.y.label} at the right end: ${numbers.join(', ')}.`,
@@ -45,13 +45,13 @@ export function linesPanel(layout: LinesLayout): string {
         ends,
         options: {
           marginLeft: 48,
-          marginRight: endMargin(ends.map(({ label }) => label)),
+          marginRight: labelMarginPx(ends.map(({ label }) => label)),
           marginTop: 26,
           marginBottom: 40,
           x: layout.x,
           y: { nice: true, ticks: 5, tickFormat: tickNumber, ...layout.y },
           marks: [
-            ...backdrop('y'),
+            ...gridLines('y'),
             Plot.ruleY([0]),
             ...series.flatMap((each) => marksOf(each, layout.curve)),
           ],

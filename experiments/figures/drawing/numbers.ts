@@ -1,5 +1,5 @@
 /** 1234567 → '1.23M', 0.01234 → '0.0123': three significant digits, no exponent. */
-export function shortNumber(value: number): string {
+export function formatThreeDigits(value: number): string {
   if (!Number.isFinite(value)) return '–';
   const size = Math.abs(value);
   if (size >= 1e9) return `${trim((value / 1e9).toPrecision(3))}G`;
@@ -10,10 +10,12 @@ export function shortNumber(value: number): string {
   return value === 0 ? '0' : value.toExponential(1);
 }
 
-/** As `shortNumber`, but with 'k' from 1,000 on, so that the ticks of one axis look alike. */
+/** As `formatThreeDigits`, but with 'k' from 1,000 on, so that the ticks of one axis look alike. */
 export function tickNumber(value: number): string {
   const size = Math.abs(value);
-  return size >= 1e3 && size < 1e5 ? `${trim((value / 1e3).toPrecision(3))}k` : shortNumber(value);
+  return size >= 1e3 && size < 1e5
+    ? `${trim((value / 1e3).toPrecision(3))}k`
+    : formatThreeDigits(value);
 }
 
 function trim(digits: string): string {
@@ -37,14 +39,14 @@ export function durationLabel(seconds: number, digits = 3): string {
 }
 
 /** Formats a duration in ms with two significant digits, such as '0.22 s'. */
-export function roughly(ms: number): string {
+export function formatRoughDuration(ms: number): string {
   return durationLabel(ms / 1000, 2);
 }
 
 const MAX_EXTRA_DIGITS = 8;
 
 /** Returns a formatter with the fewest extra digits that keep all distinct `values` distinct. */
-export function distinctForm(
+export function distinctValueFormatter(
   values: readonly number[],
   form: (value: number, extraDigits: number) => string,
 ): (value: number) => string {

@@ -25,7 +25,7 @@ const POINTS: Readonly<Record<string, number>> = { pt: 1, in: 72, cm: 72 / 2.54,
 const MAX_POINTS = 14_400;
 
 /** '3.33in' or '84mm' in points. @throws NbosError usage */
-export function pointsOf(width: string): number {
+export function parseWidthInPoints(width: string): number {
   const [, number, unit = ''] = /^([\d.]+) ?([a-z]+)$/.exec(width) ?? [];
   const points = Number(number) * (POINTS[unit] ?? Number.NaN);
   if (points >= 3 && points <= MAX_POINTS) return points;

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
-import { suggestion } from '../../../traces/files/suggest.ts';
-import { INK } from './theme.ts';
+import { didYouMeanHint } from '../../../traces/files/suggest.ts';
+import { TEXT_COLOR } from './theme.ts';
 
 /** How the lines, bars and points of one policy are drawn, in every figure of a report. */
 export interface SeriesStyle {
@@ -13,7 +13,7 @@ export interface SeriesStyle {
 
 export type SeriesStyles = ReadonlyMap<string, SeriesStyle>;
 
-export const ORACLE: SeriesStyle = { color: INK, dash: '1 3' };
+export const ORACLE_STYLE: SeriesStyle = { color: TEXT_COLOR, dash: '1 3' };
 
 /**
  * Line styles of the built-in policies. They can be told apart with any common colour blindness, on
@@ -53,14 +53,14 @@ export function seriesStylesOf(names: readonly string[]): SeriesStyles {
 }
 
 /** Display names for figures, by policy name. */
-export type Names = Readonly<Record<string, string>>;
+export type PolicyDisplayNames = Readonly<Record<string, string>>;
 
 /**
  * Adds the display names from --name to the policies' styles. A style can then be looked up by the
  * policy's name or by its display name.
  * @throws NbosError usage
  */
-export function withNames(styles: SeriesStyles, names: Names): SeriesStyles {
+export function withDisplayNames(styles: SeriesStyles, names: PolicyDisplayNames): SeriesStyles {
   const all = new Map(styles);
   for (const [policy, name] of Object.entries(names)) {
     const style = styles.get(policy);
@@ -68,7 +68,7 @@ export function withNames(styles: SeriesStyles, names: Names): SeriesStyles {
       throw new NbosError(
         'usage',
         `--name: no figure shows "${policy}"`,
-        suggestion(policy, [...styles.keys()]),
+        didYouMeanHint(policy, [...styles.keys()]),
       );
     if (name !== policy && all.has(name))
       throw new NbosError('usage', `--name: two policies would be "${name}"`, 'Choose another.');
@@ -78,7 +78,7 @@ export function withNames(styles: SeriesStyles, names: Names): SeriesStyles {
 }
 
 /** Relabels runs with their display names. */
-export function renamed<Run extends { readonly label: string }>(
+export function relabelRuns<Run extends { readonly label: string }>(
   runs: readonly Run[],
   styles: SeriesStyles,
 ): Run[] {

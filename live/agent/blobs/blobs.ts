@@ -5,17 +5,17 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import type { Blob } from '../../log/entries.ts';
-import { corrupt } from '../../stores/store-errors.ts';
+import { storeCorruptError } from '../../stores/store-errors.ts';
 import type { PeerMessage } from '../../wire/messages.ts';
+import type { HostBlobStore } from '../interfaces.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
-import type { Blobs } from '../ports.ts';
-import { BlobFiles, HASH } from './files.ts';
-import { type BlobSource, fetchBlob, restored } from './from-store.ts';
-import { adopt } from './hard-links.ts';
+import { BLOB_HASH_PATTERN, BlobFiles } from './files.ts';
+import { type BlobSource, fetchBlob, tryFetchBlob } from './from-store.ts';
+import { hardLinkBlobs } from './hard-links.ts';
+import { LowDiskQuorumPolicy } from './low-disk-quorum.ts';
 import { BlobOffers } from './offers.ts';
-import { QuorumNeed } from './quorum-need.ts';
 import { BlobReceiver } from './receiver.ts';
-import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
+import { BlobSender, CHUNK_BYTES, hostUnreachableError, type SendToPeer } from './sender.ts';
 import { spareDiskBytes } from './spare-disk.ts';
 
 /** The agent's limits, plus the settings that only blob transfers use. */
@@ -52,10 +52,10 @@ export type BlobMessage = Extract<
  * Stores this host's blobs (files of kernel state, named by their hash), replicates them to other
  * hosts, and fetches missing ones.
  */
-export class PeerBlobs implements Blobs {
+export class PeerBlobs implements HostBlobStore {
   readonly #host: string;
   readonly #files: BlobFiles;
-  readonly #carry: Carry;
+  readonly #carry: SendToPeer;
   readonly #log: Logger;
   readonly #limits: BlobLimits;
   readonly #store: BlobSource | undefined;
@@ -73,7 +73,7 @@ export class PeerBlobs implements Blobs {
   constructor(
     host: string,
     root: string,
-    carry: Carry,
+    carry: SendToPeer,
     log: Logger,
     limits: Partial<BlobLimits> = {},
     store?: BlobSource,
@@ -124,7 +124,7 @@ export class PeerBlobs implements Blobs {
     await this.#files.settle(kernel, files);
     const others = hosts.filter((host) => host !== this.#host);
     const until = performance.now() + this.#limits.blobCopyMs + bytesOf(files) / SLOW_BYTES_PER_MS;
-    const need = new QuorumNeed(others.length + 1 - quorum);
+    const need = new LowDiskQuorumPolicy(others.length + 1 - quorum);
     await new Promise<void>((resolve, reject) => {
       const holders = new Map(files.map(({ hash }) => [hash, 1]));
       let open = quorum > 1 ? files.length : 0;
@@ -136,12 +136,13 @@ export class PeerBlobs implements Blobs {
         if (count === quorum && --open === 0) resolve();
       };
       if (open === 0) resolve();
-      else if (others.length + 1 < quorum) reject(unreachable('', 'there are too few hosts'));
+      else if (others.length + 1 < quorum)
+        reject(hostUnreachableError('', 'there are too few hosts'));
       for (const host of others)
         void this.#bring(host, kernel, files, until, stored, need).then((error) => {
           last = error ?? last;
           if (--working === 0 && open > 0)
-            reject(last ?? unreachable(host, 'it did not store all that it was sent'));
+            reject(last ?? hostUnreachableError(host, 'it did not store all that it was sent'));
         });
     });
     need.met();
@@ -201,7 +202,7 @@ export class PeerBlobs implements Blobs {
     const bring = async (blob: { hash: string; bytes: number }): Promise<void> => {
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) === blob.bytes) return;
       if (store === undefined || !(await fetchBlob(this.#files, store, kernel, blob)))
-        throw corrupt(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
+        throw storeCorruptError(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
     };
     await pMap(filesOf(blobs), bring, { concurrency: this.#limits.storeReadsAtOnce });
   }
@@ -255,7 +256,7 @@ export class PeerBlobs implements Blobs {
     files: readonly { hash: string; bytes: number }[],
     until: number,
     stored: (hash: string) => void,
-    need: QuorumNeed,
+    need: LowDiskQuorumPolicy,
   ): Promise<NbosError | undefined> {
     let open = files;
     let last: NbosError | undefined;
@@ -292,7 +293,7 @@ export class PeerBlobs implements Blobs {
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     }
-    return open.length > 0 ? unreachable(host, 'this agent ends') : undefined;
+    return open.length > 0 ? hostUnreachableError(host, 'this agent ends') : undefined;
   }
 
   /**
@@ -368,7 +369,7 @@ export class PeerBlobs implements Blobs {
         missing.push(hash);
     if (typeof folder === 'string' && missing.length > 0)
       try {
-        ({ missing, far } = await adopt(this.#files, kernel, missing, folder));
+        ({ missing, far } = await hardLinkBlobs(this.#files, kernel, missing, folder));
       } catch (error) {
         this.#log.warn({ err: error, kernel }, 'blobs could not be linked in');
       }
@@ -415,7 +416,7 @@ export class PeerBlobs implements Blobs {
             `the kernel's variables do not fit on ${this.#host} until somebody frees disk space there`,
           );
       }
-      if (await restored(this.#files, this.#store, kernel, { hash, bytes }, this.#log)) return;
+      if (await tryFetchBlob(this.#files, this.#store, kernel, { hash, bytes }, this.#log)) return;
       if (performance.now() + RETRY_MS > until) break;
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }
@@ -452,7 +453,7 @@ export class PeerBlobs implements Blobs {
 function filesOf(blobs: readonly Blob[]): { hash: string; bytes: number }[] {
   const found = new Map<string, number>();
   for (const { hash, bytes, inline } of blobs)
-    if (inline === undefined && HASH.test(hash)) found.set(hash, bytes);
+    if (inline === undefined && BLOB_HASH_PATTERN.test(hash)) found.set(hash, bytes);
   return Array.from(found, ([hash, bytes]) => ({ hash, bytes }));
 }
 

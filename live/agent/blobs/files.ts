@@ -13,10 +13,10 @@ import {
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
-import { diskQueue, inSteps } from '../../files/disk-queue.ts';
-import { withReserve } from '../../files/disk-reserve.ts';
-import { syncFolder } from '../../files/write-whole.ts';
-import { noteChecked } from './checked.ts';
+import { syncFolder } from '../../files/atomic-write.ts';
+import { appenderWithPeriodicSync, diskSyncQueue } from '../../files/disk-queue.ts';
+import { withDiskReserve } from '../../files/disk-reserve.ts';
+import { cacheBlobHash } from './hash-cache.ts';
 
 /** In-memory metadata of a blob file. */
 interface Known {
@@ -32,7 +32,7 @@ interface Known {
 }
 
 /** The temporary file of an incoming blob. */
-export interface Part {
+export interface IncomingBlobFile {
   path: string;
   file: FileHandle;
   /** Appends bytes to the temporary file. */
@@ -49,7 +49,7 @@ const AGAIN_MS = 5_000;
  */
 const SETTLED_AT_ONCE = 4;
 
-export const HASH = /^[0-9a-f]{64}$/;
+export const BLOB_HASH_PATTERN = /^[0-9a-f]{64}$/;
 const KERNEL = /^[A-Za-z0-9_-]{1,64}$/;
 
 /**
@@ -83,7 +83,7 @@ export class BlobFiles {
 
   /** Whether the kernel id and the blob hash are safe to use in a file path. */
   static fits(kernel: string, hash: string): boolean {
-    return KERNEL.test(kernel) && HASH.test(hash);
+    return KERNEL.test(kernel) && BLOB_HASH_PATTERN.test(hash);
   }
 
   /** Ids of the kernels that have a blob directory on this host. */
@@ -95,7 +95,7 @@ export class BlobFiles {
   /** Creates the kernel's directory. Incoming blobs are accepted from now until `remove`. */
   async prepare(kernel: string): Promise<void> {
     const folder = this.directory(kernel);
-    await withReserve(folder, () => mkdir(folder, { recursive: true, mode: 0o700 }));
+    await withDiskReserve(folder, () => mkdir(folder, { recursive: true, mode: 0o700 }));
   }
 
   /** Whether the blob exists. If so, also protects it from garbage collection for a while. */
@@ -137,7 +137,7 @@ export class BlobFiles {
       if (known.durable) return;
       const file = await open(this.path(kernel, hash), 'r+');
       try {
-        await diskQueue(() => file.datasync());
+        await diskSyncQueue(() => file.datasync());
       } catch (error) {
         throw diskError((error as Error).message, this.path(kernel, hash));
       } finally {
@@ -151,20 +151,20 @@ export class BlobFiles {
   }
 
   /** Creates the temporary file for an incoming blob. `keep` renames it. */
-  async createPart(kernel: string, hash: string): Promise<Part> {
+  async createPart(kernel: string, hash: string): Promise<IncomingBlobFile> {
     if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
     const path = `${this.path(kernel, hash)}.${process.pid}-${++this.#parts}.part`;
     // Fails if the directory is missing, which means that the kernel is not on this host.
     const file = await open(path, 'wx', 0o600);
-    return { path, file, write: inSteps(file) };
+    return { path, file, write: appenderWithPeriodicSync(file) };
   }
 
   /** Syncs, closes and renames a complete temporary file. The caller must have checked its hash. */
-  async keep(kernel: string, hash: string, part: Part, bytes: number): Promise<void> {
+  async keep(kernel: string, hash: string, part: IncomingBlobFile, bytes: number): Promise<void> {
     try {
       if (this.#full) throw diskError('no space left (injected)', part.path);
-      await diskQueue(() => part.file.datasync());
-      noteChecked(await part.file.stat(), hash);
+      await diskSyncQueue(() => part.file.datasync());
+      cacheBlobHash(await part.file.stat(), hash);
       await part.file.close();
       await this.#removing.get(`${kernel}/${hash}`);
       await rename(part.path, this.path(kernel, hash));
@@ -228,7 +228,7 @@ export class BlobFiles {
     if (parts.length > 0) await this.keepLinked(kernel, parts);
   }
 
-  async discard(part: Part): Promise<void> {
+  async discard(part: IncomingBlobFile): Promise<void> {
     await part.file.close().catch(() => undefined);
     await rm(part.path, { force: true });
   }
@@ -242,7 +242,8 @@ export class BlobFiles {
     const names = await readdir(this.directory(kernel)).catch(() => []);
     for (const name of names) {
       if (name.endsWith('.part')) await this.#removeOld(join(this.directory(kernel), name));
-      else if (HASH.test(name)) await this.#consider(kernel, name, keep.has(name), asOf);
+      else if (BLOB_HASH_PATTERN.test(name))
+        await this.#consider(kernel, name, keep.has(name), asOf);
     }
     return names.some((name) => !keep.has(name) && this.#kernels.get(kernel)?.has(name));
   }

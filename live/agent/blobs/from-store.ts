@@ -13,7 +13,7 @@ export interface BlobSource {
 }
 
 /** Fetches a blob from the store. False if it is missing or the fetch fails; errors are logged. */
-export async function restored(
+export async function tryFetchBlob(
   files: BlobFiles,
   store: BlobSource | undefined,
   kernel: string,

@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import pLimit from 'p-limit';
-import { checkedSize } from './checked.ts';
 import type { BlobFiles } from './files.ts';
+import { verifiedBlobSize } from './hash-cache.ts';
 
 const AT_ONCE = 8;
 
@@ -11,7 +11,7 @@ const AT_ONCE = 8;
  * that map a blob share its memory, and its hash is checked once per machine. Resolves with the
  * hashes that could not be linked; `far` means that none of the files was reachable.
  */
-export async function adopt(
+export async function hardLinkBlobs(
   files: BlobFiles,
   kernel: string,
   hashes: readonly string[],
@@ -24,7 +24,7 @@ export async function adopt(
   await pLimit(AT_ONCE).map(hashes, async (hash) => {
     const path = await files.linkPart(kernel, hash, join(folder, hash));
     if (path !== undefined) far = false;
-    const bytes = path === undefined ? undefined : await checkedSize(path, hash);
+    const bytes = path === undefined ? undefined : await verifiedBlobSize(path, hash);
     if (path !== undefined && bytes !== undefined) taken.push({ hash, path, bytes });
     else {
       missing.push(hash);

@@ -1,8 +1,8 @@
-import { OpenQuestions } from '../../async/open-questions.ts';
-import { type Carry, unreachable } from './sender.ts';
+import { PendingRequests } from '../../async/pending-requests.ts';
+import { hostUnreachableError, type SendToPeer } from './sender.ts';
 
 /** A host's answer to an offer of blobs: the hashes that it does not have. */
-export interface Lacks {
+export interface MissingBlobsReply {
   missing: readonly string[];
   /** True if the host could not hard-link any offered file, as when it is on another machine. */
   far?: boolean;
@@ -12,11 +12,11 @@ export interface Lacks {
 
 /** Asks other hosts which blobs they lack. */
 export class BlobOffers {
-  readonly #carry: Carry;
-  readonly #open = new OpenQuestions<string, Lacks>();
+  readonly #carry: SendToPeer;
+  readonly #open = new PendingRequests<string, MissingBlobsReply>();
   #made = 0;
 
-  constructor(carry: Carry) {
+  constructor(carry: SendToPeer) {
     this.#carry = carry;
   }
 
@@ -25,21 +25,22 @@ export class BlobOffers {
     host: string,
     offer: { kernel: string; hashes: readonly string[]; folder?: string; origin?: string },
     waitMs: number,
-  ): Promise<Lacks> {
+  ): Promise<MissingBlobsReply> {
     const id = ++this.#made;
-    const silent = (): Error => unreachable(host, `silent for ${Math.round(waitMs)} ms`);
+    const silent = (): Error => hostUnreachableError(host, `silent for ${Math.round(waitMs)} ms`);
     return this.#open.expect(host, id, waitMs, silent, () => {
       if (!this.#carry(host, { t: 'offer-blobs', id, ...offer }))
-        throw unreachable(host, 'there is no link');
+        throw hostUnreachableError(host, 'there is no link');
     });
   }
 
-  answered(host: string, id: number, lacks: Lacks): void {
+  answered(host: string, id: number, lacks: MissingBlobsReply): void {
     this.#open.take(host, id)?.resolve(lacks);
   }
 
   /** Rejects the pending offers to one host, or to all if `host` is undefined. */
   fail(host: string | undefined, why: string): void {
-    for (const { party, reject } of this.#open.takeAll(host)) reject(unreachable(party, why));
+    for (const { party, reject } of this.#open.takeAll(host))
+      reject(hostUnreachableError(party, why));
   }
 }

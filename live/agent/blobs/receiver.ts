@@ -1,8 +1,8 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import type { Logger } from 'pino';
-import { FileHash, hashOf } from '../../files/hash-threads.ts';
-import { BlobFiles, type Part } from './files.ts';
-import { type Carry, CHUNK_BYTES } from './sender.ts';
+import { FileHash, sha256Hex } from '../../files/hash-threads.ts';
+import { BlobFiles, type IncomingBlobFile } from './files.ts';
+import { CHUNK_BYTES, type SendToPeer } from './sender.ts';
 
 const MAX_BLOB_BYTES = 2 ** 38;
 /** Most chunks queued for writing per blob. The sender's window is well below this. */
@@ -20,7 +20,7 @@ interface Arrival {
   waiting: number;
   failed: boolean;
   lastAt: number;
-  part: Part | undefined;
+  part: IncomingBlobFile | undefined;
   hashing: FileHash | undefined;
   /** chunks are written one after the other */
   readonly queue: LimitFunction;
@@ -32,7 +32,7 @@ type Progress = 'written' | 'stored' | 'no-room';
 /** Takes blobs that other hosts send, verifies them and makes them durable. */
 export class BlobReceiver {
   readonly #files: BlobFiles;
-  readonly #carry: Carry;
+  readonly #carry: SendToPeer;
   readonly #log: Logger;
   readonly #arrivals = new Map<string, Arrival>();
   readonly #onProgress: (kernel: string, hash: string, progress: Progress) => void;
@@ -41,7 +41,7 @@ export class BlobReceiver {
 
   constructor(
     files: BlobFiles,
-    carry: Carry,
+    carry: SendToPeer,
     log: Logger,
     onProgress: (kernel: string, hash: string, progress: Progress) => void,
     onFull?: (kernel: string, bytes: number) => void,
@@ -112,7 +112,7 @@ export class BlobReceiver {
       }
       this.#onProgress(kernel, hash, 'written');
       if (end < total) return;
-      const found = arrival.hashing ? await arrival.hashing.finish(total) : hashOf(chunk);
+      const found = arrival.hashing ? await arrival.hashing.finish(total) : sha256Hex(chunk);
       arrival.hashing = undefined;
       if (arrival.failed) return;
       if (found !== hash) {

@@ -12,7 +12,11 @@ const WINDOW_BYTES = 8 * CHUNK_BYTES;
 const MAX_AT_ONCE = 16;
 
 /** Sends a message to another agent without blocking. False if there is no link. */
-export type Carry = (host: string, message: PeerMessage, frames?: readonly Uint8Array[]) => boolean;
+export type SendToPeer = (
+  host: string,
+  message: PeerMessage,
+  frames?: readonly Uint8Array[],
+) => boolean;
 
 interface Transfer {
   host: string;
@@ -41,14 +45,14 @@ interface Lane {
 /** Sends blobs to other hosts in chunks, with a flow control window per host. */
 export class BlobSender {
   readonly #files: BlobFiles;
-  readonly #carry: Carry;
+  readonly #carry: SendToPeer;
   readonly #log: Logger;
   readonly #stallMs: number;
   readonly #lanes = new Map<string, Lane>();
   #watch: NodeJS.Timeout | undefined;
 
   /** `stallMs` without an acknowledgement make a transfer fail. */
-  constructor(files: BlobFiles, carry: Carry, log: Logger, stallMs: number) {
+  constructor(files: BlobFiles, carry: SendToPeer, log: Logger, stallMs: number) {
     this.#stallMs = stallMs;
     this.#files = files;
     this.#carry = carry;
@@ -116,7 +120,7 @@ export class BlobSender {
   linkDown(host: string): void {
     const lane = this.#lane(host);
     for (const transfer of [...lane.active.values(), ...lane.queue.splice(0)])
-      this.#end(lane, transfer, unreachable(host, 'the link was lost'));
+      this.#end(lane, transfer, hostUnreachableError(host, 'the link was lost'));
   }
 
   close(): void {
@@ -155,7 +159,7 @@ export class BlobSender {
         if (transfer.failed !== undefined) return;
         if (bytesRead < bytes) throw refused(host, hash, 'the file is shorter than it was');
         const sent = this.#carry(host, { t: 'blob', kernel, hash, offset, total }, [chunk]);
-        if (!sent) throw unreachable(host, 'there is no link');
+        if (!sent) throw hostUnreachableError(host, 'there is no link');
       }
     } catch (error) {
       const reason =
@@ -192,7 +196,7 @@ export class BlobSender {
     for (const [host, lane] of this.#lanes)
       for (const transfer of lane.active.values())
         if (transfer.progressAt < before)
-          this.#end(lane, transfer, unreachable(host, `silent for ${this.#stallMs} ms`));
+          this.#end(lane, transfer, hostUnreachableError(host, `silent for ${this.#stallMs} ms`));
         else busy = true;
     if (busy) return;
     clearInterval(this.#watch);
@@ -209,7 +213,7 @@ export class BlobSender {
   }
 }
 
-export function unreachable(host: string, why: string): NbosError {
+export function hostUnreachableError(host: string, why: string): NbosError {
   return new NbosError(
     'peer-unreachable',
     `host ${host} cannot be reached: ${why}`,

@@ -3,7 +3,7 @@ import { type StatsFs, statfsSync } from 'node:fs';
 // How much disk a save may take. The Python helper's room.py has the same rule.
 
 /** The disk space that saved variables always leave to the logs. */
-export const LOG_ROOM_BYTES = 8 * 2 ** 20;
+export const LOG_RESERVE_BYTES = 8 * 2 ** 20;
 /** Saving leaves users this share of the disk, up to a limit. */
 const USERS_DISK_SHARE = 1 / 3;
 const MAX_USERS_DISK_BYTES = 10 * 2 ** 30;
@@ -19,7 +19,7 @@ export function spareDiskBytes(folder: string): number | undefined {
 export function spareBytesOf(disk: Pick<StatsFs, 'blocks' | 'bavail' | 'bsize'>): number {
   const free = disk.bavail * disk.bsize;
   const forUsers = Math.min(disk.blocks * disk.bsize * USERS_DISK_SHARE, MAX_USERS_DISK_BYTES);
-  return Math.floor(Math.max(0, free - forUsers, (free - LOG_ROOM_BYTES) * SMALL_SAVE_SHARE));
+  return Math.floor(Math.max(0, free - forUsers, (free - LOG_RESERVE_BYTES) * SMALL_SAVE_SHARE));
 }
 
 function diskOf(folder: string): StatsFs | undefined {

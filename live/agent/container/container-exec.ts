@@ -1,14 +1,14 @@
 import { Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { within } from '../../async/within.ts';
-import { BESIDE_BYTES, BESIDE_GRACE_MS } from '../kernel/place.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import { SIDE_COMMAND_GRACE_MS, SIDE_COMMAND_MAX_BYTES } from '../kernel/launcher.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
-import type { Engine } from './engine.ts';
+import type { ContainerEngineClient } from './engine.ts';
 
 /** Runs a command in a container and returns its stdout. The container must not be paused. */
 export async function runInContainer(
-  engine: Engine,
+  engine: ContainerEngineClient,
   id: string,
   argv: readonly string[],
   limitMs: number,
@@ -23,12 +23,12 @@ export async function runInContainer(
   const sink = new Writable({
     write: (chunk: Buffer, _, done) => {
       output += chunk.toString();
-      if (output.length > BESIDE_BYTES) stream.destroy();
+      if (output.length > SIDE_COMMAND_MAX_BYTES) stream.destroy();
       done();
     },
   });
   engine.withoutTimeout.modem.demuxStream(stream, sink, sink);
-  const signal = AbortSignal.timeout(Math.ceil(limitMs) + BESIDE_GRACE_MS);
+  const signal = AbortSignal.timeout(Math.ceil(limitMs) + SIDE_COMMAND_GRACE_MS);
   await finished(stream, { signal }).finally(() => stream.destroy());
   return output;
 }
@@ -41,18 +41,21 @@ line = sys.stdin.readline()
 if line: os.execvp(json.loads(line)[0], json.loads(line))`;
 
 /**
- * Starts a process that waits in a container for the command that `launch` gives it. A stopping
- * engine takes no new requests, but keeps this process's streams open until the container ends.
+ * Starts a process that waits in a container for the command that `runViaLauncher` gives it. A
+ * stopping engine takes no new requests, but keeps this process's streams open until the container
+ * ends.
  */
 export async function startLauncher(
-  engine: Engine,
+  engine: ContainerEngineClient,
   id: string,
   python: string,
 ): Promise<PortBridge> {
-  const launcher = await bridgeInContainer(engine, id, [python, '-I', '-S', '-c', LAUNCHER]);
+  const launcher = await spawnPipedInContainer(engine, id, [python, '-I', '-S', '-c', LAUNCHER]);
   // Docker answers before the process exists, and cannot start it once the container is paused.
   const first = launcher.output.next().catch(() => undefined);
-  const said = (await within(first, MAX_LAUNCHER_START_MS, () => undefined))?.value?.toString();
+  const said = (
+    await withTimeout(first, MAX_LAUNCHER_START_MS, () => undefined)
+  )?.value?.toString();
   if (said === '.') return launcher;
   launcher.close();
   throw new NbosError(
@@ -62,16 +65,16 @@ export async function startLauncher(
 }
 
 /** Runs a command through a launcher, and returns its stdout; '' if the launcher has gone. */
-export async function launch(
+export async function runViaLauncher(
   launcher: PortBridge,
   argv: readonly string[],
   limitMs: number,
 ): Promise<string> {
-  const late = setTimeout(launcher.close, limitMs + BESIDE_GRACE_MS);
+  const late = setTimeout(launcher.close, limitMs + SIDE_COMMAND_GRACE_MS);
   let output = '';
   try {
     launcher.input.write(`${JSON.stringify(argv)}\n`);
-    while (output.length <= BESIDE_BYTES) {
+    while (output.length <= SIDE_COMMAND_MAX_BYTES) {
       const { done, value } = await launcher.output.next();
       if (done) break;
       output += value.toString();
@@ -89,8 +92,8 @@ export async function launch(
  * Starts a process in a container, and returns its stdin and stdout. The container must not be
  * paused.
  */
-export async function bridgeInContainer(
-  engine: Engine,
+export async function spawnPipedInContainer(
+  engine: ContainerEngineClient,
   id: string,
   argv: readonly string[],
 ): Promise<PortBridge> {

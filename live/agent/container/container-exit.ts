@@ -1,25 +1,25 @@
 import type Docker from 'dockerode';
-import { diagnoseExit, LAST_WORDS, type MemoryLimit } from '../../exit-diagnosis.ts';
-import type { OomWatch } from '../kernel/tree/oom-watch.ts';
-import { type Engine, statusOf } from './engine.ts';
+import { diagnoseExit, LAST_OUTPUT_SEPARATOR, type MemoryLimit } from '../../exit-diagnosis.ts';
+import type { OomKillDetector } from '../kernel/tree/oom-watch.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
 
-export const REMOVED = 'its container was removed from outside';
+export const CONTAINER_REMOVED_TEXT = 'its container was removed from outside';
 const TAIL_LINES = 5;
 const TAIL_CHARACTERS = 1000;
 /** The banner that ipykernel prints when it starts without a parent. Filtered out as noise. */
-export const GREETING =
+export const IPYKERNEL_BANNER =
   /^(NOTE: When using the|To exit, you will|"quit" from a|To read more|To connect|--exist)/;
 const GREETING_LINES = 10;
 /** Header of a frame in Docker's log stream: stream id, three zeros, length of the text. */
-export const PIECE_HEAD_BYTES = 8;
+export const LOG_FRAME_HEADER_BYTES = 8;
 
 /** Describes how a container ended, followed by the last lines of its log. */
-export async function exitOf(
-  engine: Engine,
+export async function describeContainerExit(
+  engine: ContainerEngineClient,
   container: Docker.Container,
   code: number,
   memoryMb: number,
-  oom?: OomWatch,
+  oom?: OomKillDetector,
 ): Promise<{ exit: string; outOfMemory?: boolean }> {
   const what = 'the end of a container';
   let outOfMemory = false;
@@ -27,38 +27,38 @@ export async function exitOf(
     const found = await engine.ask(what, () => container.inspect(), {
       ms: engine.limits.engineQuickMs,
     });
-    if (found.State.Status === 'removing') return { exit: REMOVED };
+    if (found.State.Status === 'removing') return { exit: CONTAINER_REMOVED_TEXT };
     outOfMemory = found.State.OOMKilled && code === 137;
   } catch (error) {
-    if (statusOf(error) === 404) return { exit: REMOVED };
+    if (engineErrorStatus(error) === 404) return { exit: CONTAINER_REMOVED_TEXT };
   }
   const words = await engine
-    .ask(what, () => lastLines(container), { ms: engine.limits.engineQuickMs })
+    .ask(what, () => containerLogTail(container), { ms: engine.limits.engineQuickMs })
     .catch(() => '');
   // The engine also reports an OOM kill when the whole host ran out of memory.
   const found = outOfMemory ? oom?.limitHit() : undefined;
   const limit: MemoryLimit = found?.of === 'host' ? found : { of: 'container', mb: memoryMb };
   const how = diagnoseExit({ code, outOfMemory: outOfMemory && limit, words }).cause;
-  return { exit: words === '' ? how : how + LAST_WORDS + words, outOfMemory };
+  return { exit: words === '' ? how : how + LAST_OUTPUT_SEPARATOR + words, outOfMemory };
 }
 
 /** The last lines that a container wrote, joined. */
-export async function lastLines(container: Docker.Container): Promise<string> {
+export async function containerLogTail(container: Docker.Container): Promise<string> {
   const tail = TAIL_LINES + GREETING_LINES;
   const log = await container.logs({ stdout: true, stderr: true, tail });
-  const lines = textOf(log as unknown as Buffer).split('\n');
+  const lines = demuxDockerLog(log as unknown as Buffer).split('\n');
   const words = lines
     .map((line) => line.trim())
-    .filter((line) => line !== '' && !GREETING.test(line));
+    .filter((line) => line !== '' && !IPYKERNEL_BANNER.test(line));
   return words.slice(-TAIL_LINES).join(' | ').slice(-TAIL_CHARACTERS);
 }
 
 /** Extracts the text from Docker's multiplexed log of stdout and stderr. */
-export function textOf(log: Buffer): string {
+export function demuxDockerLog(log: Buffer): string {
   let text = '';
-  for (let at = 0; at + PIECE_HEAD_BYTES <= log.length; ) {
+  for (let at = 0; at + LOG_FRAME_HEADER_BYTES <= log.length; ) {
     const length = log.readUInt32BE(at + 4);
-    at += PIECE_HEAD_BYTES;
+    at += LOG_FRAME_HEADER_BYTES;
     text += log.toString('utf8', at, at + length);
     at += length;
   }

@@ -1,20 +1,20 @@
 import { delimiter, dirname, join, sep } from 'node:path';
-import type { Rights } from '../../grants/grant.ts';
+import type { KernelRights } from '../../grants/grant.ts';
 import {
   containerVariables,
   datasetVariables,
-  jupyterData,
+  jupyterDataFolder,
   kernelEnvironment,
-  userBase,
+  pythonUserBase,
 } from '../kernel/environment/environment.ts';
-import { historyOf } from '../kernel/environment/launch.ts';
+import { ipythonHistoryArgs } from '../kernel/environment/launch.ts';
 import { machineVariables, withMachineVariables } from '../kernel/environment/machine-variables.ts';
-import type { Launch, LaunchOptions } from '../kernel/place.ts';
-import { placeOf } from '../kernel/user-place.ts';
-import { HOME } from './container-request.ts';
-import { placeOfDataset } from './dataset-mounts.ts';
-import { ENGINE_LIMITS } from './limits.ts';
-import { entriesAt } from './path-probe.ts';
+import type { LaunchCommand, LaunchOptions } from '../kernel/launcher.ts';
+import { userDirectoriesOf } from '../kernel/user-folders.ts';
+import { TMPFS_HOME } from './container-request.ts';
+import { datasetMountPoint } from './dataset-mounts.ts';
+import { CONTAINER_ENGINE_LIMITS } from './limits.ts';
+import { statPaths } from './path-probe.ts';
 
 /**
  * Default value of USER and LOGNAME in a container. Libraries need a user name, and the image's
@@ -22,8 +22,8 @@ import { entriesAt } from './path-probe.ts';
  */
 const USER = 'kernel';
 
-/** The host and image settings from which `launchInside` builds a container's environment. */
-export interface InsideOptions {
+/** The host and image settings from which `buildContainerLaunch` builds a container's environment. */
+export interface ContainerLaunchOptions {
   workspace: string;
   /** Whether the workspace is a local directory that the agent can inspect. */
   isHere: boolean;
@@ -41,16 +41,16 @@ export interface InsideOptions {
  * the kernel installs go to its user's directory in the workspace, because pip finds the image
  * read-only.
  */
-export async function launchInside(
-  host: InsideOptions,
+export async function buildContainerLaunch(
+  host: ContainerLaunchOptions,
   { argv, env: own, hashSeed, cwd, rights = {}, ...user }: LaunchOptions,
-  mountCheckMs = ENGINE_LIMITS.mountCheckMs,
-): Promise<Launch> {
+  mountCheckMs = CONTAINER_ENGINE_LIMITS.mountCheckMs,
+): Promise<LaunchCommand> {
   const { workspace, isHere, searched, outer: all, named } = host;
   const { account, datasets } = rights;
-  const { reached, packages } = placeOf(workspace, user, account);
-  const kernel = { ...datasetVariables(datasets, placeOfDataset), ...own };
-  const programs = packages === '' ? [searched] : [searched, join(userBase(packages), 'bin')];
+  const { reached, packages } = userDirectoriesOf(workspace, user, account);
+  const kernel = { ...datasetVariables(datasets, datasetMountPoint), ...own };
+  const programs = packages === '' ? [searched] : [searched, join(pythonUserBase(packages), 'bin')];
   const ownBin = reached[0] && argv[0]!.startsWith(reached[0] + sep) ? dirname(argv[0]!) : '';
   if (ownBin !== '') programs.unshift(ownBin);
   const machine = account === undefined ? {} : await machineVariables();
@@ -61,20 +61,20 @@ export async function launchInside(
     LOGNAME: account?.name ?? USER,
     PATH: programs.join(delimiter),
     ...(ownBin && { VIRTUAL_ENV: dirname(ownBin) }),
-    ...(!account && reached[0] && { JUPYTER_DATA_DIR: jupyterData(reached[0]) }),
+    ...(!account && reached[0] && { JUPYTER_DATA_DIR: jupyterDataFolder(reached[0]) }),
     PIP_BREAK_SYSTEM_PACKAGES: '1',
     PIP_NO_CACHE_DIR: '1',
     ...kernelEnvironment({ outer, named, kernel, packages, hashSeed, userSite: '' }),
   };
-  const home = reached[0] || HOME;
+  const home = reached[0] || TMPFS_HOME;
   const isInside =
     workspace !== '' && reached.some((each) => `${cwd}${sep}`.startsWith(each + sep));
-  const whole = { argv: [...argv, ...historyOf(argv)], env, reached, rights };
+  const whole = { argv: [...argv, ...ipythonHistoryArgs(argv)], env, reached, rights };
   // Start in HOME: Docker would enter `cwd` as root, whom NFS may refuse. The Python helper in the
   // kernel changes to `cwd` later.
-  if (account !== undefined) return { ...whole, cwd: HOME };
+  if (account !== undefined) return { ...whole, cwd: TMPFS_HOME };
   // A folder that was removed since the kernel was made must not keep a replica from starting.
-  const found = isInside && isHere ? await entriesAt([`${cwd}/.`], mountCheckMs) : [];
+  const found = isInside && isHere ? await statPaths([`${cwd}/.`], mountCheckMs) : [];
   return { ...whole, cwd: found.length > 0 ? cwd : home };
 }
 
@@ -83,16 +83,16 @@ export async function launchInside(
  * For a user who sees the whole workspace, that is the workspace, if kernels can write there.
  */
 async function homeOf(
-  { workspace, isHere, uid }: InsideOptions,
+  { workspace, isHere, uid }: ContainerLaunchOptions,
   folder: string,
-  { account, gatewayUser }: Rights,
+  { account, gatewayUser }: KernelRights,
   ms: number,
 ): Promise<string> {
-  if (workspace === '') return HOME;
-  if (account !== undefined) return account.folder ? join(workspace, account.folder) : HOME;
+  if (workspace === '') return TMPFS_HOME;
+  if (account !== undefined) return account.folder ? join(workspace, account.folder) : TMPFS_HOME;
   if (folder !== workspace || !isHere) return folder;
-  const [entry] = await entriesAt([`${folder}/.`], ms);
+  const [entry] = await statPaths([`${folder}/.`], ms);
   const isWritable =
     entry && ([uid, gatewayUser?.uid].includes(entry.uid) || (entry.mode & 0o002) !== 0);
-  return isWritable ? folder : HOME;
+  return isWritable ? folder : TMPFS_HOME;
 }

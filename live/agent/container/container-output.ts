@@ -1,12 +1,12 @@
 import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type Docker from 'dockerode';
-import type { Log } from '../kernel/place.ts';
-import { GREETING, PIECE_HEAD_BYTES } from './container-exit.ts';
-import type { Engine } from './engine.ts';
+import type { ProcessLogger } from '../kernel/launcher.ts';
+import { IPYKERNEL_BANNER, LOG_FRAME_HEADER_BYTES } from './container-exit.ts';
+import type { ContainerEngineClient } from './engine.ts';
 
 /** Rate limits on copying a container's stdout and stderr to the agent's log. */
-export interface OutputLimits {
+export interface ContainerOutputLimits {
   /** Most lines of a container's output logged per `windowMs`. Further lines are only counted. */
   readonly lines: number;
   /** Most bytes of a container's output read per `windowMs`. Further output is skipped. */
@@ -18,18 +18,18 @@ export interface OutputLimits {
   readonly retryMs: number;
 }
 
-function limitsOf({ limits }: Engine): OutputLimits {
+function limitsOf({ limits }: ContainerEngineClient): ContainerOutputLimits {
   const { containerLogLines: lines, containerLogBytes: bytes } = limits;
   return { lines, bytes, characters: limits.containerLineLength, windowMs: 60_000, retryMs: 5_000 };
 }
 
-export interface OutputParts {
-  readonly engine: Engine;
+export interface ContainerOutputDependencies {
+  readonly engine: ContainerEngineClient;
   /** Container id. */
   readonly id: string;
   /** Pid of the container's first process, as `nbos status --json` shows it. */
   readonly pid: number;
-  readonly log: Log;
+  readonly log: ProcessLogger;
 }
 
 /**
@@ -37,15 +37,15 @@ export interface OutputParts {
  * Rate limits keep a container that writes endlessly from burdening the agent.
  */
 export class ContainerOutput {
-  readonly #parts: OutputParts;
-  readonly #limits: OutputLimits;
+  readonly #parts: ContainerOutputDependencies;
+  readonly #limits: ContainerOutputLimits;
   readonly #stopping = new AbortController();
   #stream: Readable | undefined;
   #windowEnd = 0;
   #lines = 0;
   #bytes = 0;
 
-  constructor(parts: OutputParts, limits = limitsOf(parts.engine)) {
+  constructor(parts: ContainerOutputDependencies, limits = limitsOf(parts.engine)) {
     this.#parts = parts;
     this.#limits = limits;
     void this.#follow();
@@ -90,10 +90,10 @@ export class ContainerOutput {
   /** Logs the complete frames and returns the remaining bytes. */
   #take(bytes: Buffer): Buffer {
     let at = 0;
-    while (at + PIECE_HEAD_BYTES <= bytes.length) {
-      const end = at + PIECE_HEAD_BYTES + bytes.readUInt32BE(at + 4);
+    while (at + LOG_FRAME_HEADER_BYTES <= bytes.length) {
+      const end = at + LOG_FRAME_HEADER_BYTES + bytes.readUInt32BE(at + 4);
       if (end > bytes.length) break;
-      const text = bytes.toString('utf8', at + PIECE_HEAD_BYTES, end);
+      const text = bytes.toString('utf8', at + LOG_FRAME_HEADER_BYTES, end);
       for (const line of text.split('\n')) this.#line(line.trim());
       at = end;
     }
@@ -101,7 +101,7 @@ export class ContainerOutput {
   }
 
   #line(line: string): void {
-    if (line === '' || GREETING.test(line)) return;
+    if (line === '' || IPYKERNEL_BANNER.test(line)) return;
     this.#lines++;
     if (this.#lines > this.#limits.lines) return;
     const { id, pid, log } = this.#parts;

@@ -1,27 +1,37 @@
 import type Docker from 'dockerode';
-import { isOverWithin } from '../../async/within.ts';
+import { finishesWithin } from '../../async/with-timeout.ts';
 import { describeExit } from '../../exit-diagnosis.ts';
+import type {
+  ProcessLogger,
+  ProcessOptions,
+  StartedProcess,
+  StateFolders,
+} from '../kernel/launcher.ts';
 import { startTime } from '../kernel/local/os-process.ts';
-import type { Log, ProcessOptions, StartedProcess, StateFolders } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import { descendantsOf } from '../kernel/tree/descendants.ts';
-import { OomWatch } from '../kernel/tree/oom-watch.ts';
-import { procFile } from '../kernel/tree/servers.ts';
-import type { ProcessAddress } from '../kernel/tree/tree.ts';
-import { bridgeInContainer, launch, runInContainer, startLauncher } from './container-exec.ts';
-import { exitOf, REMOVED } from './container-exit.ts';
+import { OomKillDetector } from '../kernel/tree/oom-watch.ts';
+import type { ProcessAddress } from '../kernel/tree/process-tree.ts';
+import { readProcFile } from '../kernel/tree/server-processes.ts';
+import type { AgentLivenessSocket } from './agent-liveness-socket.ts';
+import {
+  runInContainer,
+  runViaLauncher,
+  spawnPipedInContainer,
+  startLauncher,
+} from './container-exec.ts';
+import { CONTAINER_REMOVED_TEXT, describeContainerExit } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
-import { SHARES } from './container-request.ts';
-import { type Engine, statusOf } from './engine.ts';
-import type { Lifeline } from './lifeline.ts';
-import { removed, removeLater } from './removal.ts';
-import { type StateShare, takeBack } from './state-share.ts';
+import { CONTAINER_CPU_SHARES } from './container-request.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
+import { removeContainer, removeContainerLater } from './removal.ts';
+import { chownToAgent, type SharedStateFolder } from './state-share.ts';
 
 const RETRY_MS = 500;
 
 /** A started container and the dependencies that ContainerProcess needs to control it. */
-export interface ContainerParts {
-  engine: Engine;
+export interface ContainerProcessDependencies {
+  engine: ContainerEngineClient;
   id: string;
   /** Host pid of the container's first process. */
   pid: number;
@@ -29,10 +39,10 @@ export interface ContainerParts {
   memoryMb: number;
   /** Directory of the kernel's sockets. */
   sockets: string;
-  share: StateShare;
-  lifeline?: Lifeline;
+  share: SharedStateFolder;
+  lifeline?: AgentLivenessSocket;
   onExit: ProcessOptions['onExit'];
-  log: Log;
+  log: ProcessLogger;
 }
 
 /** A container that runs one kernel; see StartedProcess for the contract. */
@@ -41,12 +51,12 @@ export class ContainerProcess implements StartedProcess {
   /** Orphaned child processes of the kernel are adopted by pid 1, the container's init process. */
   readonly anchor = { reaper: 1 };
   readonly stopRequested: Promise<void> | undefined;
-  readonly #parts: ContainerParts;
+  readonly #parts: ContainerProcessDependencies;
   readonly #container: Docker.Container;
   readonly #startedAt: Promise<string>;
   readonly #gone: Promise<void>;
   readonly #output: ContainerOutput;
-  readonly #oom: OomWatch | undefined;
+  readonly #oom: OomKillDetector | undefined;
   #running = true;
   /** How the agent ended the container, or '' if it has not. */
   #killedBy = '';
@@ -67,13 +77,13 @@ export class ContainerProcess implements StartedProcess {
   /** The process that `prepareBeside` has started for the next `runBeside`. */
   #launcher: PortBridge | undefined;
 
-  constructor(parts: ContainerParts) {
+  constructor(parts: ContainerProcessDependencies) {
     this.#parts = parts;
     this.pid = parts.pid;
     this.#niced = parts.niced;
     this.#container = parts.engine.docker.getContainer(parts.id);
     this.#startedAt = startTime(parts.pid);
-    this.#oom = this.#isVisible ? new OomWatch(parts.pid) : undefined;
+    this.#oom = this.#isVisible ? new OomKillDetector(parts.pid) : undefined;
     this.#gone = this.#watch();
     this.#output = new ContainerOutput(parts);
     // Docker unpauses a container to stop it. Setting `#killedBy` keeps the agent from pausing the
@@ -111,7 +121,7 @@ export class ContainerProcess implements StartedProcess {
   get #isVisible(): boolean {
     // If the agent is in another pid namespace than the engine, this pid may belong to an unrelated
     // process. So check that the process is in the container's cgroup.
-    return procFile(this.pid, 'cgroup').includes(this.#parts.id);
+    return readProcFile(this.pid, 'cgroup').includes(this.#parts.id);
   }
 
   pause(): void {
@@ -123,7 +133,7 @@ export class ContainerProcess implements StartedProcess {
   }
 
   startBridge(words: readonly string[]): Promise<PortBridge> {
-    return bridgeInContainer(this.#parts.engine, this.#parts.id, ['python3', ...words]);
+    return spawnPipedInContainer(this.#parts.engine, this.#parts.id, ['python3', ...words]);
   }
 
   async prepareBeside(python: string): Promise<void> {
@@ -143,7 +153,7 @@ export class ContainerProcess implements StartedProcess {
     this.#launcher = undefined;
     const giveUpAt = performance.now() + limitMs;
     // The launcher runs as soon as the pause ends, whether the agent or a stopping engine ends it.
-    const output = launcher === undefined ? '' : await launch(launcher, argv, limitMs);
+    const output = launcher === undefined ? '' : await runViaLauncher(launcher, argv, limitMs);
     if (output !== '' || performance.now() >= giveUpAt) return output;
     // The engine may not have carried out the last `resume` yet.
     await this.#settling;
@@ -165,7 +175,7 @@ export class ContainerProcess implements StartedProcess {
     this.#killedBy ||= 'ended by NotebookOS';
     if (this.#running) await this.#remove();
     const { engine } = this.#parts;
-    if (this.#running && !(await isOverWithin(this.#gone, engine.limits.containerEndMs))) {
+    if (this.#running && !(await finishesWithin(this.#gone, engine.limits.containerEndMs))) {
       this.#parts.log.warn({ container: this.#parts.id }, 'a container does not end');
       this.#end('it does not exit, and its engine gives no reason');
     }
@@ -174,16 +184,16 @@ export class ContainerProcess implements StartedProcess {
 
   async end(gracePeriodMs: number): Promise<void> {
     this.#killedBy ||= 'shut down';
-    if (!(await isOverWithin(this.#gone, gracePeriodMs))) {
+    if (!(await finishesWithin(this.#gone, gracePeriodMs))) {
       this.signal('SIGTERM');
-      await isOverWithin(this.#gone, 1000);
+      await finishesWithin(this.#gone, 1000);
     }
     if (!this.#running) await this.#remove();
     await this.kill();
   }
 
   answers(): Promise<void> {
-    return takeBack(this.#parts.sockets);
+    return chownToAgent(this.#parts.sockets);
   }
 
   /** Retries failed engine requests, and undoes pauses and resumes that others have made. */
@@ -266,7 +276,7 @@ export class ContainerProcess implements StartedProcess {
   async #raise(): Promise<void> {
     if (!this.#running || !this.#niced) return;
     const done = await this.#try('its priority', async (each) => {
-      await each.update({ CpuShares: SHARES.normal });
+      await each.update({ CpuShares: CONTAINER_CPU_SHARES.normal });
       return true;
     });
     if (done === true) this.#niced = false;
@@ -301,13 +311,13 @@ export class ContainerProcess implements StartedProcess {
     const late = setTimeout(() => void this.#killDirectly(), engine.limits.engineQuickMs);
     try {
       await this.#settling;
-      await engine.ask('removal of a container', () => removed(this.#container), {
+      await engine.ask('removal of a container', () => removeContainer(this.#container), {
         ms: engine.limits.containerEndMs,
       });
     } catch (error) {
       log.warn({ container: id, error: (error as Error).message }, 'a container was not removed');
       await this.#killDirectly();
-      removeLater(engine, log, id);
+      removeContainerLater(engine, log, id);
     } finally {
       clearTimeout(late);
     }
@@ -340,7 +350,7 @@ export class ContainerProcess implements StartedProcess {
       try {
         return await this.#ended(await engine.exitCode(id));
       } catch (error) {
-        if (statusOf(error) === 404) return this.#end(REMOVED);
+        if (engineErrorStatus(error) === 404) return this.#end(CONTAINER_REMOVED_TEXT);
         // A request that failed only after a long wait had reached the engine, so the engine's
         // outage begins only now.
         if (performance.now() - askedAt > RETRY_MS) silentSince = performance.now();
@@ -358,7 +368,13 @@ export class ContainerProcess implements StartedProcess {
     this.#isOver = true;
     if (this.#killedBy !== '') return this.#end(describeExit(code, null));
     const { engine, memoryMb } = this.#parts;
-    const { exit, outOfMemory } = await exitOf(engine, this.#container, code, memoryMb, this.#oom);
+    const { exit, outOfMemory } = await describeContainerExit(
+      engine,
+      this.#container,
+      code,
+      memoryMb,
+      this.#oom,
+    );
     await this.#remove();
     this.#end(exit, outOfMemory);
   }

@@ -1,15 +1,16 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
-import { MAX_STOP_MS } from '../../stop-times.ts';
-import type { GpuCreation } from '../gpu/access.ts';
-import { STOP_SIGNAL } from './lifeline.ts';
-import { type ContainerKind, LABELS } from './names.ts';
+import { MAX_STOP_MS } from '../../shutdown-timeouts.ts';
+import type { ContainerGpuSetup } from '../gpu/access.ts';
+import { STOP_SIGNAL } from './agent-liveness-socket.ts';
+import { CONTAINER_LABELS, type ContainerKind } from './names.ts';
 import { seccompProfile } from './seccomp.ts';
 
 /**
- * Resource limits of a container. `limitsOn` replaces a CPU or memory limit of 0 by the machine's
- * default. `shmMb` of 0 follows the memory. `pids` of -1 follows the CPUs, and 0 is no limit.
+ * Resource limits of a container. `withDefaultLimits` replaces a CPU or memory limit of 0 by the
+ * machine's default. `shmMb` of 0 follows the memory. `pids` of -1 follows the CPUs, and 0 is no
+ * limit.
  */
 export interface ContainerLimits {
   cpus: number;
@@ -31,7 +32,7 @@ export interface ContainerSettings {
   limits: ContainerLimits;
   /** Whether the container engine supports seccomp filters for system calls. */
   seccomp: boolean;
-  gpus: GpuCreation;
+  gpus: ContainerGpuSetup;
 }
 
 /** The settings that are specific to one container: its name, command and mounts. */
@@ -50,10 +51,10 @@ export interface ContainerRequest {
 }
 
 /** CPU shares of a container that runs cells, and of a standby. */
-export const SHARES = { normal: 1024, niced: 128 };
+export const CONTAINER_CPU_SHARES = { normal: 1024, niced: 128 };
 
 /** Home directory of users who have none: a tmpfs that disappears with the container. */
-export const HOME = '/tmp';
+export const TMPFS_HOME = '/tmp';
 
 const MB = 1024 * 1024;
 /** Each worker of a data loader can start several pools with a thread per CPU. */
@@ -67,7 +68,7 @@ const MAX_OPEN_FILES = 524_288;
 const OWN_LIMITS = '/proc/self/limits';
 
 /** A bind mount of a host path at the same path in the container. */
-export function bindOf(path: string): ContainerRequest['mounts'][number] {
+export function bindMountOf(path: string): ContainerRequest['mounts'][number] {
   return { Type: 'bind', Source: path, Target: path, ReadOnly: false };
 }
 
@@ -75,7 +76,7 @@ export function bindOf(path: string): ContainerRequest['mounts'][number] {
  * Creation options for a least-privilege container: no root, no capabilities or way to gain them,
  * no access to the engine, and nothing writable but its own mounts and tmpfs.
  */
-export function creationOf(
+export function containerCreateOptions(
   settings: ContainerSettings,
   request: ContainerRequest,
 ): ContainerCreateOptions {
@@ -96,10 +97,10 @@ export function creationOf(
       ? { StopSignal: STOP_SIGNAL, StopTimeout: MAX_STOP_MS / 1000 }
       : { StopSignal: 'SIGTERM' }),
     Labels: {
-      [LABELS.system]: system,
-      [LABELS.host]: host,
-      [LABELS.kind]: kind,
-      [LABELS.directory]: directory,
+      [CONTAINER_LABELS.system]: system,
+      [CONTAINER_LABELS.host]: host,
+      [CONTAINER_LABELS.kind]: kind,
+      [CONTAINER_LABELS.directory]: directory,
     },
     HostConfig: hostConfigOf(settings, request),
   };
@@ -140,12 +141,12 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
     // Mount the home directory with `exec`: libraries compile code at run time and load it there.
-    Tmpfs: { [HOME]: `rw,exec,nosuid,nodev,mode=1777${size}` },
+    Tmpfs: { [TMPFS_HOME]: `rw,exec,nosuid,nodev,mode=1777${size}` },
     ReadonlyRootfs: true,
     CapDrop: ['ALL'],
     SecurityOpt: ['no-new-privileges', ...(seccomp ? [`seccomp=${seccompProfile()}`] : [])],
     Privileged: false,
-    CpuShares: niced ? SHARES.niced : SHARES.normal,
+    CpuShares: niced ? CONTAINER_CPU_SHARES.niced : CONTAINER_CPU_SHARES.normal,
     NanoCpus: Math.round(limits.cpus * 1e9),
     Memory: memory,
     // Equal to the memory limit, which disables swap.

@@ -3,42 +3,53 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import pLimit from 'p-limit';
-import type { HostEnvironment, Rights } from '../../grants/grant.ts';
-import type { GpuAccess, GpuCreation } from '../gpu/access.ts';
+import type { HostEnvironment, KernelRights } from '../../grants/grant.ts';
+import type { ContainerGpuSetup, GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
-import { died } from '../kernel/bare-kernel.ts';
-import { kernelsFolder } from '../kernel/connection/connection-file.ts';
-import { namedFor } from '../kernel/environment/environment.ts';
+import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
+import { extraVariableNamesFor } from '../kernel/environment/environment.ts';
+import { kernelDiedError } from '../kernel/jupyter-process.ts';
+import { KernelFactory } from '../kernel/kernel-factory.ts';
+import type {
+  KernelLauncher,
+  LaunchCommand,
+  LaunchOptions,
+  ProcessLogger,
+  ProcessOptions,
+} from '../kernel/launcher.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
-import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
-import { KernelFactory } from '../kernel/processes.ts';
 import { removeTree } from '../kernel/remove-tree.ts';
-import { launchInside } from './container-launch.ts';
+import { type AgentLivenessSocket, openLivenessSocket } from './agent-liveness-socket.ts';
+import { buildContainerLaunch } from './container-launch.ts';
 import { ContainerProcess } from './container-process.ts';
 import {
-  bindOf,
+  bindMountOf,
   type ContainerLimits,
   type ContainerRequest,
   type ContainerSettings,
-  creationOf,
-  HOME,
+  containerCreateOptions,
+  TMPFS_HOME,
 } from './container-request.ts';
-import { datasetMountsOf, withDatasetName } from './dataset-mounts.ts';
-import { type Engine, engineAt, refuseUnfit, statusOf } from './engine.ts';
-import { imageOf } from './image.ts';
-import { type Lifeline, openLifeline } from './lifeline.ts';
-import type { EngineLimits } from './limits.ts';
-import { LABELS } from './names.ts';
-import { isOpenNetwork, provideOwnNetwork } from './network.ts';
-import { removed, removeLater } from './removal.ts';
-import { limitsOn } from './standard-limits.ts';
-import { type Owner, own, StateShare } from './state-share.ts';
+import { datasetMountsOf, rewordDatasetError } from './dataset-mounts.ts';
+import { withDefaultLimits } from './default-limits.ts';
 import {
-  coversOf,
-  ownerOf,
+  assertEngineUsable,
+  type ContainerEngineClient,
+  createEngineClient,
+  engineErrorStatus,
+} from './engine.ts';
+import { inspectOrPullImage } from './image.ts';
+import type { EngineLimits } from './limits.ts';
+import { CONTAINER_LABELS } from './names.ts';
+import { allowsContainerTraffic, ensureIsolatedNetwork } from './network.ts';
+import { removeContainer, removeContainerLater } from './removal.ts';
+import { type ContainerUserIds, chownToContainerUser, SharedStateFolder } from './state-share.ts';
+import {
+  chooseContainerUser,
+  maskingMountsOf,
+  parseContainerUser,
   type SharedWorkspace,
   workspaceMountOf,
-  writerOf,
 } from './workspace-mount.ts';
 
 /** PATH for images that set none. */
@@ -76,7 +87,7 @@ export interface ContainerHost extends SharedWorkspace {
    * the files can be hard-linked to the host's blobs. Defaults to the directory of the sockets.
    */
   data?: string;
-  log: Log;
+  log: ProcessLogger;
   /** Receives progress messages during a slow startup, such as an image pull. */
   note?: (text: string) => void;
 }
@@ -86,22 +97,24 @@ export interface ContainerHost extends SharedWorkspace {
  * Rejects `engine-absent`, `engine-denied`, `engine-failed`, `image-missing`, `usage`.
  */
 export async function containerFactory(host: ContainerHost): Promise<KernelFactory> {
-  const engine = engineAt(host.engine, process.env, host.waits);
+  const engine = createEngineClient(host.engine, process.env, host.waits);
   const info = await engine.ask('its description', (docker) => docker.info());
-  refuseUnfit(engine, info);
-  const image = await imageOf(engine, host.image, host.log, host.note);
-  const owner = ownerOf(host.user);
+  assertEngineUsable(engine, info);
+  const image = await inspectOrPullImage(engine, host.image, host.log, host.note);
+  const owner = parseContainerUser(host.user);
   const security: readonly string[] = info.SecurityOptions ?? [];
   const settings: PlaceParts['settings'] = {
     ...host,
-    limits: limitsOn(info, host.limits),
+    limits: withDefaultLimits(info, host.limits),
     user: `${owner.uid}:${owner.gid}`,
     seccomp: security.some((option) => option.includes('seccomp')),
   };
   const searched = searchedIn(image);
   const cdi = await cdiDevices(info);
-  await provideOwnNetwork(engine, host.network);
-  const openNetwork = (await isOpenNetwork(engine, host.network)) ? host.network : undefined;
+  await ensureIsolatedNetwork(engine, host.network);
+  const openNetwork = (await allowsContainerTraffic(engine, host.network))
+    ? host.network
+    : undefined;
   const place = new ContainerPlace({ openNetwork, engine, host, settings, cdi, owner, searched });
   const { quotaBytes, log } = host;
   return new KernelFactory({ place, quotaBytes, limits: host.waits ?? {}, log });
@@ -118,11 +131,11 @@ function searchedIn({ Config }: Docker.ImageInspectInfo): string {
  */
 async function passwdMountOf(
   { rights, env }: ProcessOptions,
-  share: StateShare,
+  share: SharedStateFolder,
 ): Promise<ContainerRequest['mounts']> {
   if (rights?.account === undefined) return [];
   const { name, uid, gid } = rights.account;
-  const fields = [name, 'x', uid, gid, '', env['HOME'] ?? HOME, '/bin/sh'];
+  const fields = [name, 'x', uid, gid, '', env['HOME'] ?? TMPFS_HOME, '/bin/sh'];
   const own = fields.map((field) => String(field).replace(/[:\n]/g, '_')).join(':');
   const { path } = await share.give('passwd', `root:x:0:0::/root:/bin/sh\n${own}\n`);
   return [{ Type: 'bind', Source: path, Target: '/etc/passwd', ReadOnly: true }];
@@ -130,17 +143,17 @@ async function passwdMountOf(
 
 interface PlaceParts {
   openNetwork: string | undefined;
-  engine: Engine;
+  engine: ContainerEngineClient;
   host: ContainerHost;
   settings: Omit<ContainerSettings, 'gpus'>;
   /** Names of the GPUs that the engine knows through the Container Device Interface (CDI). */
   cdi: ReadonlySet<string>;
-  owner: Owner;
+  owner: ContainerUserIds;
   /** PATH of the image */
   searched: string;
 }
 
-class ContainerPlace implements KernelPlace {
+class ContainerPlace implements KernelLauncher {
   readonly pausesPooled = true;
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor checks it.';
@@ -167,16 +180,16 @@ class ContainerPlace implements KernelPlace {
 
   async prepare({ image }: HostEnvironment): Promise<void> {
     const { engine, host } = this.#parts;
-    if (image !== undefined) await imageOf(engine, image, host.log);
+    if (image !== undefined) await inspectOrPullImage(engine, image, host.log);
   }
 
-  async launch(options: LaunchOptions): Promise<Launch> {
+  async launch(options: LaunchOptions): Promise<LaunchCommand> {
     const { engine, host } = this.#parts;
     const image = options.rights?.container?.image;
     const searched =
       image === undefined
         ? this.#parts.searched
-        : searchedIn(await imageOf(engine, image, host.log));
+        : searchedIn(await inspectOrPullImage(engine, image, host.log));
     const { workspace, workspaceMount } = host;
     const isHere = workspaceMount === '';
     const inside = {
@@ -184,10 +197,10 @@ class ContainerPlace implements KernelPlace {
       isHere,
       searched,
       outer: process.env,
-      named: namedFor(host, options),
+      named: extraVariableNamesFor(host, options),
       uid: this.#parts.owner.uid,
     };
-    return launchInside(inside, options, engine.limits.mountCheckMs);
+    return buildContainerLaunch(inside, options, engine.limits.mountCheckMs);
   }
 
   async canPrioritize(): Promise<boolean> {
@@ -195,7 +208,7 @@ class ContainerPlace implements KernelPlace {
   }
 
   async start(options: ProcessOptions): Promise<ContainerProcess> {
-    if (this.#isClosed) throw died('its agent ends');
+    if (this.#isClosed) throw kernelDiedError('its agent ends');
     const onExit = (exit: string, isOutOfMemory?: boolean): void => {
       this.#started.delete(started);
       options.onExit(exit, isOutOfMemory);
@@ -216,14 +229,15 @@ class ContainerPlace implements KernelPlace {
     const { directory, niced, onExit, rights = {} } = options;
     const owner = rights.account ?? (await this.#ownerFor(options));
     const settings = this.#settingsFor(rights, owner);
-    const folder = kernelsFolder(directory);
+    const folder = kernelWritableFolder(directory);
     const id = randomBytes(6).toString('hex');
-    const share = await StateShare.make(join(this.#shares(dirname(directory)), id), owner);
-    let lifeline: Lifeline | undefined;
+    const share = await SharedStateFolder.make(join(this.#shares(dirname(directory)), id), owner);
+    let lifeline: AgentLivenessSocket | undefined;
     try {
-      lifeline = await openLifeline(folder);
-      for (const name of await readdir(folder)) await own(join(folder, name), owner);
-      await own(folder, owner);
+      lifeline = await openLivenessSocket(folder);
+      for (const name of await readdir(folder))
+        await chownToContainerUser(join(folder, name), owner);
+      await chownToContainerUser(folder, owner);
       const request = await this.#request(options, id, share);
       const started = await this.#startContainer(settings, request, options);
       const { log } = host;
@@ -246,14 +260,17 @@ class ContainerPlace implements KernelPlace {
     }
   }
 
-  async #ownerFor({ reached: [home = ''], rights }: ProcessOptions): Promise<Owner> {
+  async #ownerFor({ reached: [home = ''], rights }: ProcessOptions): Promise<ContainerUserIds> {
     const { engine, host, owner } = this.#parts;
     const mayChoose = host.user === '' && process.getuid?.() === 0;
     if (!mayChoose || host.workspaceMount !== '' || home === '') return owner;
-    return writerOf(home, owner, rights?.gatewayUser, engine.limits.mountCheckMs);
+    return chooseContainerUser(home, owner, rights?.gatewayUser, engine.limits.mountCheckMs);
   }
 
-  #settingsFor({ account, container = {} }: Rights, { uid, gid }: Owner): PlaceParts['settings'] {
+  #settingsFor(
+    { account, container = {} }: KernelRights,
+    { uid, gid }: ContainerUserIds,
+  ): PlaceParts['settings'] {
     const { settings } = this.#parts;
     const { image = settings.image, ...limits } = container;
     const user = { user: `${uid}:${gid}`, ...(account && { groups: account.groups }) };
@@ -262,7 +279,10 @@ class ContainerPlace implements KernelPlace {
 
   async endLeftovers(root: string): Promise<readonly number[]> {
     const { engine, host } = this.#parts;
-    const label = [`${LABELS.system}=${host.system}`, `${LABELS.host}=${host.host}`];
+    const label = [
+      `${CONTAINER_LABELS.system}=${host.system}`,
+      `${CONTAINER_LABELS.host}=${host.host}`,
+    ];
     const left = await engine.ask('list of containers', (docker) =>
       docker.listContainers({ all: true, filters: { label } }),
     );
@@ -283,7 +303,7 @@ class ContainerPlace implements KernelPlace {
     const container = engine.docker.getContainer(id);
     const what = 'removal of a container that was left over';
     const found = await engine.ask(what, () => container.inspect()).catch(() => undefined);
-    await engine.ask(what, () => removed(container));
+    await engine.ask(what, () => removeContainer(container));
     return found?.State.Pid ?? 0;
   }
 
@@ -296,7 +316,7 @@ class ContainerPlace implements KernelPlace {
   async #request(
     options: ProcessOptions,
     id: string,
-    share: StateShare,
+    share: SharedStateFolder,
   ): Promise<ContainerRequest> {
     const { system, host } = this.#parts.settings;
     const { mountCheckMs } = this.#parts.engine.limits;
@@ -312,9 +332,9 @@ class ContainerPlace implements KernelPlace {
       kind: pooled ? 'pooled' : 'kernel',
       hasHelper: !options.lacksHelper,
       mounts: [
-        bindOf(kernelsFolder(directory)),
+        bindMountOf(kernelWritableFolder(directory)),
         ...(await workspaceMountOf(this.#parts.host, reached, mountCheckMs, hasAccount)),
-        ...coversOf(this.#parts.host, reached),
+        ...maskingMountsOf(this.#parts.host, reached),
         ...(await datasetMountsOf(options.rights?.datasets ?? [], this.#parts.host, mountCheckMs)),
         ...share.mounts(),
         ...(await passwdMountOf(options, share)),
@@ -329,7 +349,7 @@ class ContainerPlace implements KernelPlace {
   ): Promise<{ id: string; pid: number }> {
     const { engine, host, cdi } = this.#parts;
     const { image } = settings;
-    const gpus: GpuCreation = host.gpus?.creation(cdi) ?? {
+    const gpus: ContainerGpuSetup = host.gpus?.creation(cdi) ?? {
       devices: [],
       deviceRequests: [],
       env: {},
@@ -337,13 +357,14 @@ class ContainerPlace implements KernelPlace {
     // The agent cannot change the variable in every language, and an empty one hides all GPUs.
     if (lacksHelper) delete gpus.env['CUDA_VISIBLE_DEVICES'];
     // Older engines accept two networks of one name, and then cannot use either.
-    await this.#networkQueue(() => provideOwnNetwork(engine, settings.network));
-    const creation = creationOf({ ...settings, gpus }, request);
+    await this.#networkQueue(() => ensureIsolatedNetwork(engine, settings.network));
+    const creation = containerCreateOptions({ ...settings, gpus }, request);
     const what = `start of a kernel from ${image}`;
     const create = (docker: Docker): Promise<Docker.Container> => docker.createContainer(creation);
     const container = await engine.ask(what, create, { image }).catch((error: unknown) => {
-      if (statusOf(error) === 0) removeLater(engine, host.log, request.name, LATE_MS);
-      throw withDatasetName(error, request.mounts);
+      if (engineErrorStatus(error) === 0)
+        removeContainerLater(engine, host.log, request.name, LATE_MS);
+      throw rewordDatasetError(error, request.mounts);
     });
     try {
       await engine.ask(what, () => container.start());
@@ -351,7 +372,7 @@ class ContainerPlace implements KernelPlace {
       await host.gpus?.started({ id: container.id, pid: Pid });
       return { id: container.id, pid: Pid };
     } catch (error) {
-      removeLater(engine, host.log, container.id);
+      removeContainerLater(engine, host.log, container.id);
       throw error;
     }
   }

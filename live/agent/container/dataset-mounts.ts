@@ -2,13 +2,13 @@ import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Dataset } from '../../grants/grant.ts';
 import type { ContainerRequest } from './container-request.ts';
-import { contains, type Resolved, resolved } from './resolved-path.ts';
+import { folderContains, type ResolvedPath, resolveSymlinks } from './resolved-path.ts';
 import type { SharedWorkspace } from './workspace-mount.ts';
 
 const ROOT = '/datasets';
 
 /** Mount point of a data set in a container. */
-export function placeOfDataset({ name }: Dataset): string {
+export function datasetMountPoint({ name }: Dataset): string {
   return join(ROOT, name);
 }
 
@@ -27,9 +27,9 @@ export async function datasetMountsOf(
   // Fall back to the unresolved path if its file system does not answer. The store is one of the
   // hidden folders, and its outage must not keep kernels from starting.
   const real = async (path: string): Promise<string> =>
-    (await resolved(path, ms).catch(() => ({ path }))).path;
+    (await resolveSymlinks(path, ms).catch(() => ({ path }))).path;
   const [sources, secret, shared] = await Promise.all([
-    Promise.all(datasets.map(({ path }) => resolved(path, ms))),
+    Promise.all(datasets.map(({ path }) => resolveSymlinks(path, ms))),
     Promise.all(hidden.map(real)),
     Promise.all(workspace === '' ? [] : [real(workspace)]),
   ]);
@@ -43,12 +43,17 @@ export async function datasetMountsOf(
         'Give it another path under "datasets", below directories that only root can change.',
       );
     const Source = sources[at]!.path;
-    return { Type: 'bind', Source, Target: placeOfDataset(dataset), ReadOnly: !dataset.writable };
+    return {
+      Type: 'bind',
+      Source,
+      Target: datasetMountPoint(dataset),
+      ReadOnly: !dataset.writable,
+    };
   });
 }
 
 /** Rewords the engine's error about a missing data set. Returns other errors unchanged. */
-export function withDatasetName(error: unknown, mounts: ContainerRequest['mounts']): unknown {
+export function rewordDatasetError(error: unknown, mounts: ContainerRequest['mounts']): unknown {
   const path = /source path does not exist: (.+)$/.exec(String(error))?.[1];
   const mount = mounts.find(({ Source, Target }) => Source === path && dirname(Target) === ROOT);
   if (mount === undefined) return error;
@@ -61,16 +66,17 @@ export function withDatasetName(error: unknown, mounts: ContainerRequest['mounts
 
 /** Why a path must not be mounted, if so. `written`: the directories in which kernels write. */
 function faultOf(
-  { path, replaceable }: Resolved,
+  { path, replaceable }: ResolvedPath,
   written: readonly string[],
   secret: readonly string[],
 ): string | undefined {
-  const exposed = secret.find((each) => contains(each, path) || contains(path, each));
+  const exposed = secret.find((each) => folderContains(each, path) || folderContains(path, each));
   if (exposed !== undefined) return `overlaps ${exposed}, where this host keeps secrets`;
   // Also refuse a replaceable path component that is no link yet but lies where kernels write: a
   // user could swap it for a symlink before the engine resolves the path again.
   const open = replaceable.find(
-    (entry) => entry.isLink || written.some((folder) => contains(folder, dirname(entry.path))),
+    (entry) =>
+      entry.isLink || written.some((folder) => folderContains(folder, dirname(entry.path))),
   );
   return open && `is reached through ${open.path}, which users can replace by a link of their own`;
 }

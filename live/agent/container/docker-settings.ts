@@ -23,7 +23,7 @@ export interface DockerSettings {
   mount: string;
 }
 
-export const STANDARD_DOCKER: DockerSettings = {
+export const DEFAULT_DOCKER_SETTINGS: DockerSettings = {
   engine: '',
   image: DEFAULT_IMAGE,
   network: 'none',

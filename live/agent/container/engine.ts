@@ -6,15 +6,15 @@ import { text } from 'node:stream/consumers';
 import { inspect } from 'node:util';
 import Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
-import { within } from '../../async/within.ts';
-import { ENGINE_LIMITS, type EngineLimits } from './limits.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import { CONTAINER_ENGINE_LIMITS, type EngineLimits } from './limits.ts';
 
 const DEFAULT_SOCKET = 'unix:///var/run/docker.sock';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
 /** Client of a container engine's API, with timeouts and readable errors. */
-export class Engine {
+export class ContainerEngineClient {
   /** The engine's address, for messages. */
   readonly place: string;
   readonly limits: EngineLimits;
@@ -23,7 +23,7 @@ export class Engine {
   readonly withoutTimeout: Docker;
 
   constructor(place: string, options: Docker.DockerOptions, limits: Partial<EngineLimits> = {}) {
-    this.limits = { ...ENGINE_LIMITS, ...limits };
+    this.limits = { ...CONTAINER_ENGINE_LIMITS, ...limits };
     this.place = place;
     // No keep-alive: a reused connection would hide that the engine is gone or now denies access.
     const Agent = options.protocol === 'https' ? HttpsAgent : HttpAgent;
@@ -45,7 +45,7 @@ export class Engine {
     { ms = this.limits.engineMs, image = '' } = {},
   ): Promise<T> {
     try {
-      return await within(
+      return await withTimeout(
         call(ms > this.limits.engineMs ? this.withoutTimeout : this.docker),
         ms,
         () => Object.assign(new Error(`no answer within ${ms} ms`), { code: 'ETIMEDOUT' }),
@@ -81,10 +81,14 @@ export class Engine {
  * Creates a client for `unix:///PATH` or `tcp://HOST:PORT`, without connecting. '' means
  * DOCKER_HOST, else the default socket. Throws `usage` for any other address.
  */
-export function engineAt(address: string, env: Variables, limits?: Partial<EngineLimits>): Engine {
+export function createEngineClient(
+  address: string,
+  env: Variables,
+  limits?: Partial<EngineLimits>,
+): ContainerEngineClient {
   const place = address || env['DOCKER_HOST'] || DEFAULT_SOCKET;
   const socket = /^unix:\/\/(\/.+)$/.exec(place)?.[1];
-  if (socket !== undefined) return new Engine(place, { socketPath: socket }, limits);
+  if (socket !== undefined) return new ContainerEngineClient(place, { socketPath: socket }, limits);
   const url = /^(tcp|https?):\/\/[^/]+\/?$/.test(place) ? new URL(place) : undefined;
   if (url === undefined || url.port === '')
     throw new NbosError(
@@ -94,7 +98,7 @@ export function engineAt(address: string, env: Variables, limits?: Partial<Engin
     );
   const secrets = env['DOCKER_TLS_VERIFY'] ? certificates(env['DOCKER_CERT_PATH'] ?? '') : {};
   const protocol = url.protocol === 'https:' || 'ca' in secrets ? 'https' : 'http';
-  return new Engine(
+  return new ContainerEngineClient(
     place,
     { host: url.hostname, port: Number(url.port), protocol, ...secrets },
     limits,
@@ -117,7 +121,7 @@ function certificates(folder: string): { ca: string; cert: string; key: string }
 }
 
 /** HTTP status of an engine's error response, or 0 for other errors. */
-export function statusOf(error: unknown): number {
+export function engineErrorStatus(error: unknown): number {
   const cause = error instanceof NbosError ? error.cause : error;
   return (cause as { statusCode?: number } | undefined)?.statusCode ?? 0;
 }
@@ -158,7 +162,7 @@ function mappedError(
     );
   const reason = message.replace(/^\(HTTP code \d+\) /, '').trim();
   if (statusCode === 404 && image !== '' && /no such image/i.test(reason))
-    return imageMissing(place, image);
+    return imageMissingError(place, image);
   return new NbosError(
     'engine-failed',
     `container engine ${place}: ${what}: ${reason}`,
@@ -166,7 +170,7 @@ function mappedError(
   );
 }
 
-export function imageMissing(place: string, image: string): NbosError {
+export function imageMissingError(place: string, image: string): NbosError {
   return new NbosError(
     'image-missing',
     `container engine ${place} has no image ${image}`,
@@ -175,8 +179,8 @@ export function imageMissing(place: string, image: string): NbosError {
 }
 
 /** Refuses an engine in which no kernel would start. @throws NbosError engine-failed */
-export function refuseUnfit(
-  { place }: Engine,
+export function assertEngineUsable(
+  { place }: ContainerEngineClient,
   info: { SecurityOptions?: readonly string[] | null | undefined; BuildahVersion?: unknown },
 ): void {
   // Only Podman reports this field.

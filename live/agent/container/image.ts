@@ -1,8 +1,8 @@
 import type { ImageInspectInfo } from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
-import type { Log } from '../kernel/place.ts';
-import { type Engine, imageMissing } from './engine.ts';
-import { loginFor, registryOf } from './registry-login.ts';
+import type { ProcessLogger } from '../kernel/launcher.ts';
+import { type ContainerEngineClient, imageMissingError } from './engine.ts';
+import { registryCredentialsFor, registryOf } from './registry-login.ts';
 
 const PROGRESS_EVERY_MS = 5_000;
 /** These images are built locally and never pulled: on Docker Hub anybody may own the name. */
@@ -24,10 +24,10 @@ interface Progress {
  * Inspects a kernel image, first pulling it with Docker's configured login if it is missing. `note`
  * receives progress messages. Rejects `image-missing`, and like Engine.ask.
  */
-export async function imageOf(
-  engine: Engine,
+export async function inspectOrPullImage(
+  engine: ContainerEngineClient,
   image: string,
-  log: Log,
+  log: ProcessLogger,
   note: (text: string) => void = () => {},
 ): Promise<ImageInspectInfo> {
   const inspect = (): Promise<ImageInspectInfo> =>
@@ -46,9 +46,9 @@ export async function imageOf(
 }
 
 async function pull(
-  engine: Engine,
+  engine: ContainerEngineClient,
   image: string,
-  log: Log,
+  log: ProcessLogger,
   note: (text: string) => void,
 ): Promise<void> {
   log.info({ image }, 'pulling the image of kernels');
@@ -60,9 +60,10 @@ async function pull(
   let stalled: NodeJS.Timeout | undefined;
   let stream: NodeJS.ReadableStream | undefined;
   const registry = registryOf(image);
-  const authconfig = await loginFor(image, process.env);
+  const authconfig = await registryCredentialsFor(image, process.env);
   try {
-    const begin = (docker: Engine['docker']) => docker.pull(image, authconfig && { authconfig });
+    const begin = (docker: ContainerEngineClient['docker']) =>
+      docker.pull(image, authconfig && { authconfig });
     const coming = await engine.ask(what, begin, { ms: pullStallMs });
     stream = coming;
     await new Promise<void>((resolve, reject) => {
@@ -89,7 +90,7 @@ async function pull(
     });
   } catch (error) {
     (stream as { destroy?: () => void } | undefined)?.destroy?.();
-    const { message, hint } = imageMissing(engine.place, image);
+    const { message, hint } = imageMissingError(engine.place, image);
     const reason = (error as Error).message;
     const login =
       `${authconfig ? 'The login was refused' : 'No login was found'}. As the agent's user, run ` +

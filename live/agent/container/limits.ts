@@ -1,4 +1,4 @@
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
 
 const ENGINE = {
   pullStallMs: [60_000, 'time after which a stalled image pull fails'],
@@ -23,6 +23,6 @@ const ENGINE = {
 } as const;
 
 /** Limits of a host's work with its container engine, with their defaults. */
-export const ENGINE_LIMITS = defaultsOf(ENGINE);
-export type EngineLimits = typeof ENGINE_LIMITS;
-export const ENGINE_OPTIONS = optionsOf('host', ENGINE);
+export const CONTAINER_ENGINE_LIMITS = limitDefaultsOf(ENGINE);
+export type EngineLimits = typeof CONTAINER_ENGINE_LIMITS;
+export const ENGINE_OPTIONS = limitsToOptions('host', ENGINE);

@@ -11,7 +11,7 @@ export const KERNEL_ARGV: readonly string[] = [
 ];
 
 /** Labels by which an agent finds its containers again after a restart. */
-export const LABELS = {
+export const CONTAINER_LABELS = {
   system: 'org.notebookos.system',
   host: 'org.notebookos.host',
   kind: 'org.notebookos.kind',

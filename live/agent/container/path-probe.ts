@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { constants } from 'node:fs';
 import type { Socket } from 'node:net';
 import { NbosError } from '../../../core/errors.ts';
-import { within } from '../../async/within.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
 
 /**
  * Inspects paths that may lie on a file server. A call to a server that does not answer blocks its
@@ -10,7 +10,7 @@ import { within } from '../../async/within.ts';
  */
 
 /** A directory entry, as `lstat` describes it. */
-export interface Entry {
+export interface ProbedPathEntry {
   kind: 'directory' | 'link' | 'other';
   uid: number;
   /** permission bits */
@@ -22,7 +22,7 @@ export interface Entry {
  * new one can try the path, which may have been remounted.
  */
 const TIMEOUTS_UNTIL_KILLED = 6;
-const KINDS: Readonly<Record<number, Entry['kind']>> = {
+const KINDS: Readonly<Record<number, ProbedPathEntry['kind']>> = {
   [constants.S_IFDIR]: 'directory',
   [constants.S_IFLNK]: 'link',
 };
@@ -38,7 +38,7 @@ const running = new Map<string, Promise<string>>();
  * inaccessible.
  * @throws NbosError kernel-failed if there is no answer within `ms`
  */
-export async function entriesAt(paths: readonly string[], ms: number): Promise<Entry[]> {
+export async function statPaths(paths: readonly string[], ms: number): Promise<ProbedPathEntry[]> {
   const lines = (await outputOf('stat', ['-c', '%u %f', '--', ...paths], ms)).split('\n');
   return lines.slice(0, -1).map((line) => {
     const [uid = '', hex = ''] = line.split(' ');
@@ -48,7 +48,7 @@ export async function entriesAt(paths: readonly string[], ms: number): Promise<E
 }
 
 /** Where a symbolic link points. @throws NbosError as entriesAt */
-export async function targetOf(link: string, ms: number): Promise<string> {
+export async function readLinkTarget(link: string, ms: number): Promise<string> {
   return (await outputOf('readlink', ['--', link], ms)).slice(0, -1);
 }
 
@@ -80,7 +80,7 @@ function outputOf(program: string, words: readonly string[], ms: number): Promis
       `the file system of ${path} did not answer within ${ms} ms`,
       'Check its file server, and its mount on this host.',
     );
-  const output = within(ended, ms, silent);
+  const output = withTimeout(ended, ms, silent);
   running.set(key, output);
   return output;
 }

@@ -27,7 +27,7 @@ const CONFIG = z.object({
 const HELPED = z.object({ Username: z.string(), Secret: z.string() });
 
 /** Registry credentials in the format of the engine's API. */
-export type Login = { serveraddress: string } & (
+export type RegistryCredentials = { serveraddress: string } & (
   | { username: string; password: string }
   | { identitytoken: string }
 );
@@ -71,7 +71,10 @@ function mostSpecific<T>(all: Record<string, T> | null | undefined, image: strin
  * The credentials for an image from `docker login` or a Kubernetes pull secret, if any. They are
  * read for each pull, because they expire. Rejects `file-corrupt`, `file-not-found`.
  */
-export async function loginFor(image: string, env: Variables): Promise<Login | undefined> {
+export async function registryCredentialsFor(
+  image: string,
+  env: Variables,
+): Promise<RegistryCredentials | undefined> {
   const registry = registryOf(image);
   const folder = env['DOCKER_CONFIG'] || join(env['HOME'] ?? homedir(), '.docker');
   const { auths, credHelpers, credsStore } = await configIn(join(folder, 'config.json'));
@@ -102,7 +105,7 @@ async function configIn(file: string): Promise<z.output<typeof CONFIG>> {
 
 /** Asks a Docker credential helper. Undefined if it is missing or has no such login. */
 function loginFromProgram(name: string, serveraddress: string, env: Variables) {
-  return new Promise<Login | undefined>((resolve) => {
+  return new Promise<RegistryCredentials | undefined>((resolve) => {
     const program = `docker-credential-${name}`;
     const child = execFile(program, ['get'], { env, timeout: HELPER_MS }, (error, output) => {
       const found = error === null ? HELPED.safeParse(jsonOf(output)).data : undefined;

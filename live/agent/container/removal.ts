@@ -1,11 +1,11 @@
 import type Docker from 'dockerode';
-import type { Log } from '../kernel/place.ts';
-import { type Engine, statusOf } from './engine.ts';
+import type { ProcessLogger } from '../kernel/launcher.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
 
 const EVERY_MS = 5_000;
 
 /** Kills and removes a container. Does nothing if it does not exist. */
-export async function removed(container: Docker.Container): Promise<void> {
+export async function removeContainer(container: Docker.Container): Promise<void> {
   try {
     await removedOnce(container);
   } catch {
@@ -20,7 +20,7 @@ async function removedOnce(container: Docker.Container): Promise<void> {
     await container.remove({ force: true, v: true });
   } catch (error) {
     // 404: already removed. 409: another request is removing it.
-    if (statusOf(error) !== 404 && statusOf(error) !== 409) throw error;
+    if (engineErrorStatus(error) !== 404 && engineErrorStatus(error) !== 409) throw error;
   }
 }
 
@@ -28,9 +28,9 @@ async function removedOnce(container: Docker.Container): Promise<void> {
  * Removes a container in the background, retrying while the engine fails. `mayComeMs`: how long a
  * timed-out request may still create the container.
  */
-export function removeLater(
-  engine: Engine,
-  log: Log,
+export function removeContainerLater(
+  engine: ContainerEngineClient,
+  log: ProcessLogger,
   name: string,
   mayComeMs = 0,
   everyMs = EVERY_MS,
@@ -39,7 +39,7 @@ export function removeLater(
   const attempt = async (): Promise<void> => {
     const what = 'removal of a container';
     const isGone = await engine
-      .ask(what, (docker) => removed(docker.getContainer(name)))
+      .ask(what, (docker) => removeContainer(docker.getContainer(name)))
       .then(
         () => true,
         () => false,

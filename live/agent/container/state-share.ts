@@ -1,9 +1,9 @@
 import { constants } from 'node:fs';
 import { chmod, copyFile, lchown, link, lstat, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join, relative } from 'node:path';
-import type { StartedProcess, StateFolders } from '../kernel/place.ts';
+import type { StartedProcess, StateFolders } from '../kernel/launcher.ts';
 import { removeTree } from '../kernel/remove-tree.ts';
-import { filesOf } from '../kernel/state/state-exchange.ts';
+import { fileBlobHashes } from '../kernel/state/state-exchange.ts';
 import type { ContainerRequest } from './container-request.ts';
 
 const HASH = /^[0-9a-f]{64}$/;
@@ -18,15 +18,15 @@ const CONTAINER_HOME = '/.nbos-state';
  * container is assigned to a kernel. The container writes to `spool` and reads `blobs`, into which
  * the agent links only that kernel's blobs.
  */
-export class StateShare {
+export class SharedStateFolder {
   readonly home: string;
   readonly spool: string;
   readonly shown: string;
-  readonly #user: Owner;
+  readonly #user: ContainerUserIds;
   /** Path of the state exchange directory (`home`) as the kernel's process sees it. */
   readonly #inside: string;
 
-  private constructor(home: string, user: Owner, inside: string) {
+  private constructor(home: string, user: ContainerUserIds, inside: string) {
     this.home = home;
     this.spool = join(home, 'spool');
     this.shown = join(home, 'blobs');
@@ -34,11 +34,15 @@ export class StateShare {
     this.#inside = inside;
   }
 
-  static async make(home: string, user: Owner, inside = CONTAINER_HOME): Promise<StateShare> {
-    const share = new StateShare(home, user, inside);
+  static async make(
+    home: string,
+    user: ContainerUserIds,
+    inside = CONTAINER_HOME,
+  ): Promise<SharedStateFolder> {
+    const share = new SharedStateFolder(home, user, inside);
     await mkdir(share.spool, { recursive: true, mode: 0o700 });
     await chmod(home, 0o700);
-    await own(share.spool, user);
+    await chownToContainerUser(share.spool, user);
     // The blob directory is world-readable so that the kernel's user can read it. The mode of its
     // parent keeps the host's other users out.
     await mkdir(share.shown, { recursive: true });
@@ -72,7 +76,7 @@ export class StateShare {
       inside: { home: this.#inside, shown: this.#pathInside(shown) },
       show: async ({ units }) => {
         const all = units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);
-        await this.#show(blobs, filesOf(all));
+        await this.#show(blobs, fileBlobHashes(all));
       },
       refresh: (hashes) => this.#show(blobs, hashes),
       tidy: () => this.#tidy(blobs),
@@ -131,7 +135,7 @@ export class StateShare {
 }
 
 /** The user and group of a container's processes. */
-export interface Owner {
+export interface ContainerUserIds {
   uid: number;
   gid: number;
 }
@@ -140,7 +144,10 @@ export interface Owner {
  * Makes the container's user the owner of a path, unless that is the agent's user. No other user
  * may be able to modify the parent directories.
  */
-export async function own(path: string, { uid, gid }: Owner): Promise<void> {
+export async function chownToContainerUser(
+  path: string,
+  { uid, gid }: ContainerUserIds,
+): Promise<void> {
   if (uid !== process.getuid?.()) await lchown(path, uid, gid);
 }
 
@@ -149,7 +156,7 @@ export async function own(path: string, { uid, gid }: Owner): Promise<void> {
  * be a tmpfs, which the container could otherwise fill. Does nothing if the container runs as the
  * agent's user.
  */
-export async function takeBack(folder: string): Promise<void> {
+export async function chownToAgent(folder: string): Promise<void> {
   const [uid, gid] = [process.getuid?.() ?? 0, process.getgid?.() ?? 0];
   if ((await lstat(folder)).uid === uid) return;
   await lchown(folder, uid, gid);
@@ -163,7 +170,7 @@ export async function takeBack(folder: string): Promise<void> {
 }
 
 /** Makes a blob readable, but not writable, for the container's user. */
-async function readable(path: string, { uid }: Owner): Promise<void> {
+async function readable(path: string, { uid }: ContainerUserIds): Promise<void> {
   if (uid === process.getuid?.()) return;
   const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
   try {

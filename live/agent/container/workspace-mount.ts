@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { dirname, sep } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { bindOf, type ContainerRequest } from './container-request.ts';
-import { ENGINE_LIMITS } from './limits.ts';
-import { entriesAt } from './path-probe.ts';
-import { contains, resolved } from './resolved-path.ts';
-import type { Owner } from './state-share.ts';
+import { bindMountOf, type ContainerRequest } from './container-request.ts';
+import { CONTAINER_ENGINE_LIMITS } from './limits.ts';
+import { statPaths } from './path-probe.ts';
+import { folderContains, resolveSymlinks } from './resolved-path.ts';
+import type { ContainerUserIds } from './state-share.ts';
 
 type Mounts = ContainerRequest['mounts'];
 
@@ -22,7 +22,7 @@ export interface SharedWorkspace {
 }
 
 /** Default container user when the agent is root: the first regular user of most systems. */
-const FIRST_USER: Owner = { uid: 1000, gid: 1000 };
+const FIRST_USER: ContainerUserIds = { uid: 1000, gid: 1000 };
 
 /**
  * The mounts for the workspace directories that a kernel may access. Rejects `usage`, or
@@ -32,7 +32,7 @@ const FIRST_USER: Owner = { uid: 1000, gid: 1000 };
 export async function workspaceMountOf(
   host: SharedWorkspace,
   reached: readonly string[] = [host.workspace],
-  ms = ENGINE_LIMITS.mountCheckMs,
+  ms = CONTAINER_ENGINE_LIMITS.mountCheckMs,
   hasAccount = false,
 ): Promise<Mounts> {
   const { workspace, workspaceMount, system } = host;
@@ -73,21 +73,21 @@ async function bindIn(
   ms: number,
   isHome: boolean,
 ): Promise<Mounts[number]> {
-  if (folder === workspace) return bindOf(folder);
-  const [entry] = await entriesAt([folder], ms);
+  if (folder === workspace) return bindMountOf(folder);
+  const [entry] = await statPaths([folder], ms);
   if (entry?.kind === 'directory' && (!isHome || dirname(folder) === workspace))
-    return bindOf(folder);
+    return bindMountOf(folder);
   if (isHome && entry !== undefined) {
-    const { path, replaceable } = await resolved(folder, ms);
-    const open = replaceable.find((each) => !contains(each.path, workspace));
+    const { path, replaceable } = await resolveSymlinks(folder, ms);
+    const open = replaceable.find((each) => !folderContains(each.path, workspace));
     if (open !== undefined)
       throw new NbosError(
         'kernel-failed',
         `${folder} cannot be mounted: users could replace ${open.path} by a link`,
         `Let only root write in ${dirname(open.path)}.`,
       );
-    const [target] = await entriesAt([path], ms);
-    if (target?.kind === 'directory') return { ...bindOf(folder), Source: path };
+    const [target] = await statPaths([path], ms);
+    if (target?.kind === 'directory') return { ...bindMountOf(folder), Source: path };
   }
   throw new NbosError(
     'kernel-failed',
@@ -106,7 +106,7 @@ function volumeOf(name: string, target: string, driver?: object): Mounts[number]
 }
 
 /** tmpfs mounts that mask the `hidden` directories in the workspace, such as the host's keys. */
-export function coversOf(
+export function maskingMountsOf(
   { workspace, workspaceMount, hidden = [] }: SharedWorkspace,
   reached: readonly string[] = [workspace],
 ): Mounts {
@@ -126,19 +126,19 @@ export function coversOf(
  * (a dedicated one, as under systemd) if only that user can write in `folder`, so that the kernel
  * can write there too. Otherwise returns `usual`.
  */
-export async function writerOf(
+export async function chooseContainerUser(
   folder: string,
-  usual: Owner,
-  gateway: Owner | undefined,
+  usual: ContainerUserIds,
+  gateway: ContainerUserIds | undefined,
   ms: number,
-): Promise<Owner> {
+): Promise<ContainerUserIds> {
   if (gateway === undefined || gateway.uid === usual.uid || gateway.uid === 0) return usual;
-  const [entry] = await entriesAt([`${folder}/.`], ms);
+  const [entry] = await statPaths([`${folder}/.`], ms);
   return entry?.uid === gateway.uid && (entry.mode & 0o022) === 0 ? gateway : usual;
 }
 
 /** Parses the user that kernels run as. Throws `usage` if malformed, root or not permitted. */
-export function ownerOf(user: string): Owner {
+export function parseContainerUser(user: string): ContainerUserIds {
   const own = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   if (user === '') return own.uid === 0 ? FIRST_USER : own;
   const parts = /^(\d{1,9}):(\d{1,9})$/.exec(user);

@@ -2,10 +2,10 @@ import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { GpuReading } from './ledger/gpu-meter.ts';
 
 /** A health problem of a GPU. */
-export type GpuFinding = Pick<UnfitGpu, 'cause' | 'reason'>;
+export type GpuHealthProblem = Pick<UnfitGpu, 'cause' | 'reason'>;
 
 /** A kernel's container, or its process where there are no containers. */
-export interface GpuUser {
+export interface GpuConsumer {
   /** Names the container or kernel in log and error messages. */
   readonly id: string;
   /** Host pid of the process, or of the container's first process. */
@@ -13,7 +13,7 @@ export interface GpuUser {
 }
 
 /** What a container needs at its creation so that it can be given devices later. */
-export interface GpuCreation {
+export interface ContainerGpuSetup {
   /** Paths of the device files to add. Each has the same path on the host and in the container. */
   readonly devices: string[];
   /** HostConfig.DeviceRequests of the engine's API. */
@@ -47,30 +47,30 @@ export interface GpuAccess {
   /** Why leases are not enforced, or '' if they are. */
   readonly reason: string;
   /** Creation options for a new container. `cdi` is the result of `cdiDevices` for its engine. */
-  creation(cdi?: ReadonlySet<string>): GpuCreation;
+  creation(cdi?: ReadonlySet<string>): ContainerGpuSetup;
   /** Denies all devices to a container that has just started and has not run a cell. */
-  started(container: GpuUser): Promise<void>;
+  started(container: GpuConsumer): Promise<void>;
   /** Allows the container to open these devices, before a cell. Rejects `gpu-lease-failed`. */
-  lease(container: GpuUser, devices: readonly number[]): Promise<void>;
+  lease(container: GpuConsumer, devices: readonly number[]): Promise<void>;
   /** Denies the devices again after the cell. Open file descriptors keep working. */
-  end(container: GpuUser, devices: readonly number[]): Promise<void>;
+  end(container: GpuConsumer, devices: readonly number[]): Promise<void>;
   /** The devices that each container is using now, in the order of `containers`. */
-  usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]>;
+  usedBy(containers: readonly GpuConsumer[]): Promise<readonly (readonly number[])[]>;
   /** Used memory of each GPU in MB, or undefined where unknown. */
   usedMb?(): Promise<readonly (number | undefined)[]>;
   /** Free memory of each device in MB. The driver reserves some that is neither used nor free. */
   freeMb?(): Promise<readonly (number | undefined)[]>;
   /** GPU memory of a container's processes in MB, with their contexts; 0 if unknown. */
-  heldMb?(container: GpuUser): Promise<number>;
+  heldMb?(container: GpuConsumer): Promise<number>;
   /**
    * MB that these containers, and any process that is exiting, still hold on a device. Undefined if
    * the driver's processes cannot be identified.
    */
-  leftMb?(device: number, containers: readonly GpuUser[]): Promise<number | undefined>;
+  leftMb?(device: number, containers: readonly GpuConsumer[]): Promise<number | undefined>;
   /** Reads the memory of all GPUs. Empty if they are not NVIDIA's. Rejects `gpu-unusable`. */
-  read?(containers: readonly GpuUser[]): Promise<readonly GpuReading[]>;
+  read?(containers: readonly GpuConsumer[]): Promise<readonly GpuReading[]>;
   /** Those of the containers that have computed on a GPU within the last second. */
-  working?(containers: readonly GpuUser[]): Promise<GpuUser[]>;
+  working?(containers: readonly GpuConsumer[]): Promise<GpuConsumer[]>;
   /** MB that processes other than kernels held on a device at the last `check`. */
   foreignMb?(device: number): number;
   /** Utilization of each device in percent, or undefined where unknown. */
@@ -81,7 +81,7 @@ export interface GpuAccess {
    * `gpu-unusable` if no GPU can be checked.
    */
   check?(
-    ours: readonly GpuUser[],
+    ours: readonly GpuConsumer[],
     foreignMb: number,
-  ): Promise<readonly (GpuFinding | 'nothing' | 'unknown')[]>;
+  ): Promise<readonly (GpuHealthProblem | 'nothing' | 'unknown')[]>;
 }

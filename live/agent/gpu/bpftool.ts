@@ -3,13 +3,13 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { denyProgram } from './deny-program.ts';
 import type { DeviceNode } from './device-node.ts';
+import { buildDenyProgram } from './ebpf-deny-program.ts';
 
 const RUN = { timeout: 10_000, killSignal: 'SIGKILL', encoding: 'utf8' } as const;
 
 /** Why bpftool cannot be run, '' when it can. */
-export function missingBpftool(): string {
+export function whyNoBpftool(): string {
   return spawnSync('bpftool', ['version'], RUN).status === 0
     ? ''
     : 'cgroup v2 needs bpftool (Debian: bpftool, Ubuntu: linux-tools-$(uname -r))';
@@ -19,14 +19,14 @@ export function missingBpftool(): string {
  * Loads an eBPF deny program for each device and pins it in `pins`. The programs stay until reboot,
  * and all agents of the machine share them. Returns why loading failed, or ''.
  */
-export function loadPrograms(pins: string, nodes: readonly DeviceNode[]): string {
+export function loadDenyPrograms(pins: string, nodes: readonly DeviceNode[]): string {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-bpf-'));
   try {
     for (const node of nodes) {
       const name = nameOf(node);
       const [file, pin] = [join(folder, name), join(pins, name)];
       if (existsSync(pin)) continue;
-      writeFileSync(file, denyProgram(name, ...numbersOf(node)));
+      writeFileSync(file, buildDenyProgram(name, ...numbersOf(node)));
       const { error, stderr } = spawnSync('bpftool', ['prog', 'load', file, pin], RUN);
       // Ignore the exit code: another agent may have pinned the same program meanwhile.
       if (!existsSync(pin))
@@ -43,7 +43,7 @@ export function loadPrograms(pins: string, nodes: readonly DeviceNode[]): string
  * the programs. The container engine's own program stays: Linux opens a device only if all programs
  * agree. Calls for one cgroup must not overlap.
  */
-export async function changePrograms(
+export async function toggleDenyPrograms(
   pins: string,
   cgroup: string,
   change: 'allow' | 'deny',

@@ -1,24 +1,24 @@
 import { totalmem } from 'node:os';
-import { CONTEXT_ROOM_MB, UNUSABLE_MB } from '../../../core/gpus/booking.ts';
+import { CUDA_CONTEXT_MB, UNUSABLE_MB } from '../../../core/gpus/booking.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
-import type { HostMemory } from '../../wire/messages.ts';
+import type { HostMemoryReport } from '../../wire/messages.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccess, GpuUser } from './access.ts';
+import type { GpuAccess, GpuConsumer } from './access.ts';
+import { migrationUuidPairs, toCudaDeviceNumbers } from './cuda-numbering.ts';
 import { DevicePermissions } from './device-permissions.ts';
-import { FreedMemory } from './freed-memory.ts';
+import { FreedMemoryWaiter } from './freed-memory.ts';
+import { GpuFeatureGate, type ParkingTrials } from './gpu-feature-gate.ts';
 import type { KernelDevices } from './kernel-devices.ts';
 import { GpuMeter } from './ledger/gpu-meter.ts';
-import { HostGpus } from './ledger/host-gpus.ts';
-import { makeRoom } from './ledger/make-room.ts';
-import { neighboursHeldMb, neighboursOf } from './ledger/neighbours.ts';
-import { SharedGpus } from './ledger/shared-gpus.ts';
+import { HostGpuLedger } from './ledger/host-gpus.ts';
+import { freeMemoryForAllocation } from './ledger/make-room.ts';
+import { neighbourMemoryOf, neighboursHeldMb } from './ledger/neighbours.ts';
+import { SharedGpuArbiter } from './ledger/shared-gpus.ts';
 import { memoryLimitMb } from './memory-limit.ts';
-import { MemoryWatch } from './memory-watch.ts';
-import { shownDevices, uuidPairs } from './numbering.ts';
-import { ParkingProof, type ParkingTrials } from './parking-proof.ts';
-import { UseWatch } from './use-watch.ts';
+import { GpuMemoryMonitor } from './memory-watch.ts';
+import { GpuUsageMonitor } from './usage-monitor.ts';
 
 /** A restore never demands more than this part of a GPU merely because of an assumed context. */
 const MAX_ASSUMED_SHARE = 0.9;
@@ -28,19 +28,19 @@ const MAX_ASSUMED_SHARE = 0.9;
  * monitors actual use. Each kernel gets an interface to its own leases.
  */
 export class DeviceGuard {
-  readonly gpus: HostGpus;
+  readonly gpus: HostGpuLedger;
   readonly #access: GpuAccess | undefined;
   readonly #limits: AgentLimits;
   readonly #copyMb: number;
   readonly #moves: boolean;
-  readonly #freed: FreedMemory;
+  readonly #freed: FreedMemoryWaiter;
   readonly #meter: GpuMeter;
-  readonly #shared: SharedGpus;
+  readonly #shared: SharedGpuArbiter;
   readonly #permissions: DevicePermissions;
-  readonly #sizes: MemoryWatch;
-  readonly #uses: UseWatch;
+  readonly #sizes: GpuMemoryMonitor;
+  readonly #uses: GpuUsageMonitor;
   readonly #announce: () => void;
-  readonly #parking: ParkingProof;
+  readonly #parking: GpuFeatureGate;
   readonly #trials: ParkingTrials | undefined;
 
   constructor(
@@ -62,16 +62,16 @@ export class DeviceGuard {
     this.#moves = parkedMoves === 1 && access?.enforced === 'none';
     if (parkedMoves === 1 && !this.#moves)
       log.warn({}, 'parkedMoves is off: leases are enforced here');
-    this.gpus = new HostGpus(count, {
+    this.gpus = new HostGpuLedger(count, {
       memoryMb: access?.memoryMb ?? [],
       foreignMb: (id) => access?.foreignMb?.(id) ?? 0,
       contextMb,
       ...(parking === 1 && { parkedMb: parkedMb < 0 ? hostMb / 4 : parkedMb }),
       moves: this.#moves,
     });
-    this.#freed = new FreedMemory(access, this.#limits);
+    this.#freed = new FreedMemoryWaiter(access, this.#limits);
     this.#meter = new GpuMeter(access?.memoryMb ?? []);
-    this.#shared = new SharedGpus(this.gpus, this.#meter);
+    this.#shared = new SharedGpuArbiter(this.gpus, this.#meter);
     this.#permissions = new DevicePermissions(this.gpus, access, this.#freed, log);
     const parts = {
       gpus: this.gpus,
@@ -83,11 +83,11 @@ export class DeviceGuard {
       log,
       trials,
     };
-    this.#sizes = new MemoryWatch(parts);
-    this.#uses = new UseWatch(parts, this.#sizes);
+    this.#sizes = new GpuMemoryMonitor(parts);
+    this.#uses = new GpuUsageMonitor(parts, this.#sizes);
     this.#access = access;
     const refresh = (): Promise<void> => this.#sizes.read().then(announce);
-    this.#parking = new ParkingProof({ ...parts, refresh });
+    this.#parking = new GpuFeatureGate({ ...parts, refresh });
   }
 
   devicesOf(kernel: string): KernelDevices {
@@ -126,7 +126,7 @@ export class DeviceGuard {
       const kept = gpus.keptBy(kernel);
       return kept === undefined || kept.state === 'parked' ? [] : kept.cards;
     };
-    const own = (): GpuUser[] => this.users().filter(({ id }) => id === kernel);
+    const own = (): GpuConsumer[] => this.users().filter(({ id }) => id === kernel);
     const unbind = (ended?: Promise<unknown>): void => {
       this.#freed.expect(resident(), own(), ended);
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
@@ -159,11 +159,11 @@ export class DeviceGuard {
       makeRoom: async (allocation) => {
         const ids = [...gpus.leasedTo(kernel), ...gpus.occupiedBy(kernel)];
         const isShort =
-          allocation.mb > 0 || ids.some((id) => this.#meter.freeMb(id) < CONTEXT_ROOM_MB);
+          allocation.mb > 0 || ids.some((id) => this.#meter.freeMb(id) < CUDA_CONTEXT_MB);
         if (isShort && (await parking.giveWay(ids))) return 'made';
-        return makeRoom(roomParts, kernel, allocation);
+        return freeMemoryForAllocation(roomParts, kernel, allocation);
       },
-      neighbours: () => neighboursOf(roomParts, kernel),
+      neighbours: () => neighbourMemoryOf(roomParts, kernel),
       neighboursHeldMb: () => neighboursHeldMb(roomParts, kernel),
       shownTakenMb: () => shared.leaseOf(kernel)?.shown?.takenMb ?? 0,
       awaitedMb: () => gpus.awaitedMb(kernel),
@@ -189,8 +189,9 @@ export class DeviceGuard {
         const { process, parkings, reserveParkings = 0, restarts } = work;
         return process === 'kept' && parkings + reserveParkings + restarts === 0 ? undefined : work;
       },
-      shown: (ids) => shownDevices(this.#access, this.#moves, ids),
-      pairs: (ids) => uuidPairs(this.#access, this.#moves, gpus.keptBy(kernel)?.cards ?? [], ids),
+      shown: (ids) => toCudaDeviceNumbers(this.#access, this.#moves, ids),
+      pairs: (ids) =>
+        migrationUuidPairs(this.#access, this.#moves, gpus.keptBy(kernel)?.cards ?? [], ids),
       fits: async (ids) => {
         if (await this.#fits(kernel, ids)) return true;
         // The plan was made with an old reading, and the next one would be the same.
@@ -296,7 +297,7 @@ export class DeviceGuard {
   }
 
   /** Returns the GPUs' memory for a heartbeat, and starts a reading or a trial that is due. */
-  report(host: HostMemory | undefined): { gpuReport?: GpuReport; driverError?: string } {
+  report(host: HostMemoryReport | undefined): { gpuReport?: GpuReport; driverError?: string } {
     this.#parking.poll();
     const { gpuReport } = this.#sizes.report(host);
     const { status: parking, whyNoRoom } = this.#parking;
@@ -321,7 +322,7 @@ export class DeviceGuard {
   }
 
   /** Processes of kernels on this host, with that of a trial. */
-  users(): GpuUser[] {
+  users(): GpuConsumer[] {
     return [...this.#permissions.users(), ...(this.#trials?.users() ?? [])];
   }
 

@@ -11,7 +11,7 @@ export interface DeviceNode {
 }
 
 /** MAJOR:MINOR of a device's `rdev`. */
-export function numberOf({ rdev }: Pick<BigIntStats, 'rdev'>): string {
+export function majorMinorOf({ rdev }: Pick<BigIntStats, 'rdev'>): string {
   const major = ((rdev >> 8n) & 0xfffn) | ((rdev >> 32n) & ~0xfffn);
   const minor = (rdev & 0xffn) | ((rdev >> 12n) & 0xffffff00n);
   return `${major}:${minor}`;
@@ -32,7 +32,7 @@ export async function deviceNode(path: string): Promise<DeviceNode> {
     throw invalid(path, `it cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
   if (!found.isCharacterDevice()) throw invalid(path, 'it is not a character device');
-  return { path, number: numberOf(found) };
+  return { path, number: majorMinorOf(found) };
 }
 
 /**

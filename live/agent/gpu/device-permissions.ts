@@ -1,14 +1,14 @@
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccess, GpuUser } from './access.ts';
-import type { FreedMemory } from './freed-memory.ts';
-import type { HostGpus } from './ledger/host-gpus.ts';
+import type { GpuAccess, GpuConsumer } from './access.ts';
+import type { FreedMemoryWaiter } from './freed-memory.ts';
+import type { HostGpuLedger } from './ledger/host-gpus.ts';
 
 /** Knows each kernel's process, and allows or denies it the host's GPU devices. */
 export class DevicePermissions {
-  readonly #gpus: HostGpus;
+  readonly #gpus: HostGpuLedger;
   readonly #access: GpuAccess | undefined;
-  readonly #freed: FreedMemory;
+  readonly #freed: FreedMemoryWaiter;
   readonly #log: Logger;
   /** By kernel id: the shared GPU that stays open between cells, while the process is on it. */
   readonly #homes = new Map<string, readonly number[]>();
@@ -17,7 +17,12 @@ export class DevicePermissions {
   /** By kernel id: resolves once the kernel's new process has been denied access to all GPUs. */
   readonly #denied = new Map<string, Promise<void> | undefined>();
 
-  constructor(gpus: HostGpus, access: GpuAccess | undefined, freed: FreedMemory, log: Logger) {
+  constructor(
+    gpus: HostGpuLedger,
+    access: GpuAccess | undefined,
+    freed: FreedMemoryWaiter,
+    log: Logger,
+  ) {
     this.#gpus = gpus;
     this.#access = access;
     this.#freed = freed;
@@ -32,7 +37,7 @@ export class DevicePermissions {
   track(kernel: string, pid: number): void {
     if (pid === 0) this.#pids.delete(kernel);
     else if (this.#pids.get(kernel) !== pid)
-      inBackground(
+      runInBackground(
         this.#log,
         'devices were not taken from a new process',
         this.#seen(kernel, pid),
@@ -70,7 +75,7 @@ export class DevicePermissions {
   }
 
   /** Processes of kernels on this host. */
-  users(): GpuUser[] {
+  users(): GpuConsumer[] {
     return Array.from(this.#pids, ([id, pid]) => ({ id, pid }));
   }
 
@@ -132,6 +137,6 @@ export class DevicePermissions {
     const pid = this.#pids.get(kernel);
     if (pid === undefined || ids.length === 0) return;
     const ended = this.#access?.end({ id: kernel, pid }, ids);
-    if (ended !== undefined) inBackground(this.#log, 'devices stay open', ended, { kernel });
+    if (ended !== undefined) runInBackground(this.#log, 'devices stay open', ended, { kernel });
   }
 }

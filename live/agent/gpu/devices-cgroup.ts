@@ -1,16 +1,16 @@
 import { accessSync, constants, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { changePrograms, loadPrograms, missingBpftool } from './bpftool.ts';
+import { loadDenyPrograms, toggleDenyPrograms, whyNoBpftool } from './bpftool.ts';
 import type { DeviceNode } from './device-node.ts';
 
 /** Mount points of procfs and the cgroups. Tests substitute their own directories. */
-export interface KernelFiles {
+export interface LinuxMountPoints {
   readonly proc: string;
   readonly cgroups: string;
 }
 
-export const KERNEL_FILES: KernelFiles = { proc: '/proc', cgroups: '/sys/fs/cgroup' };
+export const LINUX_MOUNT_POINTS: LinuxMountPoints = { proc: '/proc', cgroups: '/sys/fs/cgroup' };
 
 /** How engines name the cgroup of a container, by either of their cgroup drivers. */
 const OF_A_CONTAINER = /\/(docker-)?[0-9a-f]{64}(\.scope)?$/;
@@ -18,12 +18,12 @@ const OF_A_CONTAINER = /\/(docker-)?[0-9a-f]{64}(\.scope)?$/;
 /** The directory of a container's cgroup, or why there is no usable one. */
 export type FoundCgroup = { readonly folder: string } | { readonly reason: string };
 
-export function cgroupVersion({ cgroups }: KernelFiles): 1 | 2 {
+export function cgroupVersion({ cgroups }: LinuxMountPoints): 1 | 2 {
   return existsSync(join(cgroups, 'cgroup.controllers')) ? 2 : 1;
 }
 
 /** Prepares this machine for denying these devices. Returns why that cannot be done, or ''. */
-export function prepareAccess(nodes: readonly DeviceNode[], files: KernelFiles): string {
+export function prepareDeviceAccess(nodes: readonly DeviceNode[], files: LinuxMountPoints): string {
   const isV1 = cgroupVersion(files) === 1;
   const file = isV1
     ? join(files.cgroups, 'devices', 'devices.deny')
@@ -34,14 +34,14 @@ export function prepareAccess(nodes: readonly DeviceNode[], files: KernelFiles):
   } catch {
     return `${file} cannot be written: the agent is not root, or sees it read-only`;
   }
-  return isV1 ? '' : missingBpftool() || loadPrograms(pinsOf(files), nodes);
+  return isV1 ? '' : whyNoBpftool() || loadDenyPrograms(pinsOf(files), nodes);
 }
 
 /**
  * The cgroup that decides on the devices of a container's first process. Only a container's own
  * cgroup is returned: a device denied in another would be denied to the host itself.
  */
-export function devicesCgroup(pid: number, files = KERNEL_FILES): FoundCgroup {
+export function devicesCgroup(pid: number, files = LINUX_MOUNT_POINTS): FoundCgroup {
   const controller = cgroupVersion(files) === 1 ? 'devices' : '';
   const path = pathIn(readText(join(files.proc, String(pid), 'cgroup')), controller);
   if (path === undefined) return { reason: `process ${pid} is in no devices cgroup` };
@@ -58,7 +58,7 @@ export function devicesCgroup(pid: number, files = KERNEL_FILES): FoundCgroup {
  */
 export async function containerProcesses(
   pid: number,
-  files = KERNEL_FILES,
+  files = LINUX_MOUNT_POINTS,
 ): Promise<number[] | undefined> {
   const own = await readFile(join(files.proc, String(pid), 'cgroup'), 'utf8').catch(() => '');
   for (const [controller, folder] of [
@@ -78,20 +78,20 @@ export async function containerProcesses(
  * Lets the processes of a cgroup open these devices from now on, or not any more; what is open
  * stays open. Rejects when the container is gone.
  */
-export async function changeAccess(
+export async function setDeviceAccess(
   folder: string,
   change: 'allow' | 'deny',
   nodes: readonly DeviceNode[],
-  files: KernelFiles,
+  files: LinuxMountPoints,
 ): Promise<void> {
-  if (cgroupVersion(files) === 2) return changePrograms(pinsOf(files), folder, change, nodes);
+  if (cgroupVersion(files) === 2) return toggleDenyPrograms(pinsOf(files), folder, change, nodes);
   // Linux takes one rule per write. Each takes microseconds, so synchronous writes are fine.
   for (const { number } of nodes)
     writeFileSync(join(folder, `devices.${change}`), `c ${number} rwm`, { flag: 'w' });
 }
 
 /** The directory in which eBPF programs are pinned: /sys/fs/bpf, a sibling of /sys/fs/cgroup. */
-function pinsOf({ cgroups }: KernelFiles): string {
+function pinsOf({ cgroups }: LinuxMountPoints): string {
   return join(cgroups, '..', 'bpf');
 }
 

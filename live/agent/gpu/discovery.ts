@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
-import { detectNvidiaGpus, type LeftOutGpu, NVIDIA_PLACES, type NvidiaPlaces } from './nvidia.ts';
+import { detectNvidiaGpus, NVIDIA_PATHS, type NvidiaPaths, type UnusableGpu } from './nvidia.ts';
 
 /** One GPU of a host. Its device id is its index in `GpuInventory.gpus`. */
-export interface Gpu {
+export interface DiscoveredGpu {
   readonly name: string;
   /** The GPU's index as nvidia-smi reports it, or 0 for a simulated GPU. */
   readonly index: number;
@@ -21,8 +21,8 @@ export interface Gpu {
 /** The GPUs that a host offers to kernels, as found by `findGpus`. `pretend` GPUs are simulated. */
 export interface GpuInventory {
   readonly kind: 'nvidia' | 'pretend' | 'none';
-  readonly gpus: readonly Gpu[];
-  readonly leftOut?: readonly LeftOutGpu[];
+  readonly gpus: readonly DiscoveredGpu[];
+  readonly leftOut?: readonly UnusableGpu[];
 }
 
 /** The operator's choice of GPUs for a host. */
@@ -41,7 +41,7 @@ const MAX_GPUS = 31;
  */
 export async function findGpus(
   selection: GpuSelection,
-  places = NVIDIA_PLACES,
+  places = NVIDIA_PATHS,
 ): Promise<GpuInventory> {
   const { devices, count } = selection;
   if (devices.length > 0 && count !== undefined && count !== devices.length)
@@ -61,7 +61,7 @@ export async function findGpus(
   return devices.length === 0 || devices.includes('nvidia') ? found : chosen(found, devices);
 }
 
-async function nvidiaInventory(places: NvidiaPlaces): Promise<GpuInventory> {
+async function nvidiaInventory(places: NvidiaPaths): Promise<GpuInventory> {
   const { gpus: found, leftOut } = await detectNvidiaGpus(places);
   // WSL2 has one device file for all GPUs, /dev/dxg.
   const hasNodes = found.every(({ path }) => existsSync(path));
@@ -90,7 +90,7 @@ function chosen(found: GpuInventory, uuids: readonly string[]): GpuInventory {
   return { ...found, gpus: found.gpus.filter(({ uuid }) => uuids.includes(uuid)) };
 }
 
-function pretend(name: string): Gpu {
+function pretend(name: string): DiscoveredGpu {
   return { name, index: 0, uuid: '', memoryMb: 0, node: undefined };
 }
 

@@ -1,21 +1,21 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../async/within.ts';
+import { finishesWithin } from '../../async/with-timeout.ts';
 import type { AgentLimits } from '../limits.ts';
-import type { GpuAccess, GpuUser } from './access.ts';
+import type { GpuAccess, GpuConsumer } from './access.ts';
 
 type Limits = Pick<AgentLimits, 'gpuContextMb' | 'gpuFreeMs'>;
 
 const POLL_MS = 50;
 
 /** Delays a lease until the previous process has really freed the GPUs' memory. */
-export class FreedMemory {
+export class FreedMemoryWaiter {
   readonly #access: GpuAccess | undefined;
   readonly #limits: Limits;
   /**
    * By GPU id: the previous processes, and when they have ended or moved their state off the GPU.
    */
-  readonly #leaving = new Map<number, { users: GpuUser[]; ended: Promise<unknown> }>();
+  readonly #leaving = new Map<number, { users: GpuConsumer[]; ended: Promise<unknown> }>();
   /** By GPU id: resolves when the exiting processes that may have used the GPU have ended. */
   readonly #exits = new Map<number, Promise<unknown>>();
   /** Lowest memory use seen on each device: the baseline of a display or the driver itself. */
@@ -27,7 +27,11 @@ export class FreedMemory {
     this.#limits = limits;
   }
 
-  expect(devices: readonly number[], users: readonly GpuUser[], ended?: Promise<unknown>): void {
+  expect(
+    devices: readonly number[],
+    users: readonly GpuConsumer[],
+    ended?: Promise<unknown>,
+  ): void {
     for (const id of devices) {
       const before = this.#leaving.get(id);
       this.#leaving.set(id, {
@@ -63,10 +67,10 @@ export class FreedMemory {
     const until = performance.now() + gpuFreeMs;
     for (const id of devices) {
       const exit = this.#exits.get(id);
-      if (exit !== undefined && !(await isOverWithin(exit, gpuFreeMs))) this.#exits.delete(id);
+      if (exit !== undefined && !(await finishesWithin(exit, gpuFreeMs))) this.#exits.delete(id);
       const leaving = this.#leaving.get(id);
       if (leaving === undefined) continue;
-      await isOverWithin(leaving.ended, gpuFreeMs);
+      await finishesWithin(leaving.ended, gpuFreeMs);
       const excessMb = async (): Promise<number> =>
         (await this.#access?.leftMb?.(id, leaving.users).catch(() => undefined)) ??
         ((await this.#read())[id] ?? 0) - (this.#emptyMb[id] ?? 0) - ownMb;

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
-import type { GpuAccess, GpuFinding } from './access.ts';
+import type { GpuAccess, GpuHealthProblem } from './access.ts';
 import type { DeviceGuard } from './device-guard.ts';
 
 export interface HealthLimits {
@@ -17,11 +17,11 @@ interface Judgement {
   /**
    * The problem that the latest health check found with the GPU, or undefined if there was none.
    */
-  latest: GpuFinding | undefined;
+  latest: GpuHealthProblem | undefined;
   /** Number of consecutive health checks with the same result as the latest one. */
   polls: number;
   /** The GPU's problem as reported to the gateway, or undefined while the GPU counts as healthy. */
-  told: GpuFinding | undefined;
+  told: GpuHealthProblem | undefined;
 }
 
 /**
@@ -98,7 +98,7 @@ export class GpuHealth {
     gpus.avoid(unfit(true), unfit(false));
   }
 
-  #judge(gpu: number, finding: GpuFinding | undefined): void {
+  #judge(gpu: number, finding: GpuHealthProblem | undefined): void {
     const judgement = this.#gpus[gpu]!;
     const { latest, polls, told } = judgement;
     judgement.polls = latest?.cause === finding?.cause ? polls + 1 : 1;

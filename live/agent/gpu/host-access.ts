@@ -5,36 +5,36 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { treeMembers } from '../kernel/tree/trees.ts';
-import type { GpuAccess, GpuCreation, GpuFinding, GpuUser } from './access.ts';
+import { processTreePids } from '../kernel/tree/start-tree.ts';
+import type { ContainerGpuSetup, GpuAccess, GpuConsumer, GpuHealthProblem } from './access.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
   cgroupVersion,
-  changeAccess,
   containerProcesses,
   devicesCgroup,
-  KERNEL_FILES,
-  type KernelFiles,
-  prepareAccess,
+  LINUX_MOUNT_POINTS,
+  type LinuxMountPoints,
+  prepareDeviceAccess,
+  setDeviceAccess,
 } from './devices-cgroup.ts';
-import type { Gpu, GpuInventory } from './discovery.ts';
-import type { GpuReading, Outsider } from './ledger/gpu-meter.ts';
-import { outsiderOf } from './ledger/outsiders.ts';
+import type { DiscoveredGpu, GpuInventory } from './discovery.ts';
+import { describeExternalProcess } from './ledger/external-processes.ts';
+import type { ForeignGpuProcess, GpuReading } from './ledger/gpu-meter.ts';
 import {
-  askNvidia,
-  fieldsOf,
-  linesOf,
-  NVIDIA_PLACES,
-  type NvidiaPlaces,
-  nvidiaDriver,
-  nvidiaNumbers,
-  nvidiaUsers,
-  nvidiaWorkers,
+  gpuUuidsByPid,
+  NVIDIA_PATHS,
+  type NvidiaPaths,
+  nvidiaDriverVersion,
+  queryNumericGpuField,
+  queryNvidiaSmi,
+  sampleComputingPids,
+  splitSmiFields,
+  splitSmiLines,
 } from './nvidia.ts';
-import { NvidiaHealth, type NvidiaProgram, nvidiaPrograms } from './nvidia-health.ts';
-import { listsOwnPids } from './nvidia-pids.ts';
-import { descendants, openDevices } from './open-devices.ts';
+import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealth } from './nvidia-health.ts';
+import { driverUsesLocalPids } from './nvidia-pids.ts';
+import { findOpenDevices, processTreesOf } from './open-devices.ts';
 
 /** Device files that CUDA opens beside those of its GPUs. */
 const COMMON_NODES = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools'];
@@ -49,13 +49,13 @@ const FIRST_PID_NAMESPACE = 'pid:[4026531836]';
 /** Share of a GPU's memory that small foreign processes may hold together. */
 const FOREIGN_SHARE = 1 / 4;
 
-export interface AccessSetting {
+export interface HostGpuAccessOptions {
   /**
    * Whether kernels run in containers, and so see only the GPUs in the inventory. Default: true.
    */
   contained?: boolean;
-  files?: KernelFiles;
-  nvidia?: NvidiaPlaces;
+  files?: LinuxMountPoints;
+  nvidia?: NvidiaPaths;
 }
 
 /**
@@ -70,8 +70,8 @@ export class HostGpuAccess implements GpuAccess {
   readonly #inventory: GpuInventory;
   readonly #nodes: readonly DeviceNode[];
   readonly #log: Logger;
-  readonly #files: KernelFiles;
-  readonly #nvidia: NvidiaPlaces;
+  readonly #files: LinuxMountPoints;
+  readonly #nvidia: NvidiaPaths;
   #health: NvidiaHealth | undefined;
   /**
    * Each container's cgroup directory, by the pid of its first process. It is cached because the
@@ -80,7 +80,7 @@ export class HostGpuAccess implements GpuAccess {
   readonly #cgroups = new Map<number, string>();
   /** Serializes the changes of each cgroup. */
   readonly #changes = new KeyedQueue<string>();
-  #foreignPrograms: readonly NvidiaProgram[] = [];
+  #foreignPrograms: readonly NvidiaGpuProcess[] = [];
   /** Whether the driver has ever listed a process without its memory. */
   #hidesMemory = false;
   #listsOwnPids: Promise<boolean> | undefined;
@@ -89,8 +89,8 @@ export class HostGpuAccess implements GpuAccess {
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
 
-  constructor(inventory: GpuInventory, log: Logger, setting: AccessSetting = {}) {
-    const { contained = true, files = KERNEL_FILES, nvidia = NVIDIA_PLACES } = setting;
+  constructor(inventory: GpuInventory, log: Logger, setting: HostGpuAccessOptions = {}) {
+    const { contained = true, files = LINUX_MOUNT_POINTS, nvidia = NVIDIA_PATHS } = setting;
     this.#inventory = inventory;
     this.#nodes = inventory.gpus.flatMap(({ node }) => node ?? []);
     this.count = inventory.gpus.length;
@@ -103,7 +103,9 @@ export class HostGpuAccess implements GpuAccess {
     if (this.#nodes.length === 0)
       this.#reason = inventory.kind === 'nvidia' ? NO_NODES : 'no device is behind its GPUs';
     else
-      this.#reason = contained ? prepareAccess(this.#nodes, files) : 'kernels are plain processes';
+      this.#reason = contained
+        ? prepareDeviceAccess(this.#nodes, files)
+        : 'kernels are plain processes';
   }
 
   get enforced(): GpuAccess['enforced'] {
@@ -124,7 +126,7 @@ export class HostGpuAccess implements GpuAccess {
     return gpus.map((_, place) => gpus.slice(0, place).filter((gpu) => !this.#isLost(gpu)).length);
   }
 
-  creation(cdi: ReadonlySet<string> = new Set()): GpuCreation {
+  creation(cdi: ReadonlySet<string> = new Set()): ContainerGpuSetup {
     const { kind, gpus: all } = this.#inventory;
     if (kind !== 'nvidia')
       return { devices: this.#nodes.map(({ path }) => path), deviceRequests: [], env: {} };
@@ -151,22 +153,22 @@ export class HostGpuAccess implements GpuAccess {
     };
   }
 
-  #isLost({ uuid }: Gpu): boolean {
+  #isLost({ uuid }: DiscoveredGpu): boolean {
     return this.#health?.isLost(uuid) ?? false;
   }
 
-  async started(container: GpuUser): Promise<void> {
+  async started(container: GpuConsumer): Promise<void> {
     this.#forgetGone();
     // Deny the new container all GPUs. If its pid is missing from /proc (ended, or in another pid
     // namespace) and no cgroup change has worked yet, skip this: the first lease checks again.
     if (this.#isSeen(container) || this.#proven) await this.#change(container, 'deny', this.#nodes);
   }
 
-  async lease(container: GpuUser, devices: readonly number[]): Promise<void> {
+  async lease(container: GpuConsumer, devices: readonly number[]): Promise<void> {
     if (devices.length > 0) await this.#change(container, 'allow', this.#nodesOf(devices));
   }
 
-  async end({ pid }: GpuUser, devices: readonly number[]): Promise<void> {
+  async end({ pid }: GpuConsumer, devices: readonly number[]): Promise<void> {
     const folder = this.#cgroups.get(pid);
     if (folder === undefined || !existsSync(folder)) return;
     try {
@@ -176,13 +178,13 @@ export class HostGpuAccess implements GpuAccess {
     }
   }
 
-  async usedBy(containers: readonly GpuUser[]): Promise<readonly (readonly number[])[]> {
+  async usedBy(containers: readonly GpuConsumer[]): Promise<readonly (readonly number[])[]> {
     if (this.#inventory.kind !== 'nvidia') {
       const processes = await this.#processesOf(containers);
-      return Promise.all(processes.map((pids) => openDevices(pids, this.#nodes, this.#files)));
+      return Promise.all(processes.map((pids) => findOpenDevices(pids, this.#nodes, this.#files)));
     }
     if (await this.#hasForeignPids()) return containers.map(() => []);
-    const users = await nvidiaUsers(this.#nvidia);
+    const users = await gpuUuidsByPid(this.#nvidia);
     if (users.size === 0) return containers.map(() => []);
     const processes = await this.#processesOf(containers);
     const uuids = this.#inventory.gpus.map(({ uuid }) => uuid);
@@ -202,7 +204,7 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   driverVersion(): Promise<string> {
-    return nvidiaDriver(this.#nvidia);
+    return nvidiaDriverVersion(this.#nvidia);
   }
 
   usedMb(): Promise<readonly (number | undefined)[]> {
@@ -219,21 +221,21 @@ export class HostGpuAccess implements GpuAccess {
 
   async #query(field: string): Promise<readonly (number | undefined)[]> {
     if (this.#inventory.kind !== 'nvidia') return [];
-    const numbers = await nvidiaNumbers(field, this.#nvidia);
+    const numbers = await queryNumericGpuField(field, this.#nvidia);
     return this.uuids.map((uuid) => numbers.get(uuid));
   }
 
-  async heldMb(container: GpuUser): Promise<number> {
+  async heldMb(container: GpuConsumer): Promise<number> {
     if (this.#inventory.kind !== 'nvidia' || (await this.#hasForeignPids())) return 0;
-    const programs = await nvidiaPrograms(this.#nvidia);
+    const programs = await listGpuProcesses(this.#nvidia);
     const [pids = []] = await this.#processesOf([container]);
     return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
   }
 
-  async read(containers: readonly GpuUser[]): Promise<GpuReading[]> {
+  async read(containers: readonly GpuConsumer[]): Promise<GpuReading[]> {
     if (this.#inventory.kind !== 'nvidia') return [];
     const ask = async (query: string): Promise<string[][]> =>
-      linesOf((await askNvidia(this.#nvidia, query)) ?? '').map(fieldsOf);
+      splitSmiLines((await queryNvidiaSmi(this.#nvidia, query)) ?? '').map(splitSmiFields);
     const [gpus, programs] = await Promise.all([
       ask('--query-gpu=uuid,memory.free,compute_mode'),
       ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory,process_name'),
@@ -247,13 +249,13 @@ export class HostGpuAccess implements GpuAccess {
       const [, listedFree, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
       const free = this.isUnified ? Math.floor(freemem() / 2 ** 20) : listedFree;
       const heldMb = new Map<string, number>();
-      const outsiders: Outsider[] = [];
+      const outsiders: ForeignGpuProcess[] = [];
       for (const [, pid, text, path = ''] of programs.filter(
         ([each]) => canDetect && each === uuid,
       )) {
         const mb = Number(text) || 0;
         const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
-        if (owner === undefined) outsiders.push(outsiderOf(Number(pid), path, mb));
+        if (owner === undefined) outsiders.push(describeExternalProcess(Number(pid), path, mb));
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
       return {
@@ -267,15 +269,15 @@ export class HostGpuAccess implements GpuAccess {
     });
   }
 
-  async working(containers: readonly GpuUser[]): Promise<GpuUser[]> {
-    const workers = await nvidiaWorkers(this.#nvidia);
+  async working(containers: readonly GpuConsumer[]): Promise<GpuConsumer[]> {
+    const workers = await sampleComputingPids(this.#nvidia);
     const trees = workers.length === 0 ? [] : await this.#processesOf(containers);
     return containers.filter((_, at) => trees[at]?.some((pid) => workers.includes(pid)));
   }
 
-  async leftMb(device: number, containers: readonly GpuUser[]): Promise<number | undefined> {
+  async leftMb(device: number, containers: readonly GpuConsumer[]): Promise<number | undefined> {
     if (this.#inventory.kind !== 'nvidia' || (await this.#hasForeignPids())) return undefined;
-    const programs = await nvidiaPrograms(this.#nvidia);
+    const programs = await listGpuProcesses(this.#nvidia);
     const pids = programs.length === 0 ? [] : (await this.#processesOf(containers)).flat();
     let mb = 0;
     for (const { pid, memoryMb } of programs.filter(({ uuid }) => uuid === this.uuids[device]))
@@ -287,7 +289,7 @@ export class HostGpuAccess implements GpuAccess {
     return this.#foreignOn(device).reduce((sum, { memoryMb }) => sum + memoryMb, 0);
   }
 
-  #foreignOn(device: number): NvidiaProgram[] {
+  #foreignOn(device: number): NvidiaGpuProcess[] {
     return this.#foreignPrograms.filter(({ uuid }) => uuid === this.uuids[device]);
   }
 
@@ -313,14 +315,14 @@ export class HostGpuAccess implements GpuAccess {
   async #hasForeignPids(): Promise<boolean> {
     if (this.seesForeignProcesses) return false;
     if (!(await this.#seesKernels())) return true;
-    this.#listsOwnPids ??= listsOwnPids(this.#inventory.gpus, this.#nvidia);
+    this.#listsOwnPids ??= driverUsesLocalPids(this.#inventory.gpus, this.#nvidia);
     return !(await this.#listsOwnPids);
   }
 
   async check(
-    ours: readonly GpuUser[],
+    ours: readonly GpuConsumer[],
     foreignMb: number,
-  ): Promise<(GpuFinding | 'nothing' | 'unknown')[]> {
+  ): Promise<(GpuHealthProblem | 'nothing' | 'unknown')[]> {
     const { kind, gpus } = this.#inventory;
     if (kind !== 'nvidia') return gpus.map(() => 'nothing');
     const uuids = gpus.map(({ uuid }) => uuid);
@@ -338,15 +340,15 @@ export class HostGpuAccess implements GpuAccess {
    * Finds processes that hold GPU memory but belong to no kernel, largest first. Empty if the agent
    * is outside the root pid namespace, where its pids may not match the driver's.
    */
-  async #foreign(ours: readonly GpuUser[]): Promise<NvidiaProgram[]> {
+  async #foreign(ours: readonly GpuConsumer[]): Promise<NvidiaGpuProcess[]> {
     if (!this.seesForeignProcesses) return [];
-    const programs = await nvidiaPrograms(this.#nvidia);
+    const programs = await listGpuProcesses(this.#nvidia);
     const own = new Set(programs.length === 0 ? [] : (await this.#processesOf(ours)).flat());
     return programs.filter(({ pid }) => !own.has(pid)).sort((a, b) => b.memoryMb - a.memoryMb);
   }
 
   /** The finding for a GPU that has a large foreign process, or too many small ones. */
-  #occupied(device: number, maxMb: number): GpuFinding | undefined {
+  #occupied(device: number, maxMb: number): GpuHealthProblem | undefined {
     const [largest] = this.#foreignOn(device);
     if (largest === undefined) return undefined;
     const { pid, name, memoryMb } = largest;
@@ -357,18 +359,18 @@ export class HostGpuAccess implements GpuAccess {
     return { cause: 'foreign', reason: `${reason}, and other programs ${allMb - memoryMb} MB` };
   }
 
-  async #processesOf(containers: readonly GpuUser[]): Promise<number[][]> {
+  async #processesOf(containers: readonly GpuConsumer[]): Promise<number[][]> {
     const all = containers.map(
-      ({ pid }) => treeMembers(pid) ?? containerProcesses(pid, this.#files),
+      ({ pid }) => processTreePids(pid) ?? containerProcesses(pid, this.#files),
     );
     const found = await Promise.all(all);
     const bare = containers.filter((_, index) => found[index] === undefined).map(({ pid }) => pid);
-    const trees = bare.length === 0 ? undefined : await descendants(bare, this.#files);
+    const trees = bare.length === 0 ? undefined : await processTreesOf(bare, this.#files);
     return containers.map(({ pid }, index) => found[index] ?? trees?.get(pid) ?? []);
   }
 
   async #change(
-    container: GpuUser,
+    container: GpuConsumer,
     change: 'allow' | 'deny',
     nodes: readonly DeviceNode[],
   ): Promise<void> {
@@ -401,10 +403,10 @@ export class HostGpuAccess implements GpuAccess {
     change: 'allow' | 'deny',
     nodes: readonly DeviceNode[],
   ): Promise<void> {
-    return this.#changes.run(folder, () => changeAccess(folder, change, nodes, this.#files));
+    return this.#changes.run(folder, () => setDeviceAccess(folder, change, nodes, this.#files));
   }
 
-  #isSeen({ pid }: GpuUser): boolean {
+  #isSeen({ pid }: GpuConsumer): boolean {
     return existsSync(join(this.#files.proc, String(pid)));
   }
 
@@ -423,7 +425,7 @@ export class HostGpuAccess implements GpuAccess {
 }
 
 /** Linux drops a process's command line before the driver frees its GPU memory. */
-async function isExiting(pid: number, { proc }: KernelFiles): Promise<boolean> {
+async function isExiting(pid: number, { proc }: LinuxMountPoints): Promise<boolean> {
   const command = await readFile(join(proc, String(pid), 'cmdline')).catch(() => undefined);
   if (command !== undefined) return command.length === 0;
   try {
@@ -434,7 +436,7 @@ async function isExiting(pid: number, { proc }: KernelFiles): Promise<boolean> {
   }
 }
 
-function seesAllProcesses({ proc }: KernelFiles): boolean {
+function seesAllProcesses({ proc }: LinuxMountPoints): boolean {
   try {
     return readlinkSync(join(proc, 'self/ns/pid')) === FIRST_PID_NAMESPACE;
   } catch {
@@ -442,7 +444,7 @@ function seesAllProcesses({ proc }: KernelFiles): boolean {
   }
 }
 
-async function seesEngine({ proc }: KernelFiles): Promise<boolean> {
+async function seesEngine({ proc }: LinuxMountPoints): Promise<boolean> {
   const pids = (await readdir(proc).catch(() => [])).filter((name) => /^\d+$/.test(name));
   for (const pid of pids) {
     const name = await readFile(join(proc, pid, 'comm'), 'utf8').catch(() => '');
@@ -451,7 +453,7 @@ async function seesEngine({ proc }: KernelFiles): Promise<boolean> {
   return false;
 }
 
-function gone({ id }: GpuUser): NbosError {
+function gone({ id }: GpuConsumer): NbosError {
   return new NbosError('gpu-lease-failed', `kernel ${id}: its container has ended`);
 }
 

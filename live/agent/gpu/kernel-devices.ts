@@ -1,15 +1,15 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuWork, KeptGpus } from '../../../core/state/kept.ts';
-import type { ShownDevices } from '../kernel/cuda.ts';
-import type { Neighbours } from '../kernel/room/request.ts';
-import type { Outsider } from './ledger/gpu-meter.ts';
-import type { Allocation, Room } from './ledger/make-room.ts';
-import type { Asked, Described, Taken } from './ledger/records.ts';
-import type { GivingWay } from './ledger/requests.ts';
-import type { Background } from './ledger/shared-gpus.ts';
+import type { GpuHandoverWork, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type { VisibleGpuNumbers } from '../kernel/cuda.ts';
+import type { NeighbourGpuMemory } from '../kernel/room/request.ts';
+import type { ForeignGpuProcess } from './ledger/gpu-meter.ts';
+import type { FailedAllocation, MakeRoomResult } from './ledger/make-room.ts';
+import type { GpuLeaseResult, GpuRequirements, ProcessGpuDescription } from './ledger/records.ts';
+import type { GpuReleaseAction } from './ledger/release-requests.ts';
+import type { BackgroundGpuUse } from './ledger/shared-gpus.ts';
 
 /** Demands that a kernel's process release devices for which it has no lease. */
-export interface Violation {
+export interface LeaseViolation {
   /**
    * True if the process may be restarted instead of killed, provided that no state would be lost.
    */
@@ -18,20 +18,20 @@ export interface Violation {
   readonly exit: string;
 }
 
-/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus,
- * SharedGpus and GpuMeter. */
+/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpuLedger,
+ * SharedGpuArbiter and GpuMeter. */
 export interface KernelDevices {
   /** Most host memory, in MB per GPU, for copies of GPU variables that are waiting to be saved. */
   readonly copyMb: number;
-  take(cell: number, allocated: readonly number[], asked: Asked): Taken;
+  take(cell: number, allocated: readonly number[], asked: GpuRequirements): GpuLeaseResult;
   /** After `take` returned `busy`: whether other processes are freeing the GPUs for the cell. */
   awaitsOthers(): boolean;
   /**
    * What was done to give the cell its GPUs: how many other processes were parked (moved to host
    * memory) or restarted, and whether its own was restored or rebuilt. Undefined if nothing was.
    */
-  work(): GpuWork | undefined;
-  shown(devices: readonly number[]): ShownDevices;
+  work(): GpuHandoverWork | undefined;
+  shown(devices: readonly number[]): VisibleGpuNumbers;
   /**
    * The [old, new] GPU UUID pairs with which the driver restores the parked process on `devices`.
    * Empty if the process stays on the GPUs that it had.
@@ -57,16 +57,16 @@ export interface KernelDevices {
   stuckMb(): number;
   hasSharingNeighbours(): boolean;
   /** The largest program outside NotebookOS on the GPU of the kernel's shared lease. */
-  outsider(): Outsider | undefined;
+  outsider(): ForeignGpuProcess | undefined;
   hasProgramLeft(): boolean;
   /** Whether a GPU of this host has more usable memory than `leastMb` and than the leased one. */
   hasRoomierGpu(leastMb?: number): boolean;
   /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */
   partMb(gpu: number, share: number): number | undefined;
   /** See `makeRoom` in ledger/make-room.ts. */
-  makeRoom(allocation: Allocation): Promise<Room>;
-  /** See `neighboursOf` in ledger/neighbours.ts. */
-  neighbours(): Promise<Neighbours>;
+  makeRoom(allocation: FailedAllocation): Promise<MakeRoomResult>;
+  /** See `neighbourMemoryOf` in ledger/neighbours.ts. */
+  neighbours(): Promise<NeighbourGpuMemory>;
   neighboursHeldMb(): Promise<number>;
   /** The most memory of other kernels that the running cell was shown as taken. */
   shownTakenMb(): number;
@@ -100,18 +100,18 @@ export interface KernelDevices {
    */
   withAccess<Result>(pid: number, work: () => Promise<Result>, parked?: boolean): Promise<Result>;
   bind(devices: readonly number[], isObserved?: boolean): void;
-  describe(facts: Described, background?: Background): void;
+  describe(facts: ProcessGpuDescription, background?: BackgroundGpuUse): void;
   /**
    * GPU memory of the kernel's processes in MB as the driver reports it, minus their CUDA contexts.
    * 0 if unknown.
    */
   measureMb(): Promise<number>;
-  kept(): KeptGpus | undefined;
+  kept(): IdleGpuState | undefined;
   /** Whether the running cell has leased all GPUs on which the process keeps state. */
   leasesAll(): boolean;
-  awaitLease(cell: number, devices: readonly number[], asked: Asked): void;
+  awaitLease(cell: number, devices: readonly number[], asked: GpuRequirements): void;
   hasDeadGpu(): boolean;
-  wayOut(): GivingWay | undefined;
+  wayOut(): GpuReleaseAction | undefined;
   /** Clears the request to free this kernel's GPUs. A cell that still needs them must ask again. */
   dropRequest(): void;
   parked(): void;
@@ -140,7 +140,7 @@ export interface KernelDevices {
    * Call on each tick with the pid of the kernel's process, or 0 if there is none. Returns, once,
    * any demand that the process release GPUs that it uses without a lease.
    */
-  watch(pid: number, now: number): Violation | undefined;
+  watch(pid: number, now: number): LeaseViolation | undefined;
   /** How long all GPUs that the kernel has leased exclusively have been at 0 % utilization. */
   idleMs?(): number;
   /** Used and total memory of the GPUs that the running cell has to itself, at the last poll. */

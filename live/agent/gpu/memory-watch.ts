@@ -1,26 +1,26 @@
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
 import { spareMb } from '../../wire/memory-reserve.ts';
-import type { HostMemory } from '../../wire/messages.ts';
+import type { HostMemoryReport } from '../../wire/messages.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccess } from './access.ts';
 import type { DevicePermissions } from './device-permissions.ts';
+import type { ParkingTrials } from './gpu-feature-gate.ts';
 import type { GpuMeter } from './ledger/gpu-meter.ts';
-import type { HostGpus } from './ledger/host-gpus.ts';
-import { keepReserve } from './ledger/reserve.ts';
-import type { SharedGpus } from './ledger/shared-gpus.ts';
-import { DRIVER_OF_HOST } from './nvidia.ts';
-import type { ParkingTrials } from './parking-proof.ts';
+import type { HostGpuLedger } from './ledger/host-gpus.ts';
+import { enforceMemoryReserve } from './ledger/memory-reserve.ts';
+import type { SharedGpuArbiter } from './ledger/shared-gpus.ts';
+import { DRIVER_MESSAGE_PREFIX } from './nvidia.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
 const READ_MS = 400;
 /** Without kernels, and while nothing changes, readings are this many times as rare. */
 const EMPTY_HOST_FACTOR = 10;
 
-export interface WatchParts {
-  readonly gpus: HostGpus;
-  readonly shared: SharedGpus;
+export interface GpuMemoryMonitorDependencies {
+  readonly gpus: HostGpuLedger;
+  readonly shared: SharedGpuArbiter;
   readonly meter: GpuMeter;
   readonly permissions: DevicePermissions;
   readonly access: GpuAccess | undefined;
@@ -30,8 +30,8 @@ export interface WatchParts {
 }
 
 /** Reads the memory of GPUs and processes from the driver, and enters it in the ledger. */
-export class MemoryWatch {
-  readonly #parts: WatchParts;
+export class GpuMemoryMonitor {
+  readonly #parts: GpuMemoryMonitorDependencies;
   /** The reading that is under way, and the one that is queued behind it. */
   #reading: Promise<void> = Promise.resolve();
   #nextReading: Promise<void> | undefined;
@@ -41,7 +41,7 @@ export class MemoryWatch {
   readonly #measured = new Set<string>();
   #moves = 0;
 
-  constructor(parts: WatchParts) {
+  constructor(parts: GpuMemoryMonitorDependencies) {
     this.#parts = parts;
   }
 
@@ -62,10 +62,10 @@ export class MemoryWatch {
   }
 
   /** Returns the GPUs' memory for a heartbeat, and starts a reading when one is due. */
-  report(host: HostMemory | undefined): { gpuReport?: GpuReport } {
+  report(host: HostMemoryReport | undefined): { gpuReport?: GpuReport } {
     if (this.#parts.access?.read === undefined) return {};
     if (performance.now() - this.#readAt >= this.#intervalMs)
-      inBackground(this.#parts.log, 'the memory of the GPUs was not read', this.read());
+      runInBackground(this.#parts.log, 'the memory of the GPUs was not read', this.read());
     if (host !== undefined && this.#parts.limits.parkedMb < 0) {
       const parked = this.#parts.gpus.view([]).processes.filter(({ state }) => state === 'parked');
       const freeMb = Math.max(0, spareMb(host));
@@ -104,7 +104,7 @@ export class MemoryWatch {
       meter.record((await access?.read?.([...users, ...(trials?.users() ?? [])])) ?? []);
     } catch (error) {
       // The poll of GPU use already logs a failing driver.
-      meter.recordFailure((error as Error).message.replace(DRIVER_OF_HOST, ''));
+      meter.recordFailure((error as Error).message.replace(DRIVER_MESSAGE_PREFIX, ''));
     }
     if (!meter.isCurrent) return;
     gpus.measured(meter.gpus(), shared.isInUse ? this.#parkableMb : undefined);
@@ -112,7 +112,7 @@ export class MemoryWatch {
     for (const { id, pid } of users)
       if (permissions.pidOf(id) === pid)
         this.#enter(id, hasMoved || permissions.accessing.includes(id), startedAt);
-    if (!hasMoved && permissions.accessing.length === 0) keepReserve(gpus, shared, meter);
+    if (!hasMoved && permissions.accessing.length === 0) enforceMemoryReserve(gpus, shared, meter);
   }
 
   /** While a process `mayBeMoving` to or from host memory, the driver shows only a part of it. */

@@ -1,6 +1,12 @@
-import type { GpuFinding } from './access.ts';
-import { askNvidia, fieldsOf, linesOf, type NvidiaPlaces, unusable } from './nvidia.ts';
-import { busOf, KernelLog } from './xid-errors.ts';
+import type { GpuHealthProblem } from './access.ts';
+import {
+  gpuUnusableError,
+  type NvidiaPaths,
+  queryNvidiaSmi,
+  splitSmiFields,
+  splitSmiLines,
+} from './nvidia.ts';
+import { normalizePciAddress, XidLogReader } from './xid-errors.ts';
 
 /**
  * Xid errors after which nothing runs on the GPU until it is reset. Those that a program causes by
@@ -29,7 +35,7 @@ const ADVICE = ['gpu_recovery_action', 'ecc.errors.uncorrected.volatile.total', 
 
 /** A finding of the driver. `lastsUntilReset`: the driver reports it until the GPU is reset. */
 interface Diagnosis {
-  readonly finding: GpuFinding;
+  readonly finding: GpuHealthProblem;
   readonly lastsUntilReset: boolean;
 }
 
@@ -42,27 +48,30 @@ interface Gpu {
 export class NvidiaHealth {
   readonly #gpus: readonly Gpu[];
   readonly #uuids: readonly string[];
-  readonly #places: NvidiaPlaces;
-  readonly #log: KernelLog;
+  readonly #places: NvidiaPaths;
+  readonly #log: XidLogReader;
   /** PCI address by UUID, remembered because a lost GPU no longer reports it. */
   readonly #buses = new Map<string, string>();
   /** GPUs with a deadly Xid error; `isConfirmed`: the driver has asked for a reset too */
-  readonly #halted = new Map<string, { readonly finding: GpuFinding; isConfirmed: boolean }>();
+  readonly #halted = new Map<
+    string,
+    { readonly finding: GpuHealthProblem; isConfirmed: boolean }
+  >();
   readonly #lost = new Set<string>();
   #advice = 0;
 
-  constructor(gpus: readonly Gpu[], places: NvidiaPlaces) {
+  constructor(gpus: readonly Gpu[], places: NvidiaPaths) {
     this.#gpus = gpus;
     this.#uuids = gpus.map(({ uuid }) => uuid);
     this.#places = places;
-    this.#log = new KernelLog(places.kernelLog);
+    this.#log = new XidLogReader(places.kernelLog);
   }
 
   /**
    * Findings by UUID: undefined for a healthy GPU, no entry for one that cannot be checked now.
    * Rejects `gpu-unusable` if the driver reports on no GPU.
    */
-  async poll(): Promise<Map<string, GpuFinding | undefined>> {
+  async poll(): Promise<Map<string, GpuHealthProblem | undefined>> {
     for (const { bus, number } of await this.#log.next()) {
       const [what, uuid] = [DEADLY_XIDS.get(number), this.#uuidAt(bus)];
       if (what === undefined || uuid === undefined) continue;
@@ -104,10 +113,10 @@ export class NvidiaHealth {
       this.#lost.add(uuid);
       return new Map([[uuid, dead('the driver cannot reach it')]]);
     }
-    const lines = linesOf(answer).map(fieldsOf);
+    const lines = splitSmiLines(answer).map(splitSmiFields);
     const listed = new Map(lines.map(([uuid, ...fields]) => [uuid, fields]));
     if (!this.#uuids.some((uuid) => listed.has(uuid)))
-      throw unusable(this.#places, 'it no longer lists any of the GPUs');
+      throw gpuUnusableError(this.#places, 'it no longer lists any of the GPUs');
     return new Map(this.#uuids.map((uuid) => [uuid, this.#judge(uuid, listed.get(uuid))]));
   }
 
@@ -117,7 +126,7 @@ export class NvidiaHealth {
     else this.#lost.delete(uuid);
     if (fields === undefined) return dead('nvidia-smi does not list it any more');
     const [bus = '', , , advice = ''] = fields;
-    if (busOf(bus) !== '') this.#buses.set(uuid, busOf(bus));
+    if (normalizePciAddress(bus) !== '') this.#buses.set(uuid, normalizePciAddress(bus));
     const failure = fields.find((field) => FAILED.test(field));
     if (failure !== undefined) return dead(`nvidia-smi says ${failure}`);
     const unknown = fields.find((field) => UNKNOWN.test(field));
@@ -144,7 +153,7 @@ export class NvidiaHealth {
     for (;;)
       try {
         const fields = `uuid,pci.bus_id,temperature.gpu,pstate,${ADVICE[this.#advice]}`;
-        return (await askNvidia(this.#places, `--query-gpu=${fields}`)) ?? '';
+        return (await queryNvidiaSmi(this.#places, `--query-gpu=${fields}`)) ?? '';
       } catch (error) {
         const isRefused = (error as Error).message.includes('not a valid field');
         if (!isRefused || this.#advice === ADVICE.length - 1) throw error;
@@ -155,7 +164,7 @@ export class NvidiaHealth {
   /** nvidia-smi names a lost GPU by its PCI address, or else as `GPU1`. */
   #namedIn(message: string): string | undefined {
     const index = Number(/device handle for GPU(\d+):/.exec(message)?.[1]);
-    if (busOf(message) !== '') return this.#uuidAt(busOf(message));
+    if (normalizePciAddress(message) !== '') return this.#uuidAt(normalizePciAddress(message));
     return this.#gpus.find((gpu) => gpu.index === index)?.uuid;
   }
 
@@ -173,7 +182,7 @@ function doubtful(reason: string, lastsUntilReset = false): Diagnosis {
 }
 
 /** A program that holds memory of a GPU. */
-export interface NvidiaProgram {
+export interface NvidiaGpuProcess {
   readonly pid: number;
   readonly uuid: string;
   readonly name: string;
@@ -181,9 +190,9 @@ export interface NvidiaProgram {
 }
 
 /** The processes whose GPU memory use the driver reports. */
-export async function nvidiaPrograms(places: NvidiaPlaces): Promise<NvidiaProgram[]> {
+export async function listGpuProcesses(places: NvidiaPaths): Promise<NvidiaGpuProcess[]> {
   const fields = '--query-compute-apps=pid,gpu_uuid,used_gpu_memory,process_name';
-  return linesOf((await askNvidia(places, fields)) ?? '').flatMap((line) => {
+  return splitSmiLines((await queryNvidiaSmi(places, fields)) ?? '').flatMap((line) => {
     const [pid, uuid = '', memory, ...name] = line.split(',').map((field) => field.trim());
     const program = { pid: Number(pid), uuid, name: name.join(', '), memoryMb: Number(memory) };
     return program.pid > 0 && program.memoryMb > 0 ? [program] : [];

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type NvidiaPlaces, nvidiaUsers } from './nvidia.ts';
+import { gpuUuidsByPid, type NvidiaPaths } from './nvidia.ts';
 
 /** From this version on, the driver always reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
@@ -17,9 +17,9 @@ if not (cuda.cuInit(0) or cuda.cuDevicePrimaryCtxRetain(ctypes.byref(context), 0
     os.read(0, 1)`;
 
 /** Whether the driver lists processes by their pids in this namespace. Without proof, false. */
-export async function listsOwnPids(
+export async function driverUsesLocalPids(
   gpus: readonly { index: number }[],
-  places: NvidiaPlaces,
+  places: NvidiaPaths,
 ): Promise<boolean> {
   const text = await readFile(join(places.cards, '../version'), 'utf8').catch(() => '');
   if (!(Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE)) return true;
@@ -31,8 +31,8 @@ export async function listsOwnPids(
 }
 
 /** Undefined if the probe could not start CUDA, as on a full GPU. */
-async function listsProbe(gpu: number, places: NvidiaPlaces): Promise<boolean | undefined> {
-  const others = await nvidiaUsers(places);
+async function listsProbe(gpu: number, places: NvidiaPaths): Promise<boolean | undefined> {
+  const others = await gpuUuidsByPid(places);
   const probe = spawn(places.python ?? 'python3', ['-I', '-S', '-c', PROBE], {
     cwd: '/',
     env: { ...process.env, CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: String(gpu) },
@@ -47,7 +47,7 @@ async function listsProbe(gpu: number, places: NvidiaPlaces): Promise<boolean | 
     // If the driver listed this pid before the probe started, it is another process's, outside the
     // container, and finding it again would prove nothing.
     if (Number.isNaN(pid) || others.has(pid)) return undefined;
-    return (await nvidiaUsers(places)).has(pid);
+    return (await gpuUuidsByPid(places)).has(pid);
   } finally {
     probe.stdin.destroy();
     await ended;

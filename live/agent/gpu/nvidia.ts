@@ -19,7 +19,7 @@ export interface NvidiaGpu {
 }
 
 /** How to query the driver. Tests substitute their own program and paths. */
-export interface NvidiaPlaces {
+export interface NvidiaPaths {
   readonly program: string;
   /** Timeout of one nvidia-smi query. A failed GPU can block the driver for a long time. */
   readonly limitMs: number;
@@ -34,13 +34,13 @@ export interface NvidiaPlaces {
 /** WSL adds this directory to the PATH of login shells, but not to that of services or sudo. */
 const WSL_PROGRAM = '/usr/lib/wsl/lib/nvidia-smi';
 
-export function nvidiaProgram(path = process.env['PATH'] ?? '', exists = existsSync): string {
+export function findNvidiaSmi(path = process.env['PATH'] ?? '', exists = existsSync): string {
   const isOnPath = (): boolean => path.split(':').some((each) => exists(join(each, 'nvidia-smi')));
   return exists(WSL_PROGRAM) && !isOnPath() ? WSL_PROGRAM : 'nvidia-smi';
 }
 
-export const NVIDIA_PLACES: NvidiaPlaces = {
-  program: nvidiaProgram(),
+export const NVIDIA_PATHS: NvidiaPaths = {
+  program: findNvidiaSmi(),
   // Without persistence mode each query initializes the driver, which can take 25 s.
   limitMs: 60_000,
   cards: '/proc/driver/nvidia/gpus',
@@ -54,13 +54,13 @@ const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
 const NO_OWN_MEMORY = /N\/A|Not Supported/;
 
 /** A GPU that cannot be used. */
-export interface LeftOutGpu {
+export interface UnusableGpu {
   readonly kind: 'lost' | 'mig';
   /** the GPU's UUID, or the driver's name for a lost GPU whose UUID is unknown */
   readonly gpu: string;
 }
 
-export function leftOutText({ kind, gpu }: LeftOutGpu): string {
+export function unusableGpuText({ kind, gpu }: UnusableGpu): string {
   return kind === 'lost'
     ? `${gpu} is lost: the driver cannot reach it until a reboot`
     : `${gpu} is in MIG mode, which is not supported`;
@@ -69,35 +69,35 @@ export function leftOutText({ kind, gpu }: LeftOutGpu): string {
 /** The usable and the unusable GPUs of a host. */
 export interface DetectedGpus {
   readonly gpus: NvidiaGpu[];
-  readonly leftOut: LeftOutGpu[];
+  readonly leftOut: UnusableGpu[];
 }
 
 /**
  * The NVIDIA GPUs of this host; none if there is no driver.
  * @throws NbosError gpu-unusable if the driver does not answer
  */
-export async function detectNvidiaGpus(places = NVIDIA_PLACES): Promise<DetectedGpus> {
+export async function detectNvidiaGpus(places = NVIDIA_PATHS): Promise<DetectedGpus> {
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
   const { text = '', lost } = await askAroundLost(places, fields);
-  const all = await Promise.all(linesOf(text).map((line) => gpuOf(places, line)));
+  const all = await Promise.all(splitSmiLines(text).map((line) => gpuOf(places, line)));
   // Several GPUs would each count the same memory.
-  if (all.length === 1 && NO_OWN_MEMORY.test(fieldsOf(text)[3] ?? ''))
+  if (all.length === 1 && NO_OWN_MEMORY.test(splitSmiFields(text)[3] ?? ''))
     all[0] = { ...all[0]!, memoryMb: Math.floor(totalmem() / 2 ** 20), isUnified: true };
   const divided = all.length === 0 ? [] : await dividedGpus(places);
   const leftOut = [
-    ...lost.map((gpu): LeftOutGpu => ({ kind: 'lost', gpu })),
-    ...divided.map((gpu): LeftOutGpu => ({ kind: 'mig', gpu })),
+    ...lost.map((gpu): UnusableGpu => ({ kind: 'lost', gpu })),
+    ...divided.map((gpu): UnusableGpu => ({ kind: 'mig', gpu })),
   ];
   const gpus = all.filter(({ uuid }) => !divided.includes(uuid));
   return { gpus: gpus.sort((a, b) => a.index - b.index), leftOut };
 }
 
-export async function nvidiaGpus(places = NVIDIA_PLACES): Promise<NvidiaGpu[]> {
+export async function nvidiaGpus(places = NVIDIA_PATHS): Promise<NvidiaGpu[]> {
   return (await detectNvidiaGpus(places)).gpus;
 }
 
-async function gpuOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
-  const [index = '', uuid = '', bus = '', memory, ...name] = fieldsOf(line);
+async function gpuOf(places: NvidiaPaths, line: string): Promise<NvidiaGpu> {
+  const [index = '', uuid = '', bus = '', memory, ...name] = splitSmiFields(line);
   if (line.includes('(nvgpu)'))
     throw new NbosError(
       'gpu-unusable',
@@ -105,26 +105,28 @@ async function gpuOf(places: NvidiaPlaces, line: string): Promise<NvidiaGpu> {
       'Run this host without GPUs, with --gpus-per-host 0.',
     );
   if (!/^\d+$/.test(index) || !/^GPU-[\w-]+$/.test(uuid))
-    throw unusable(places, `it answered "${line.slice(0, 80)}"`);
+    throw gpuUnusableError(places, `it answered "${line.slice(0, 80)}"`);
   const path = `/dev/nvidia${await minorOf(places, bus, index)}`;
   return { index: Number(index), uuid, memoryMb: Number(memory) || 0, name: name.join(', '), path };
 }
 
 /** UUIDs of the GPUs in Multi-Instance GPU (MIG) mode, which a process cannot use as a whole. */
-async function dividedGpus(places: NvidiaPlaces): Promise<string[]> {
-  const answer = await askNvidia(places, '--query-gpu=uuid,mig.mode.current').catch((error) => {
-    // Drivers before version 450 have no Multi-Instance GPU (MIG) mode, and reject this field.
-    if (!(error as Error).message.includes('not a valid field')) throw error;
-  });
-  const modes = linesOf(answer ?? '').map(fieldsOf);
+async function dividedGpus(places: NvidiaPaths): Promise<string[]> {
+  const answer = await queryNvidiaSmi(places, '--query-gpu=uuid,mig.mode.current').catch(
+    (error) => {
+      // Drivers before version 450 have no Multi-Instance GPU (MIG) mode, and reject this field.
+      if (!(error as Error).message.includes('not a valid field')) throw error;
+    },
+  );
+  const modes = splitSmiLines(answer ?? '').map(splitSmiFields);
   return modes.flatMap(([uuid, mode]) => (mode === 'Enabled' ? [uuid!] : []));
 }
 
 /** UUIDs of the GPUs that each process uses, by the pid that the driver reports. */
-export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, string[]>> {
-  const answer = await askNvidia(places, '--query-compute-apps=pid,gpu_uuid');
+export async function gpuUuidsByPid(places = NVIDIA_PATHS): Promise<Map<number, string[]>> {
+  const answer = await queryNvidiaSmi(places, '--query-compute-apps=pid,gpu_uuid');
   const users = new Map<number, string[]>();
-  for (const line of linesOf(answer ?? '')) {
+  for (const line of splitSmiLines(answer ?? '')) {
     const [pid, uuid] = line.split(',').map((field) => field.trim());
     if (!/^\d+$/.test(pid ?? '') || uuid === undefined) continue;
     users.set(Number(pid), [...(users.get(Number(pid)) ?? []), uuid]);
@@ -133,25 +135,27 @@ export async function nvidiaUsers(places = NVIDIA_PLACES): Promise<Map<number, s
 }
 
 /** The pids that have used a GPU's cores in a sample of one second. */
-export async function nvidiaWorkers(places: NvidiaPlaces): Promise<number[]> {
+export async function sampleComputingPids(places: NvidiaPaths): Promise<number[]> {
   const answer = await runQuery(places, ['pmon', '-c', '1', '-s', 'u']);
-  const rows = linesOf(answer ?? '').map((line) => line.trim().split(/\s+/));
+  const rows = splitSmiLines(answer ?? '').map((line) => line.trim().split(/\s+/));
   return rows.flatMap(([, pid, , percent]) => (Number(percent) > 0 ? [Number(pid)] : []));
 }
 
 /** Queries a numeric field of each GPU, by UUID. Omits GPUs that report no number. */
-export async function nvidiaNumbers(
+export async function queryNumericGpuField(
   field: string,
-  places = NVIDIA_PLACES,
+  places = NVIDIA_PATHS,
 ): Promise<Map<string, number>> {
-  const answer = await askNvidia(places, `--query-gpu=uuid,${field}`);
-  const pairs = linesOf(answer ?? '').map((line) => line.split(',').map((field) => field.trim()));
+  const answer = await queryNvidiaSmi(places, `--query-gpu=uuid,${field}`);
+  const pairs = splitSmiLines(answer ?? '').map((line) =>
+    line.split(',').map((field) => field.trim()),
+  );
   const told = pairs.filter(([, percent]) => /^\d+$/.test(percent ?? ''));
   return new Map(told.map(([uuid, percent]) => [uuid!, Number(percent)]));
 }
 
 /** Finds the N in a GPU's /dev/nvidiaN, which can differ from the GPU's index in nvidia-smi. */
-async function minorOf({ cards }: NvidiaPlaces, bus: string, index: string): Promise<string> {
+async function minorOf({ cards }: NvidiaPaths, bus: string, index: string): Promise<string> {
   const folder = bus.toLowerCase().replace(/^0000(?=[0-9a-f]{4}:)/, '');
   if (!/^[0-9a-f:.]+$/.test(folder)) return index;
   return /^Device Minor:\s*(\d+)\s*$/m.exec(await informationOf(cards, folder))?.[1] ?? index;
@@ -165,13 +169,16 @@ function informationOf(gpus: string, bus: string): Promise<string> {
  * Runs an nvidia-smi query, which prints one line per GPU or process. Undefined if nvidia-smi is
  * missing, which means that the host has no driver. Rejects `gpu-unusable`.
  */
-export async function askNvidia(places: NvidiaPlaces, fields: string): Promise<string | undefined> {
+export async function queryNvidiaSmi(
+  places: NvidiaPaths,
+  fields: string,
+): Promise<string | undefined> {
   return (await askAroundLost(places, fields)).text;
 }
 
 /** One lost GPU fails every query as a whole, so the GPUs are then asked one by one. */
 async function askAroundLost(
-  places: NvidiaPlaces,
+  places: NvidiaPaths,
   fields: string,
 ): Promise<{ text: string | undefined; lost: string[] }> {
   try {
@@ -188,13 +195,13 @@ async function askAroundLost(
 }
 
 /** The UUID, or else the PCI address, of each GPU that the driver has detected. */
-async function gpuNames({ cards }: NvidiaPlaces): Promise<string[]> {
+async function gpuNames({ cards }: NvidiaPaths): Promise<string[]> {
   const nameOf = async (bus: string): Promise<string> =>
     /^GPU UUID:\s*(GPU-[\w-]+)\s*$/m.exec(await informationOf(cards, bus))?.[1] ?? bus;
   return Promise.all((await readdir(cards).catch(() => [])).map(nameOf));
 }
 
-function runQuery(places: NvidiaPlaces, words: readonly string[]): Promise<string | undefined> {
+function runQuery(places: NvidiaPaths, words: readonly string[]): Promise<string | undefined> {
   const { program, limitMs } = places;
   const options = {
     timeout: limitMs,
@@ -205,29 +212,30 @@ function runQuery(places: NvidiaPlaces, words: readonly string[]): Promise<strin
     execFile(program, words, options, (error, stdout, stderr) => {
       if (error === null) resolve(stdout);
       else if (error.code === ('ENOENT' as never)) resolve(undefined);
-      else if (error.killed) reject(unusable(places, `it did not answer within ${limitMs} ms`));
+      else if (error.killed)
+        reject(gpuUnusableError(places, `it did not answer within ${limitMs} ms`));
       else {
         const said = (stdout.trim() || stderr.trim() || error.message).split('\n')[0] ?? '';
-        reject(unusable(places, `it ended with "${said.slice(0, 200)}"`));
+        reject(gpuUnusableError(places, `it ended with "${said.slice(0, 200)}"`));
       }
     });
   });
 }
 
-export function fieldsOf(line: string): string[] {
+export function splitSmiFields(line: string): string[] {
   return line.split(',').map((field) => field.trim());
 }
 
-export function linesOf(text: string): string[] {
+export function splitSmiLines(text: string): string[] {
   return text.split('\n').filter((line) => line.trim() !== '');
 }
 
-export const DRIVER_OF_HOST = 'the NVIDIA driver of this host: ';
+export const DRIVER_MESSAGE_PREFIX = 'the NVIDIA driver of this host: ';
 
-export function unusable({ program }: NvidiaPlaces, reason: string): NbosError {
+export function gpuUnusableError({ program }: NvidiaPaths, reason: string): NbosError {
   return new NbosError(
     'gpu-unusable',
-    `${DRIVER_OF_HOST}${program}: ${reason}`,
+    `${DRIVER_MESSAGE_PREFIX}${program}: ${reason}`,
     'After a driver update, reboot. Otherwise run `nvidia-smi` by hand, or leave its GPUs out with --gpus-per-host 0 (gpusPerHost in a site file).',
   );
 }
@@ -236,14 +244,14 @@ export function unusable({ program }: NvidiaPlaces, reason: string): NbosError {
  * The driver's full version, such as 580.65.06.
  * @throws NbosError gpu-unusable
  */
-export async function nvidiaDriver(places = NVIDIA_PLACES): Promise<string> {
-  const answer = (await askNvidia(places, '--query-gpu=driver_version')) ?? '';
+export async function nvidiaDriverVersion(places = NVIDIA_PATHS): Promise<string> {
+  const answer = (await queryNvidiaSmi(places, '--query-gpu=driver_version')) ?? '';
   const version = /^\d[\d.]*/m.exec(answer)?.[0];
   if (version !== undefined) return version;
   throw new NbosError('gpu-unusable', "nvidia-smi does not report the driver's version");
 }
 
 /** The first driver that can park a process. */
-export function parkingDriver(arch = process.arch): number {
+export function minParkingDriver(arch = process.arch): number {
   return arch === 'arm64' ? 595 : 575;
 }

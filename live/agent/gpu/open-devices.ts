@@ -1,16 +1,16 @@
 import { readdir, readFile, readlink, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type DeviceNode, numberOf } from './device-node.ts';
-import { KERNEL_FILES, type KernelFiles } from './devices-cgroup.ts';
+import { type DeviceNode, majorMinorOf } from './device-node.ts';
+import { LINUX_MOUNT_POINTS, type LinuxMountPoints } from './devices-cgroup.ts';
 
 /**
  * Indices of the `nodes` that these processes have open. Processes that have ended or belong to
  * another user cannot be inspected.
  */
-export async function openDevices(
+export async function findOpenDevices(
   pids: readonly number[],
   nodes: readonly DeviceNode[],
-  { proc }: KernelFiles = KERNEL_FILES,
+  { proc }: LinuxMountPoints = LINUX_MOUNT_POINTS,
 ): Promise<number[]> {
   const indices = new Map(nodes.map(({ number }, index) => [number, index]));
   const paths = new Set(nodes.map(({ path }) => path));
@@ -25,7 +25,7 @@ export async function openDevices(
         // Do not stat other files: one on an unreachable file server would block.
         if (!paths.has(target) && !target.startsWith('/dev/')) return;
         const found = await stat(file, { bigint: true }).catch(() => undefined);
-        const index = found?.isCharacterDevice() ? indices.get(numberOf(found)) : undefined;
+        const index = found?.isCharacterDevice() ? indices.get(majorMinorOf(found)) : undefined;
         if (index !== undefined) open.add(index);
       }),
     );
@@ -34,9 +34,9 @@ export async function openDevices(
 }
 
 /** Each of `roots` with all processes that descend from it. */
-export async function descendants(
+export async function processTreesOf(
   roots: readonly number[],
-  { proc }: KernelFiles = KERNEL_FILES,
+  { proc }: LinuxMountPoints = LINUX_MOUNT_POINTS,
 ): Promise<Map<number, number[]>> {
   const children = new Map<number, number[]>();
   const names = await readdir(proc).catch(() => [] as string[]);

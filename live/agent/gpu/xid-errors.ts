@@ -2,8 +2,8 @@ import { constants, openSync, read } from 'node:fs';
 import { promisify } from 'node:util';
 
 /** An error that the NVIDIA driver wrote to the Linux kernel log. */
-export interface Xid {
-  /** PCI address of the GPU, normalized by `busOf`. */
+export interface XidError {
+  /** PCI address of the GPU, normalized by `normalizePciAddress`. */
   readonly bus: string;
   readonly number: number;
 }
@@ -14,7 +14,7 @@ const MAX_BYTES = 8192;
 const XID = /^[0-7],[^;]*;NVRM: Xid \(PCI:([^)]+)\): (\d+)/;
 
 /** Domain, bus and device of a PCI address in any of the driver's spellings, '' for none. */
-export function busOf(text: string): string {
+export function normalizePciAddress(text: string): string {
   return /[0-9a-f]{4}:[0-9a-f]{2}:[0-9a-f]{2}/.exec(text.toLowerCase())?.[0] ?? '';
 }
 
@@ -22,7 +22,7 @@ export function busOf(text: string): string {
  * Reads Xid errors from the Linux kernel log. On most machines only root may read it; an unreadable
  * log yields no errors. The file stays open for the life of the process.
  */
-export class KernelLog {
+export class XidLogReader {
   readonly #file: number;
   #isCaughtUp = false;
 
@@ -34,14 +34,14 @@ export class KernelLog {
    * Returns the Xid errors logged since the last call. The first call returns none, because a GPU
    * may have been repaired since an older error.
    */
-  async next(): Promise<Xid[]> {
+  async next(): Promise<XidError[]> {
     const text = this.#file === -1 ? '' : await this.#rest();
     const isNew = this.#isCaughtUp;
     this.#isCaughtUp = true;
     if (!isNew) return [];
     return text.split('\n').flatMap((line) => {
       const [, bus, number] = XID.exec(line) ?? [];
-      return bus === undefined ? [] : [{ bus: busOf(bus), number: Number(number) }];
+      return bus === undefined ? [] : [{ bus: normalizePciAddress(bus), number: Number(number) }];
     });
   }
 

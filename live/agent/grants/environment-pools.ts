@@ -1,15 +1,15 @@
 import type { Logger } from 'pino';
 import type { HostEnvironment } from '../../grants/grant.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import type { PooledKernel, RuntimeFactory } from '../kernel/runtime.ts';
-import { type KernelUser, OPERATOR, userOf } from '../kernel/user-place.ts';
+import type { PrewarmedProcess, RuntimeFactory } from '../kernel/runtime.ts';
+import { DEFAULT_KERNEL_USER, type KernelUser, kernelUserOf } from '../kernel/user-folders.ts';
 
 /** Delay before retrying an environment that failed to start. */
 const AGAIN_MS = 60_000;
 
 interface Pool {
   environment: HostEnvironment;
-  ready: PooledKernel[];
+  ready: PrewarmedProcess[];
   /** The environment's last user on this host, who is the most likely to use it next. */
   user: KernelUser;
   isPrepared: boolean;
@@ -17,10 +17,14 @@ interface Pool {
   failedAt: number;
 }
 
-export interface PoolParts {
+export interface EnvironmentPoolsDependencies {
   runtimes: RuntimeFactory;
   /** Starts a prewarmed process. */
-  start(environment: HostEnvironment, user: KernelUser, onDeath: () => void): Promise<PooledKernel>;
+  start(
+    environment: HostEnvironment,
+    user: KernelUser,
+    onDeath: () => void,
+  ): Promise<PrewarmedProcess>;
   log: Logger;
 }
 
@@ -29,11 +33,11 @@ export interface PoolParts {
  * scheduler does not count these processes: it manages only the default kernelspec's pool.
  */
 export class EnvironmentPools {
-  readonly #parts: PoolParts;
+  readonly #parts: EnvironmentPoolsDependencies;
   /** The pool of prewarmed processes of each environment, by kernelspec name. */
   #pools = new Map<string, Pool>();
 
-  constructor(parts: PoolParts) {
+  constructor(parts: EnvironmentPoolsDependencies) {
     this.#parts = parts;
   }
 
@@ -47,7 +51,7 @@ export class EnvironmentPools {
       const known = before.get(environment.spec);
       if (known && JSON.stringify(known.environment) === JSON.stringify(environment)) return known;
       const unused = { isPrepared: false, isFilling: false, failedAt: Number.NEGATIVE_INFINITY };
-      return { environment, ready: [], user: known?.user ?? OPERATOR, ...unused };
+      return { environment, ready: [], user: known?.user ?? DEFAULT_KERNEL_USER, ...unused };
     };
     this.#pools = new Map(all.map((each) => [each.spec, poolOf(each)]));
     for (const pool of this.#pools.values()) void this.#fill(pool);
@@ -60,9 +64,9 @@ export class EnvironmentPools {
   }
 
   /** Takes a prewarmed process, if there is one. The next `refresh` replaces it. */
-  take(meta: KernelMeta): PooledKernel | undefined {
+  take(meta: KernelMeta): PrewarmedProcess | undefined {
     const pool = this.#pools.get(meta.spec);
-    if (pool !== undefined) pool.user = userOf(meta);
+    if (pool !== undefined) pool.user = kernelUserOf(meta);
     return pool?.ready.shift();
   }
 
@@ -89,7 +93,7 @@ export class EnvironmentPools {
       if (!pool.isPrepared) await runtimes.prepare?.(environment);
       pool.isPrepared = true;
       while (this.#isWanted(pool) && ready.length < environment.prewarm) {
-        const kernel: PooledKernel = await start(environment, pool.user, () =>
+        const kernel: PrewarmedProcess = await start(environment, pool.user, () =>
           remove(pool, kernel),
         );
         if (this.#isWanted(pool)) ready.push(kernel);
@@ -97,7 +101,7 @@ export class EnvironmentPools {
       }
     } catch (error) {
       pool.failedAt = performance.now();
-      pool.user = OPERATOR;
+      pool.user = DEFAULT_KERNEL_USER;
       if (this.#isWanted(pool))
         log.error({ err: error }, `the environment ${environment.spec} cannot be started here`);
     } finally {
@@ -106,7 +110,7 @@ export class EnvironmentPools {
   }
 }
 
-function remove({ ready }: Pool, kernel: PooledKernel): boolean {
+function remove({ ready }: Pool, kernel: PrewarmedProcess): boolean {
   const at = ready.indexOf(kernel);
   return at !== -1 && ready.splice(at, 1).length > 0;
 }

@@ -1,17 +1,17 @@
-import { within } from '../../async/within.ts';
-import type { CheckpointOrder } from './cuda.ts';
-import { helperSource } from './injection.ts';
-import type { StartedProcess } from './place.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import type { CheckpointerCall } from './cuda.ts';
+import { helperSource } from './helper-injection.ts';
+import type { StartedProcess } from './launcher.ts';
 
 /**
  * Runs the program that moves GPU state to and from host memory, with a kernel's permissions, and
  * returns its unvalidated answer. The answer's `state` is `refused` if the program did not start,
  * and `failed` if it did not finish.
  */
-export async function runCheckpointer(
+export async function runGpuCheckpointer(
   kernel: Pick<StartedProcess, 'runBeside' | 'prepareBeside' | 'aroundCheckpoint'>,
   python: string,
-  order: CheckpointOrder,
+  order: CheckpointerCall,
   limitMs: number,
 ): Promise<Record<string, unknown>> {
   const source = await helperSource('gpu.checkpointer');
@@ -20,7 +20,7 @@ export async function runCheckpointer(
   try {
     const run = () => kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);
     const running = kernel.aroundCheckpoint?.(order.action, run) ?? run();
-    const output = await within<string | undefined>(running, limitMs, () => undefined);
+    const output = await withTimeout<string | undefined>(running, limitMs, () => undefined);
     if (output === undefined) return { state: 'failed', reason: `no answer in ${limitMs} ms` };
     if (!output.startsWith('\n'))
       return { state: 'refused', reason: `the checkpointer did not start: ${output || python}` };

@@ -6,7 +6,7 @@ import { setPriority } from 'node:os';
  * Nice values of kernel processes: the one that runs the cells, the standby replica that is next in
  * line to take over, and all others.
  */
-export const SHARES = { cells: 0, next: 3, later: 5 } as const;
+export const NICE_VALUES = { cells: 0, next: 3, later: 5 } as const;
 /** Added to a session's nice value so that the agent comes first: a slow agent delays everyone. */
 const BEHIND_AGENT = 5;
 /** Retry delay. Linux rate-limits changes of an autogroup's nice value, except for root. */
@@ -17,10 +17,10 @@ const AGAIN_MS = 110;
  * kernel is its own session. A process's nice value counts only within its session, so the
  * session's nice value is set too.
  */
-export class CpuShare {
+export class KernelCpuPriority {
   readonly #pid: number;
   readonly #isRunning: () => boolean;
-  #nice: number = SHARES.cells;
+  #nice: number = NICE_VALUES.cells;
   #again: NodeJS.Timeout | undefined;
 
   constructor(pid: number, isRunning: () => boolean) {
@@ -33,7 +33,7 @@ export class CpuShare {
     if (nice === this.#nice || !this.#isRunning()) return;
     this.#nice = nice;
     // Only root could raise the priority again, so other users must not lower it.
-    if (nice === SHARES.cells || process.getuid?.() === 0) renice(threadsOf(this.#pid), nice);
+    if (nice === NICE_VALUES.cells || process.getuid?.() === 0) renice(threadsOf(this.#pid), nice);
     this.#setSession();
   }
 
@@ -68,7 +68,7 @@ function renice(ids: readonly number[], nice: number): void {
 }
 
 /** Total time that a process has waited for a CPU, or 0 if unknown. */
-export async function waitedForCoreMs(pid: number): Promise<number> {
+export async function cpuWaitMs(pid: number): Promise<number> {
   const text = await readFile(`/proc/${pid}/schedstat`, 'utf8').catch(() => '');
   return Number(text.split(' ')[1] ?? 0) / 1e6;
 }

@@ -1,13 +1,13 @@
 import { readFile } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { isOverWithin } from '../../async/within.ts';
+import { finishesWithin } from '../../async/with-timeout.ts';
 import { isCount } from '../../log/value-checks.ts';
 
 /**
  * Result of moving a process's GPU state to or from host memory. After `refused` the process is
  * unchanged; after `failed` it is unusable.
  */
-export interface ParkAnswer {
+export interface ParkResult {
   readonly state: 'done' | 'refused' | 'failed';
   readonly reason: string;
   /** No process had started CUDA, so no memory was moved. */
@@ -25,7 +25,7 @@ const UNSAVED = [
 ] as const;
 
 /** The state of CUDA in a process, as its helper last reported it. */
-export interface CudaFacts {
+export interface CudaStatus {
   /**
    * `doubtful`: code has run without a lease, and may have started CUDA without any GPU. `on`: CUDA
    * has started with GPUs. `broken`: a fatal error has occurred, which only a new process clears.
@@ -48,12 +48,12 @@ export interface CudaFacts {
 }
 
 /** What waits for CUDA in a parked process: a shell's thread, or another thread or a child. */
-export type Waiter = 'none' | 'shell' | 'thread';
+export type CudaWaiterKind = 'none' | 'shell' | 'thread';
 
-export const NO_CUDA: CudaFacts = { state: 'off', usedMb: 0, canPark: false, unsaved: 'nothing' };
+export const NO_CUDA: CudaStatus = { state: 'off', usedMb: 0, canPark: false, unsaved: 'nothing' };
 
 /** A kernel's measured GPU memory, and whether it can be moved to host memory. */
-export interface Size {
+export interface GpuStateSize {
   readonly usedMb: number;
   /** Why the kernel's GPU state cannot be moved to host memory, or '' if it can. */
   readonly reason: string;
@@ -62,7 +62,7 @@ export interface Size {
 }
 
 /** GPU numbers as the kernel's process sees them. */
-export interface ShownDevices {
+export interface VisibleGpuNumbers {
   readonly devices: readonly number[];
   /** Further GPUs to make visible when CUDA starts, so that the process can move to them. */
   readonly spare?: readonly number[];
@@ -74,12 +74,12 @@ export interface GpuNeed {
   readonly why: string;
 }
 
-export const NO_NEED: GpuNeed = { gpus: 0, why: '' };
-export const UNCHECKED: GpuNeed = { gpus: 1, why: 'its code could not be checked' };
+export const NO_GPU_NEED: GpuNeed = { gpus: 0, why: '' };
+export const UNCHECKED_CODE_GPU_NEED: GpuNeed = { gpus: 1, why: 'its code could not be checked' };
 
 /** GPU requests to one process. They reject `kernel-died` and `kernel-timeout`. */
-export interface KernelCuda {
-  readonly facts: CudaFacts;
+export interface CudaControl {
+  readonly facts: CudaStatus;
   /**
    * How many GPUs hold the variables that a cell's `code` can reach. With `onDemand` it is at least
    * one, unless all that the code can reach is known to use no GPU.
@@ -88,7 +88,7 @@ export interface KernelCuda {
   /** Whether the cell that runs in the parked process `pid` waits in a call of CUDA. */
   isBlocked(pid: number): Promise<boolean>;
   /** Which thread of the parked process, if any, is blocked in a CUDA call between cells. */
-  waiter(): Promise<Waiter>;
+  waiter(): Promise<CudaWaiterKind>;
   /** Changes the GPU memory that PyTorch may take in the running cell. */
   limit(limitMb: number): Promise<void>;
   /** Empties the caches of the process's libraries. Afterwards `facts` has no `cacheMb`. */
@@ -96,7 +96,7 @@ export interface KernelCuda {
   /**
    * Whether the process can use these GPUs. False if CUDA has already started with none visible.
    */
-  finds(shown: ShownDevices): Promise<boolean>;
+  finds(shown: VisibleGpuNumbers): Promise<boolean>;
   /** Copies unsaved GPU variables to host memory. If all are copied, `unsaved` becomes `copied`. */
   copy(): Promise<void>;
   /**
@@ -105,18 +105,22 @@ export interface KernelCuda {
    * call `restore`. Neither method works while the kernel is paused. `isBesideCell`: a cell without
    * GPUs is running, and goes on.
    */
-  park(limitMs: number, isBesideCell?: boolean): Promise<ParkAnswer>;
+  park(limitMs: number, isBesideCell?: boolean): Promise<ParkResult>;
   /**
    * Moves parked state back onto GPUs. `pairs` has the old and the new UUID of every visible GPU,
    * or is empty to use the same GPUs as before.
    */
-  restore(shown: ShownDevices, pairs: readonly string[][], limitMs: number): Promise<ParkAnswer>;
+  restore(
+    shown: VisibleGpuNumbers,
+    pairs: readonly string[][],
+    limitMs: number,
+  ): Promise<ParkResult>;
   /**
    * Returns the GPU memory of the kernel's main process, and why the kernel cannot be parked, or
    * ''. `heldMb` is the driver's figure for all its processes, which must fit into free host
    * memory.
    */
-  measure(heldMb?: number, parksExportable?: boolean): Promise<Size>;
+  measure(heldMb?: number, parksExportable?: boolean): Promise<GpuStateSize>;
 }
 
 /**
@@ -139,7 +143,7 @@ const LEND_MS = 1_000;
  * CUDA facts assumed until the Python helper reports any. Parking is worth trying, because child
  * processes may use CUDA even if the kernel's main process does not.
  */
-const UNTRIED: CudaFacts = { ...NO_CUDA, canPark: true };
+const UNTRIED: CudaStatus = { ...NO_CUDA, canPark: true };
 
 type Answer = Record<string, unknown>;
 type Ask = (
@@ -150,14 +154,14 @@ type Ask = (
 ) => Promise<Answer>;
 
 /** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
-export type CheckpointOrder = { action: 'check' | 'inspect' | 'park' | 'restore' } & Record<
+export type CheckpointerCall = { action: 'check' | 'inspect' | 'park' | 'restore' } & Record<
   string,
   unknown
 >;
 
 export interface CudaDependencies {
   readonly ask: Ask;
-  checkpoint(python: string, order: CheckpointOrder, limitMs: number): Promise<Answer>;
+  checkpoint(python: string, order: CheckpointerCall, limitMs: number): Promise<Answer>;
   /** The running cell. A restore sets its `hasGpus`, because only a lease allows a restore. */
   runningCell(): { hasGpus: boolean } | undefined;
   /** Whether the process computes or waits for a core, which explains a late answer. */
@@ -190,7 +194,7 @@ interface ParkedTree {
  * Implements a kernel's GPU operations, by sending requests to the Python helper inside the kernel
  * and by running the CUDA checkpoint program beside it.
  */
-export class HelperCuda implements KernelCuda {
+export class HelperCudaControl implements CudaControl {
   readonly #ask: Ask;
   readonly #deps: CudaDependencies;
   #facts = UNTRIED;
@@ -204,7 +208,7 @@ export class HelperCuda implements KernelCuda {
     this.#deps = deps;
   }
 
-  get facts(): CudaFacts {
+  get facts(): CudaStatus {
     return this.#facts;
   }
 
@@ -218,7 +222,7 @@ export class HelperCuda implements KernelCuda {
    */
   learn(told: unknown): void {
     const { state, usedMb, cacheMb, canPark, unsaved, callbacksNeedGpu } = (told ??
-      {}) as CudaFacts;
+      {}) as CudaStatus;
     if (STATES.includes(state) && UNSAVED.includes(unsaved) && isCount(usedMb))
       this.#facts = {
         state,
@@ -243,7 +247,7 @@ export class HelperCuda implements KernelCuda {
     const isSilent = isParked() && !(await this.#askBriefly('ping', {}, MEASURE_MS));
     if (isSilent && !this.#deps.isRunnable()) return blocked();
     const working = work();
-    while (!(await isOverWithin(working, MEASURE_MS))) {
+    while (!(await finishesWithin(working, MEASURE_MS))) {
       if (!isParked()) continue;
       const answer = await this.#askBriefly('blocked', {}, BLOCKED_MS);
       if (answer === undefined || answer['isShellBlocked'] === true) return blocked();
@@ -254,10 +258,13 @@ export class HelperCuda implements KernelCuda {
   async needs(code: string, onDemand: boolean): Promise<GpuNeed> {
     const ask = (): Promise<Answer> => this.#ask('shell', 'nbos_needs_request', { code, onDemand });
     // If the parked process is blocked, ask for one GPU: it can run no cell until it is restored.
-    const answer = await this.unlessBlocked(ask, () => ({ cards: 1, reason: UNCHECKED.why }));
+    const answer = await this.unlessBlocked(ask, () => ({
+      cards: 1,
+      reason: UNCHECKED_CODE_GPU_NEED.why,
+    }));
     const { cards } = answer;
     if (isCount(cards)) return { gpus: cards as number, why: answerOf(answer).reason };
-    return onDemand ? UNCHECKED : NO_NEED;
+    return onDemand ? UNCHECKED_CODE_GPU_NEED : NO_GPU_NEED;
   }
 
   async isBlocked(pid: number): Promise<boolean> {
@@ -268,7 +275,7 @@ export class HelperCuda implements KernelCuda {
     return !/^State:\s+[RD]/m.test(status);
   }
 
-  async waiter(): Promise<Waiter> {
+  async waiter(): Promise<CudaWaiterKind> {
     const answer = await this.#askBriefly('blocked', { parked: this.#tree?.parked }, BLOCKED_MS);
     // No answer means that a blocked thread holds the GIL, which blocks the shell too.
     if (answer === undefined || answer['isShellBlocked'] === true) return 'shell';
@@ -286,7 +293,7 @@ export class HelperCuda implements KernelCuda {
     this.#facts = { ...facts, ...(isCount(usedMb) && { usedMb: usedMb as number }) };
   }
 
-  async finds(shown: ShownDevices): Promise<boolean> {
+  async finds(shown: VisibleGpuNumbers): Promise<boolean> {
     const { finds, gpu } = await this.#ask('shell', 'nbos_check_request', shown);
     this.learn(gpu);
     return finds !== false;
@@ -297,7 +304,7 @@ export class HelperCuda implements KernelCuda {
     this.learn((await this.#ask('shell', 'nbos_copy_request', {}))['gpu']);
   }
 
-  async park(limitMs: number, isBesideCell = false): Promise<ParkAnswer> {
+  async park(limitMs: number, isBesideCell = false): Promise<ParkResult> {
     if (this.#tree !== undefined) return this.#parkLatecomers(this.#tree, limitMs);
     const isInCell = this.#deps.runningCell()?.hasGpus === true;
     const plan = await this.#planParking(isInCell, isBesideCell, limitMs);
@@ -328,7 +335,7 @@ export class HelperCuda implements KernelCuda {
    * Moves to host memory the GPU state of processes that started CUDA after the rest of their
    * kernel's GPU state was moved there.
    */
-  async #parkLatecomers(tree: ParkedTree, limitMs: number): Promise<ParkAnswer> {
+  async #parkLatecomers(tree: ParkedTree, limitMs: number): Promise<ParkResult> {
     // `isInCell` keeps the Python helper from calling CUDA in the parked process. The timeout is
     // short because the helper may be unable to get the GIL.
     const plan = await this.#askBriefly('park', { isInCell: true }, MEASURE_MS);
@@ -346,7 +353,7 @@ export class HelperCuda implements KernelCuda {
     return answerOf(told);
   }
 
-  async #checkpoint(plan: Answer, isInCell: boolean, limitMs: number): Promise<ParkAnswer> {
+  async #checkpoint(plan: Answer, isInCell: boolean, limitMs: number): Promise<ParkResult> {
     const { roots, known } = plan;
     const python = String(plan['python']);
     const order = { roots, known, stops: isInCell, lock_ms: Math.ceil(limitMs / 2) };
@@ -363,10 +370,10 @@ export class HelperCuda implements KernelCuda {
   }
 
   async restore(
-    shown: ShownDevices,
+    shown: VisibleGpuNumbers,
     pairs: readonly string[][],
     limitMs: number,
-  ): Promise<ParkAnswer> {
+  ): Promise<ParkResult> {
     if (this.#tree === undefined) return { state: 'done', reason: '' };
     const { python, isInCell, parked, stopped } = this.#tree;
     const cell = this.#deps.runningCell();
@@ -383,7 +390,7 @@ export class HelperCuda implements KernelCuda {
     return answer;
   }
 
-  async measure(heldMb = 0, parksExportable = true): Promise<Size> {
+  async measure(heldMb = 0, parksExportable = true): Promise<GpuStateSize> {
     this.#lastMeasure = { heldMb, parksExportable };
     const answer = await this.#unlessWaiting(
       this.#ask('control', 'nbos_measure_request', this.#lastMeasure, MEASURE_MS),
@@ -410,7 +417,7 @@ export class HelperCuda implements KernelCuda {
    */
   async #unlessWaiting<Asked>(asked: Promise<Asked>): Promise<Asked | Answer> {
     asked.catch(() => undefined);
-    while (!(await isOverWithin(asked, LEND_MS))) {
+    while (!(await finishesWithin(asked, LEND_MS))) {
       if (!this.#deps.isWaitingForRoom() || !this.#deps.runningCell()?.hasGpus) continue;
       const { python, pid, mark } = this.#identity;
       const { heldMb, parksExportable } = this.#lastMeasure;
@@ -445,7 +452,7 @@ function refuseBlocked(): never {
   );
 }
 
-function answerOf({ state, reason, evalue }: Answer): ParkAnswer {
+function answerOf({ state, reason, evalue }: Answer): ParkResult {
   const known = state === 'done' || state === 'refused' ? state : 'failed';
   return { state: known, reason: String(reason ?? evalue ?? '').slice(0, 200) };
 }

@@ -1,5 +1,5 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
 
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
@@ -50,11 +50,11 @@ const OUTPUTS = {
 } as const;
 
 /** Default limits on how many bytes of a kernel's outputs a host buffers in memory and on disk. */
-export const OUTPUT_LIMITS = defaultsOf(OUTPUTS);
-export type OutputLimits = typeof OUTPUT_LIMITS;
+export const OUTPUT_BUFFER_LIMITS = limitDefaultsOf(OUTPUTS);
+export type OutputBufferLimits = typeof OUTPUT_BUFFER_LIMITS;
 
 /** Limits of a kernel's process, with their defaults. */
-export const KERNEL_LIMITS = { ...defaultsOf(PROCESS), ...INBOX_LIMITS };
+export const KERNEL_LIMITS = { ...limitDefaultsOf(PROCESS), ...INBOX_LIMITS };
 export type KernelLimits = typeof KERNEL_LIMITS;
 
-export const KERNEL_OPTIONS = optionsOf('kernel', { ...PROCESS, ...OUTPUTS });
+export const KERNEL_OPTIONS = limitsToOptions('kernel', { ...PROCESS, ...OUTPUTS });

@@ -6,64 +6,69 @@ import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { inBackground } from '../../async/background.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { setAnswerTimeout } from '../../async/timeout.ts';
-import type { Grant, Rights } from '../../grants/grant.ts';
+import { runInBackground } from '../../async/background.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { setStallAwareTimeout } from '../../async/timeout.ts';
+import type { KernelGrant, KernelRights } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
-import { refusalOf } from '../../jupyter/inbox.ts';
+import { encodeUtf8 } from '../../jupyter/headers.ts';
+import { inboxFullResponse } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/user-notes.ts';
 import { mergeDeltas } from '../../log/delta.ts';
-import type { Delta, Unit } from '../../log/entries.ts';
-import { isReturn } from '../../wire/gpu-return.ts';
-import { factsOf, type ProcessFacts } from '../../wire/process-facts.ts';
-import { BareKernel, died, type KernelOwner, type Parent } from './bare-kernel.ts';
-import { BegunMark } from './begun-mark.ts';
-import { runCheckpointer } from './checkpointer.ts';
-import { asksToExit, requestOf } from './connection/cell-request.ts';
+import type { Delta, StateUnit } from '../../log/entries.ts';
+import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
+import { type HelperProcessFacts, parseProcessFacts } from '../../wire/process-facts.ts';
+import { CellStartMarker } from './cell-start-marker.ts';
+import { runGpuCheckpointer } from './checkpointer.ts';
+import { asksToExit, buildCellRequest } from './connection/cell-request.ts';
 import type { KernelChannel } from './connection/client.ts';
-import { forMainShell, Subshells } from './connection/subshells.ts';
+import { Subshells, withoutSubshellId } from './connection/subshells.ts';
 import { isWidgetQuery } from './connection/widget-queries.ts';
-import { HelperCuda, type KernelCuda } from './cuda.ts';
-import { gpuStatement } from './environment/gpu-statement.ts';
-import { helperSource } from './injection.ts';
+import { type CudaControl, HelperCudaControl } from './cuda.ts';
+import { visibleGpusCode } from './environment/visible-gpus-code.ts';
+import { helperSource } from './helper-injection.ts';
+import {
+  JupyterProcess,
+  type JupyterProcessOwner,
+  kernelDiedError,
+  type ParentHeaderIds,
+} from './jupyter-process.ts';
+import type { KernelLauncher, ProcessLogger, StartedProcess } from './launcher.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
-import { notifyLoaded } from './loaded-ahead.ts';
-import type { KernelPlace, Log, StartedProcess } from './place.ts';
+import { pollLoadedModules } from './loaded-modules.ts';
 import { removeTree } from './remove-tree.ts';
-import { RoomChannel } from './room/channel.ts';
-import type { GpuRoom } from './room/request.ts';
+import { GpuMemoryRequestSocket } from './room/channel.ts';
+import type { GpuMemoryService } from './room/request.ts';
 import type {
   ApplyResult,
   CellResult,
-  CellRun,
+  CellRunRequest,
   CompareOutcome,
+  IdleSaveWindow,
   ImportRequest,
   KernelRuntime,
   LoadProgress,
-  Pause,
   PortBridge,
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
 import { StallGuard } from './stall-guard.ts';
 import type { StartQueue } from './start-queue.ts';
-import { type PickedRecord, splitReply } from './state/records.ts';
+import { type ParsedChangeReport, splitOffChangeReport } from './state/change-reports.ts';
 import { StateExchange } from './state/state-exchange.ts';
-import { UnsavedNotes } from './state/unsaved-notes.ts';
+import { UnsavedVariableWarnings } from './state/unsaved-warnings.ts';
 import { hasRunnableThread } from './tree/descendants.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
-  readonly place: KernelPlace;
+  readonly place: KernelLauncher;
   readonly python?: string;
   /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
   readonly quotaBytes: number;
   readonly limits?: Partial<KernelLimits>;
-  readonly log: Log;
+  readonly log: ProcessLogger;
 }
 
 /** Message types that are forwarded between cells even if their parent is the agent's request. */
@@ -77,7 +82,7 @@ const MAX_PRELOAD_MS = 120_000;
 /** Most times that recording is repeated after disk space was freed for it. */
 const MAX_RETRIES = 5;
 
-type Secrets = NonNullable<Grant['secrets']>;
+type Secrets = NonNullable<KernelGrant['secrets']>;
 
 interface Running {
   msgId: string;
@@ -95,7 +100,7 @@ export class ProcessRuntime implements KernelRuntime {
   loaded: KernelRuntime['loaded'];
   #options: RuntimeOptions;
   /** The rights and secrets with which the process was started. */
-  #grant: Grant | undefined;
+  #grant: KernelGrant | undefined;
   #preloading: Promise<unknown> = Promise.resolve();
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
@@ -103,23 +108,23 @@ export class ProcessRuntime implements KernelRuntime {
   /** Aborted to start the process at once, without waiting for a slot in the host's start queue. */
   readonly #hurry = new AbortController();
   readonly #stopped = new AbortController();
-  #kernel: BareKernel | undefined;
-  #taken: BareKernel | undefined;
+  #kernel: JupyterProcess | undefined;
+  #taken: JupyterProcess | undefined;
   #exchange: StateExchange | undefined;
-  #gpuRoom: Promise<RoomChannel | undefined> | undefined;
-  #openRoom: RoomChannel | undefined;
+  #gpuRoom: Promise<GpuMemoryRequestSocket | undefined> | undefined;
+  #openRoom: GpuMemoryRequestSocket | undefined;
   #state: KernelRuntime['state'] = 'starting';
   #running: Running | undefined;
   #helper = false;
   #skipsAnnouncement = false;
   /** A client's request or a callback may be queued ahead of the next cell in the kernel. */
   #mayBeBusy = false;
-  readonly #mark = new BegunMark();
+  readonly #mark = new CellStartMarker();
   readonly #subshells = new Subshells();
-  readonly #cuda = new HelperCuda({
+  readonly #cuda = new HelperCudaControl({
     ask: (channel, type, content, ms = this.#limits.loadMs) =>
       this.#kernel!.ask(channel, type, content, ms),
-    checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
+    checkpoint: (...order) => runGpuCheckpointer(this.#kernel!.process!, ...order),
     runningCell: () => this.#running,
     isRunnable: () => hasRunnableThread(this.pid),
     isWaitingForRoom: () => this.#openRoom?.isWaiting === true,
@@ -134,17 +139,17 @@ export class ProcessRuntime implements KernelRuntime {
   #exits = false;
   #lastHeader: Uint8Array | undefined;
   readonly #saveQueue = pLimit(1);
-  #upkeep: Periodic | undefined;
+  #upkeep: PeriodicTimer | undefined;
   #guard: StallGuard | undefined;
   #setUpError = '';
-  readonly #unsavedNotes = new UnsavedNotes();
+  readonly #unsavedNotes = new UnsavedVariableWarnings();
   /** The GPUs that a kernel without the helper was last told. */
   #shownGpus: string | undefined;
   diedRecording = false;
   wantsVerification = false;
-  facts: ProcessFacts = {};
+  facts: HelperProcessFacts = {};
   rechecks: readonly string[] = [];
-  readonly #owner: KernelOwner = {
+  readonly #owner: JupyterProcessOwner = {
     message: (channel, message, parent) => this.#message(channel, message, parent),
     ownOutput: (message) => this.#ownOutput(message),
     exit: (exit, isOutOfMemory) => this.#exited(exit, isOutOfMemory),
@@ -157,7 +162,7 @@ export class ProcessRuntime implements KernelRuntime {
     options: RuntimeOptions,
     host: RuntimeHost,
     startQueue: StartQueue,
-    taken?: BareKernel,
+    taken?: JupyterProcess,
   ) {
     this.#options = options;
     this.#host = host;
@@ -182,7 +187,7 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#running !== undefined ? 'busy' : this.#state;
   }
 
-  get cards(): KernelCuda | undefined {
+  get cards(): CudaControl | undefined {
     return this.#helper ? this.#cuda : undefined;
   }
 
@@ -206,16 +211,16 @@ export class ProcessRuntime implements KernelRuntime {
     await this.#startQueue.run(this.#hurry.signal, () => this.#start(grant));
   }
 
-  async #start({ secrets = {}, ...rights }: Grant): Promise<void> {
+  async #start({ secrets = {}, ...rights }: KernelGrant): Promise<void> {
     const { meta, niced } = this.#options;
-    if (this.#stopping) throw died('it was stopped while it started');
+    if (this.#stopping) throw kernelDiedError('it was stopped while it started');
     const kernel = (await this.#takePooled(rights)) ?? (await this.#fresh(rights, secrets));
-    if (this.#stopping) throw died('it was stopped while it started');
+    if (this.#stopping) throw kernelDiedError('it was stopped while it started');
     this.#kernel = kernel;
     if (kernel.pid === 0) await kernel.launch();
     else if (!niced) this.prioritize();
     if (meta.language === 'python' && kernel.helperError === '') await this.#setUp(kernel, secrets);
-    if (kernel.dead !== '') throw died(kernel.dead);
+    if (kernel.dead !== '') throw kernelDiedError(kernel.dead);
     this.#state = 'ready';
     this.#host.log.info(
       { kernel: meta.kernel, kernelPid: kernel.pid, ...kernel.process?.anchor },
@@ -223,8 +228,12 @@ export class ProcessRuntime implements KernelRuntime {
     );
     this.#guard = new StallGuard(kernel.process!, this.#options, () => this.#isPaused);
     const everyMs = Math.max(100, Math.min(UPKEEP_MS, this.#options.orphanMs / 3));
-    this.#upkeep = new Periodic(everyMs, () => this.#attend()).unref();
-    inBackground(this.#host.log, 'a container was not ended', this.#endOnRequest(kernel.process!));
+    this.#upkeep = new PeriodicTimer(everyMs, () => this.#attend()).unref();
+    runInBackground(
+      this.#host.log,
+      'a container was not ended',
+      this.#endOnRequest(kernel.process!),
+    );
   }
 
   async #endOnRequest(process: StartedProcess): Promise<void> {
@@ -252,7 +261,7 @@ export class ProcessRuntime implements KernelRuntime {
    * Assigns a process that was started in advance to its kernel. If the process is no longer
    * suitable, ends it and resolves false.
    */
-  async #keepsHandedOver(kernel: BareKernel, grant: Grant): Promise<boolean> {
+  async #keepsHandedOver(kernel: JupyterProcess, grant: KernelGrant): Promise<boolean> {
     const { blobs, isAhead } = this.#options;
     const assign = async (): Promise<boolean> => {
       if (!isDeepStrictEqual(grant, this.#grant) || (await this.#preloading) === false)
@@ -276,7 +285,7 @@ export class ProcessRuntime implements KernelRuntime {
     return isKept;
   }
 
-  async #dropProcess(kernel: BareKernel): Promise<void> {
+  async #dropProcess(kernel: JupyterProcess): Promise<void> {
     kernel.handOver({ message: () => {}, ownOutput: () => {}, exit: () => {} });
     this.#upkeep?.stop();
     this.#guard?.stop();
@@ -296,7 +305,7 @@ export class ProcessRuntime implements KernelRuntime {
     return meta.path && join(meta.movedTo ?? meta.cwd, basename(meta.path));
   }
 
-  async #takePooled(rights: Rights): Promise<BareKernel | undefined> {
+  async #takePooled(rights: KernelRights): Promise<JupyterProcess | undefined> {
     const taken = this.#taken;
     const isOutdated =
       taken && (!isDeepStrictEqual(taken.rights, rights) || (await taken.isOutdated()));
@@ -307,7 +316,7 @@ export class ProcessRuntime implements KernelRuntime {
     return taken;
   }
 
-  async #fresh(rights: Rights, secrets: Secrets): Promise<BareKernel> {
+  async #fresh(rights: KernelRights, secrets: Secrets): Promise<JupyterProcess> {
     const { meta, directory, niced, isAhead = false } = this.#options;
     // Python gets secrets through the helper, since the engine stores a container's env on disk.
     const env = meta.language === 'python' ? meta.env : { ...meta.env, ...secrets };
@@ -321,23 +330,23 @@ export class ProcessRuntime implements KernelRuntime {
       limits: this.#limits,
       log: this.#host.log,
     };
-    return new BareKernel(options, this.#owner);
+    return new JupyterProcess(options, this.#owner);
   }
 
-  async #setUp(kernel: BareKernel, secrets: Secrets): Promise<void> {
+  async #setUp(kernel: JupyterProcess, secrets: Secrets): Promise<void> {
     const { blobs, isTemporary, isAhead, latestMeta } = this.#options;
     const folders = await kernel.process!.folders(blobs);
     const meta = latestMeta?.() ?? this.#options.meta;
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
     // Look the handlers up for each request, because `handOver` replaces them.
-    const room: GpuRoom = {
+    const room: GpuMemoryService = {
       isProven: () => this.#options.events.gpuRoom!.isProven(),
       make: (request) => this.#options.events.gpuRoom!.make(request),
       neighbours: () => this.#options.events.gpuRoom!.neighbours(),
       neighboursHeldMb: () => this.#options.events.gpuRoom!.neighboursHeldMb(),
     };
     if (this.#options.events.gpuRoom && !this.#stopping)
-      this.#gpuRoom = RoomChannel.open(folders, room, this.#host.log);
+      this.#gpuRoom = GpuMemoryRequestSocket.open(folders, room, this.#host.log);
     this.#openRoom = await this.#gpuRoom;
     const content = {
       gpuRoom: this.#openRoom?.path,
@@ -370,12 +379,12 @@ export class ProcessRuntime implements KernelRuntime {
     this.#host.log.warn({ kernel: meta.kernel, error: this.#setUpError }, 'helper set-up failed');
   }
 
-  async run(cell: CellRun): Promise<CellResult> {
+  async run(cell: CellRunRequest): Promise<CellResult> {
     const kernel = this.#usable('run a cell');
     this.#openRoom?.offerLibrary();
     // Run every cell on the main shell, because the Python helper records no changes of cells in
     // subshells. Cells run one at a time anyway.
-    const header = forMainShell(bytesOf(cell.request.header));
+    const header = withoutSubshellId(encodeUtf8(cell.request.header));
     const record = `cell-${cell.cell}-${cell.attempt}-${randomUUID().slice(0, 8)}`;
     const startedAt = performance.now();
     const ended = new Promise<void>((done, fail) => {
@@ -391,17 +400,17 @@ export class ProcessRuntime implements KernelRuntime {
     });
     this.#guard?.cellBegins(cell.maxStallMs);
     this.wantsVerification = false;
-    if (!isReturn(cell.request)) this.#lastHeader = header;
+    if (!isBetweenCellGpuRequest(cell.request)) this.#lastHeader = header;
     if (this.#helper) this.#mark.set(this.#exchange!.folders.spool, record);
     else this.#mark.clear();
     const running = this.#running!;
     ended.catch(() => undefined);
     const events = this.#options.events;
-    const stopNotifying = this.#helper && notifyLoaded(kernel, this.#exchange!, events);
+    const stopNotifying = this.#helper && pollLoadedModules(kernel, this.#exchange!, events);
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
-      const request = requestOf(cell, header, asked, mayAnnounce);
+      const request = buildCellRequest(cell, header, asked, mayAnnounce);
       this.#mayBeBusy = false;
       if (!this.#helper) this.#showGpus(kernel, cell, header);
       kernel.send('shell', request.message);
@@ -410,7 +419,7 @@ export class ProcessRuntime implements KernelRuntime {
       await ended;
       if (!running.idle) await this.#checkOutputs(kernel, header);
       const repliedAt = performance.now();
-      const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
+      const { reply, text } = splitOffChangeReport(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
       this.#notifyUnsaved(cell, header, picked.delta, picked.helperError);
@@ -426,7 +435,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   /** Queues code that sets the cell's GPUs. If that is impossible, tells the user their numbers. */
-  #showGpus(kernel: BareKernel, { devices }: CellRun, header: Uint8Array): void {
+  #showGpus(kernel: JupyterProcess, { devices }: CellRunRequest, header: Uint8Array): void {
     if (devices.join() === this.#shownGpus) return;
     this.#shownGpus = devices.join();
     const notify = (): void => {
@@ -434,7 +443,7 @@ export class ProcessRuntime implements KernelRuntime {
       const text = `CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.`;
       this.#options.events.message('iopub', streamNote('gpu', text, header, 'nbos'));
     };
-    const code = gpuStatement(kernel.language, devices);
+    const code = visibleGpusCode(kernel.language, devices);
     if (code === undefined) notify();
     else
       kernel.runSilently(code).then(
@@ -449,19 +458,19 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   #notifyUnsaved(
-    { request }: CellRun,
+    { request }: CellRunRequest,
     header: Uint8Array,
     delta: Delta | null,
     error: string,
   ): void {
-    if (parseObject(bytesOf(request.content))?.['silent']) return;
+    if (parseObject(encodeUtf8(request.content))?.['silent']) return;
     const text = this.#unsavedNotes.after(delta, error);
     if (text !== '')
       this.#options.events.message('iopub', streamNote('variables', text, header, 'nbos'));
   }
 
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
-  async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
+  async #checkOutputs(kernel: JupyterProcess, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
     const text = `outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.`;
     this.#options.events.message('iopub', streamNote('output-lost', text, header, 'nbos'));
@@ -477,10 +486,10 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#kernel === undefined || this.#kernel.dead === '' || !this.#mark.isThere;
   }
 
-  #usable(what: string): BareKernel {
+  #usable(what: string): JupyterProcess {
     const kernel = this.#kernel;
     if (kernel === undefined || this.#state !== 'ready' || kernel.dead !== '')
-      throw died(kernel?.dead || `it cannot ${what}: it is ${this.#state}`);
+      throw kernelDiedError(kernel?.dead || `it cannot ${what}: it is ${this.#state}`);
     if (this.#running !== undefined || this.#applying)
       throw new NbosError('kernel-failed', `kernel process ${this.pid}: busy, it cannot ${what}`);
     return kernel;
@@ -510,7 +519,7 @@ export class ProcessRuntime implements KernelRuntime {
         return { delta: null, helperError: 'the helper left no record', captureMs: 0 };
       const { delta, error: helperError, gpu, captureMs } = record;
       this.#cuda.learn(gpu);
-      this.facts = { ...this.facts, ...factsOf(record) };
+      this.facts = { ...this.facts, ...parseProcessFacts(record) };
       this.rechecks = record.rechecks ?? [];
       return { delta, helperError, captureMs };
     } catch (error) {
@@ -554,7 +563,10 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  async describe(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined> {
+  async describe(
+    ids: readonly string[],
+    waiting: readonly StateUnit[],
+  ): Promise<string | undefined> {
     const kernel = this.#usable('describe state');
     if (!this.#helper) return undefined;
     this.#applying = true;
@@ -569,7 +581,7 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  async select(names: readonly string[], all: readonly Unit[]): Promise<unknown> {
+  async select(names: readonly string[], all: readonly StateUnit[]): Promise<unknown> {
     const kernel = this.#usable('select variables');
     if (!this.#helper) throw new NbosError('request-refused', 'This kernel saves no variables.');
     this.#applying = true;
@@ -590,13 +602,13 @@ export class ProcessRuntime implements KernelRuntime {
     return { ...(answer['outcomes'] as Record<string, CompareOutcome>) };
   }
 
-  #askAboutState(kernel: BareKernel, what: string, content: object) {
+  #askAboutState(kernel: JupyterProcess, what: string, content: object) {
     return this.#cuda.unlessBlocked(() =>
       kernel.ask('shell', `nbos_${what}_request`, content, this.#limits.loadMs),
     );
   }
 
-  async #askOk(kernel: BareKernel, what: string, content: object) {
+  async #askOk(kernel: JupyterProcess, what: string, content: object) {
     const answer = await this.#askAboutState(kernel, what, content);
     if (answer['status'] === 'ok') return answer;
     const error = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
@@ -612,7 +624,7 @@ export class ProcessRuntime implements KernelRuntime {
     };
   }
 
-  async collect(flush = false, during?: Pause, isLast = false): Promise<Delta | null> {
+  async collect(flush = false, during?: IdleSaveWindow, isLast = false): Promise<Delta | null> {
     this.#usable('collect state');
     if (!this.#helper) return null;
     const extra = isLast ? { isLast } : {};
@@ -623,7 +635,11 @@ export class ProcessRuntime implements KernelRuntime {
     throw new NbosError('kernel-failed', `changes not read: ${record.error}`);
   }
 
-  async #collected(flush: boolean, during?: Pause, extra = {}): Promise<PickedRecord | undefined> {
+  async #collected(
+    flush: boolean,
+    during?: IdleSaveWindow,
+    extra = {},
+  ): Promise<ParsedChangeReport | undefined> {
     return this.#exchange?.collected(async (again) => {
       const answer = await this.#askToCollect({ ...again, ...extra, flush }, during);
       this.lastCollect = {
@@ -636,7 +652,7 @@ export class ProcessRuntime implements KernelRuntime {
     });
   }
 
-  async #askToCollect(content: object, during: Pause | undefined) {
+  async #askToCollect(content: object, during: IdleSaveWindow | undefined) {
     const kernel = this.#kernel!;
     if (during === undefined) return this.#askAboutState(kernel, 'collect', content);
     const { signal, insistMs } = during;
@@ -657,7 +673,12 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   /** Repeats a recording that lacked disk space, as long as space can be freed. */
-  async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause, extra = {}) {
+  async #withRoom(
+    first: ParsedChangeReport | undefined,
+    flush: boolean,
+    during?: IdleSaveWindow,
+    extra = {},
+  ) {
     let record = first;
     for (let failures = 0; record?.unwrittenBytes && failures < MAX_RETRIES; failures++) {
       if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
@@ -666,7 +687,7 @@ export class ProcessRuntime implements KernelRuntime {
       if (!record.delta) record = next;
       else if (!next?.delta) return next ?? record;
       else {
-        const { unwrittenBytes: _, gpu: _gpu, ...earlier }: PickedRecord = record;
+        const { unwrittenBytes: _, gpu: _gpu, ...earlier }: ParsedChangeReport = record;
         record = { ...earlier, ...next, delta: mergeDeltas(record.delta, next.delta) };
       }
     }
@@ -683,11 +704,11 @@ export class ProcessRuntime implements KernelRuntime {
     const overtakes = this.#helper && this.#running !== undefined && isWidgetQuery(message);
     const to = overtakes ? 'control' : channel;
     if (this.#kernel?.hasRoom(to) === false)
-      events.message(...refusalOf(channel, message, meta.kernel));
+      events.message(...inboxFullResponse(channel, message, meta.kernel));
     else this.#kernel?.send(to, this.#subshells.addressed(message));
   }
 
-  #message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void {
+  #message(channel: KernelChannel, message: JupyterMessage, parent: ParentHeaderIds): void {
     // Messages during startup, such as debugger warnings, are not for clients.
     if (this.#state === 'starting') return;
     if (channel === 'control') this.#subshells.learn(message);
@@ -728,7 +749,7 @@ export class ProcessRuntime implements KernelRuntime {
    * other message normally follows at once, so a long wait means that it is lost.
    */
   #interruptTimeout(running: Running): NodeJS.Timeout {
-    return setAnswerTimeout(() => {
+    return setStallAwareTimeout(() => {
       if (this.#isPaused) running.timer = this.#interruptTimeout(running);
       else if (running.reply !== undefined) running.done();
       else
@@ -771,7 +792,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.diedRecording = this.#exchange?.isRecording ?? false;
     this.#upkeep?.stop();
     this.#guard?.stop();
-    this.#running?.fail(died(exit));
+    this.#running?.fail(kernelDiedError(exit));
     // During startup, `start` reports the death by rejecting.
     if (wasReady && !this.#stopping) this.#options.events.died(exit, isOutOfMemory);
   }

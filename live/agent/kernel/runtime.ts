@@ -1,13 +1,13 @@
 import type { Writable } from 'node:stream';
-import type { Grant, HostEnvironment, Rights } from '../../grants/grant.ts';
+import type { HostEnvironment, KernelGrant, KernelRights } from '../../grants/grant.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
-import type { ProcessFacts } from '../../wire/process-facts.ts';
-import type { KernelCuda, ShownDevices } from './cuda.ts';
-import type { GpuRoom } from './room/request.ts';
-import type { ProcessAddress } from './tree/tree.ts';
-import type { KernelUser } from './user-place.ts';
-import type { UserGroups } from './users/user-groups.ts';
+import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../log/entries.ts';
+import type { HelperProcessFacts } from '../../wire/process-facts.ts';
+import type { CudaControl, VisibleGpuNumbers } from './cuda.ts';
+import type { GpuMemoryService } from './room/request.ts';
+import type { ProcessAddress } from './tree/process-tree.ts';
+import type { KernelUser } from './user-folders.ts';
+import type { UserCgroups } from './users/user-cgroups.ts';
 
 /**
  * Controls one kernel process on this host. It knows nothing of replication: the replica tells it
@@ -22,7 +22,7 @@ export interface KernelRuntime {
   readonly begun: boolean;
   /** Whether the helper was recording or verifying variables when the process died. */
   readonly diedRecording?: boolean;
-  readonly facts?: ProcessFacts;
+  readonly facts?: HelperProcessFacts;
   /**
    * Ids of the units (groups of variables) to verify again, because the latest cell may have
    * changed their objects without changing their pickled bytes.
@@ -37,13 +37,13 @@ export interface KernelRuntime {
   readonly lastCollect?: { readonly cpuMs: number; readonly isQuiet: boolean; gaveWay?: boolean };
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
-  readonly cards?: KernelCuda | undefined;
+  readonly cards?: CudaControl | undefined;
   /** Measures the memory of the process and its children. Undefined if the agent cannot. */
   memoryMb?(): number | undefined;
   /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
   start(): Promise<void>;
   /** Runs one cell. Resolves once its reply, idle status and changed variables have arrived. */
-  run(cell: CellRun): Promise<CellResult>;
+  run(cell: CellRunRequest): Promise<CellResult>;
   /** Loads a state update into the process, which must be idle. */
   apply(state: StateUpdate): Promise<ApplyResult>;
   /** Reports how loading state with `apply` is progressing. Absent if the runtime cannot tell. */
@@ -53,18 +53,18 @@ export interface KernelRuntime {
    * between cells. All GPU state is checked only with `flush`. In a `pause`, the process may give
    * way: the result is then null, and `lastCollect` says so. `isLast`: the process is about to end.
    */
-  collect(flush?: boolean, pause?: Pause, isLast?: boolean): Promise<Delta | null>;
+  collect(flush?: boolean, pause?: IdleSaveWindow, isLast?: boolean): Promise<Delta | null>;
   /**
    * Fingerprints this process's copies of the units (groups of variables) in `ids`, or of only the
    * first few, as text for `compare`. Undefined without the Python helper. `waiting` lists the
    * units that are not loaded because they need GPUs.
    */
-  describe?(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined>;
+  describe?(ids: readonly string[], waiting: readonly StateUnit[]): Promise<string | undefined>;
   /**
    * Asks the Python helper which of `units` a `%restore` of the variables `names` must load.
    * Resolves with its unvalidated answer.
    */
-  select?(names: readonly string[], units: readonly Unit[]): Promise<unknown>;
+  select?(names: readonly string[], units: readonly StateUnit[]): Promise<unknown>;
   /**
    * Compares the fingerprints from another process's `describe` with the original variables in this
    * process. `versions` gives the version of each fingerprinted unit.
@@ -98,7 +98,9 @@ export interface KernelRuntime {
    */
   handOver?(options: RuntimeOptions): void;
   /** The variables that the process loaded for an undo, before `handOver`; see `Successor`. */
-  readonly loaded?: { readonly units: readonly Unit[]; readonly result: ApplyResult } | undefined;
+  readonly loaded?:
+    | { readonly units: readonly StateUnit[]; readonly result: ApplyResult }
+    | undefined;
   /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
   /**
@@ -142,7 +144,7 @@ export interface KernelEvents {
   saved(delta: Delta): void;
   died(exit: string, isOutOfMemory?: boolean): void;
   /** Answers the process's requests for GPU memory. If undefined, the process never asks. */
-  gpuRoom?: GpuRoom;
+  gpuRoom?: GpuMemoryService;
 }
 
 /** Settings for creating the KernelRuntime of one kernel process. */
@@ -158,7 +160,7 @@ export interface RuntimeOptions {
    * Fetches the process's account, environment and secrets from the gateway. If absent, the process
    * gets none. Rejects once `stop` is aborted.
    */
-  grant?: ((stop: AbortSignal) => Promise<Grant>) | undefined;
+  grant?: ((stop: AbortSignal) => Promise<KernelGrant>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
   /** The kernel's blob directory on this host. Blobs that the process writes are moved here. */
@@ -181,7 +183,7 @@ export interface RuntimeOptions {
 }
 
 /** A kernel process as the watchdog knows it. */
-export interface Watched {
+export interface WatchedProcess {
   readonly address: ProcessAddress;
   /** Called when the agent runs again after the watchdog has paused the process. */
   onPaused(): void;
@@ -190,13 +192,13 @@ export interface Watched {
 /** Pauses processes from outside the agent. */
 export interface StallWatchdog {
   /** Has the process paused unless this is called again within `ms`. 0 cancels that. */
-  pauseAfter(watched: Watched, ms: number): void;
+  pauseAfter(watched: WatchedProcess, ms: number): void;
   /** Call when the process has ended. */
-  forget(watched: Watched): void;
+  forget(watched: WatchedProcess): void;
 }
 
 /** One attempt to run a cell, as passed to `KernelRuntime.run`. */
-export interface CellRun {
+export interface CellRunRequest {
   /** The longest stall of the agent before the cell is paused, if that is below `orphanMs`. */
   maxStallMs?: number | undefined;
   cell: number;
@@ -217,7 +219,7 @@ export interface CellRun {
 }
 
 /** A time between cells in which a process saves its variables, until its user needs it. */
-export interface Pause {
+export interface IdleSaveWindow {
   /** Aborted when the pause ends. */
   readonly signal: AbortSignal;
   /** How long the process keeps saving variables even if `signal` asks it to stop. */
@@ -238,17 +240,17 @@ export interface CellResult {
 }
 
 /** A unit (group of saved variables) whose loading has crashed or hung a kernel process. */
-export interface LostUnit extends Unit {
+export interface UnloadableUnit extends StateUnit {
   readonly message: string;
 }
 
 /** The units (groups of variables) that a process must load and drop to match the saved state. */
-export interface StateUpdate extends Partial<ShownDevices> {
+export interface StateUpdate extends Partial<VisibleGpuNumbers> {
   /** Discard all earlier state. If false, `units` and `dropped` are relative to that state. */
   reset: boolean;
-  units: readonly Unit[];
+  units: readonly StateUnit[];
   dropped: readonly string[];
-  lost?: readonly LostUnit[];
+  lost?: readonly UnloadableUnit[];
   /**
    * Keep the variables that `nbos.exclude` leaves out of replication. They are still current,
    * because no cell has run in another process.
@@ -297,11 +299,11 @@ export interface ApplyResult {
 /** The libraries that a process imports in advance, before it knows which state it will load. */
 export interface ImportRequest {
   /** The list of imports, and the settings on which they depend, with inline content. */
-  readonly units: readonly Unit[];
+  readonly units: readonly StateUnit[];
   /**
    * The same settings as they are in the kernel's current state, which may be newer than `units`.
    */
-  readonly later: readonly Unit[];
+  readonly later: readonly StateUnit[];
 }
 
 /** Creates an agent's kernel processes. Tests and benchmarks substitute a lightweight one. */
@@ -309,7 +311,7 @@ export interface RuntimeFactory {
   /** The default interpreter, if kernels are plain processes. */
   readonly python?: string | undefined;
   /** The cgroups of users, if this host has them. */
-  readonly userGroups?: UserGroups | undefined;
+  readonly userGroups?: UserCgroups | undefined;
   /** Whether kernels are isolated from each other even without Unix accounts. */
   readonly hasContainers?: boolean;
   /** The Docker network of kernels, if containers can reach each other on it. */
@@ -318,9 +320,9 @@ export interface RuntimeFactory {
    * Creates a runtime without starting it. Uses the prewarmed process `pooled` if that matches the
    * kernel's argv and hash seed, and otherwise ends it and uses a new process.
    */
-  make(options: RuntimeOptions, pooled?: PooledKernel): KernelRuntime;
+  make(options: RuntimeOptions, pooled?: PrewarmedProcess): KernelRuntime;
   /** Starts a prewarmed process and injects the helper. Rejects `kernel-failed`. */
-  startPooled(options: PooledOptions): Promise<PooledKernel>;
+  startPooled(options: PrewarmOptions): Promise<PrewarmedProcess>;
   /** Fetches what kernels of this environment need in order to start, such as a container image. */
   prepare?(environment: HostEnvironment): Promise<void>;
   /**
@@ -335,7 +337,7 @@ export interface RuntimeFactory {
 }
 
 /** Settings for starting a prewarmed process. */
-export interface PooledOptions {
+export interface PrewarmOptions {
   pooled: string;
   spec: string;
   language: string;
@@ -344,7 +346,7 @@ export interface PooledOptions {
   hashSeed: number;
   /** Only this user's kernels can use the process, since it has loaded that user's packages. */
   user: KernelUser;
-  rights?: Rights | undefined;
+  rights?: KernelRights | undefined;
   /** Environment variables that may be read only at process start. */
   env?: Readonly<Record<string, string>> | undefined;
   directory: string;
@@ -357,7 +359,7 @@ export interface PooledOptions {
 }
 
 /** A prewarmed process: started in advance, and not yet assigned to a kernel. */
-export interface PooledKernel {
+export interface PrewarmedProcess {
   readonly pooled: string;
   readonly pid: number;
   /** Whether packages were installed since the process started, which it might not find. */

@@ -1,19 +1,19 @@
-import { Periodic } from '../../async/periodic.ts';
-import type { StartedProcess } from './place.ts';
-import type { RuntimeOptions, Watched } from './runtime.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import type { StartedProcess } from './launcher.ts';
+import type { RuntimeOptions, WatchedProcess } from './runtime.ts';
 
 /** How long a process stays paused after a stall, for the agent to learn if its cell was aborted. */
 const CATCH_UP_MS = 3_000;
 
 /** Keeps one process under the host's watchdog while it runs cells, and resumes it after a stall. */
-export class StallGuard implements Watched {
+export class StallGuard implements WatchedProcess {
   readonly #process: StartedProcess;
   readonly #options: RuntimeOptions;
   readonly #mustStayPaused: () => boolean;
   #isArmed = false;
   #pauseMs: number;
   /** Renews the watchdog's order for a cell that must pause sooner than after `orphanMs`. */
-  #renewal: Periodic | undefined;
+  #renewal: PeriodicTimer | undefined;
   #resumption: NodeJS.Timeout | undefined;
 
   constructor(process: StartedProcess, options: RuntimeOptions, mustStayPaused: () => boolean) {
@@ -23,7 +23,7 @@ export class StallGuard implements Watched {
     this.#mustStayPaused = mustStayPaused;
   }
 
-  get address(): Watched['address'] {
+  get address(): WatchedProcess['address'] {
     return this.#process.address;
   }
 
@@ -34,7 +34,7 @@ export class StallGuard implements Watched {
     this.#pauseMs = pauseMs;
     this.#renewal?.stop();
     if (pauseMs < orphanMs)
-      this.#renewal = new Periodic(pauseMs / 3, () => this.heartbeat(true)).unref();
+      this.#renewal = new PeriodicTimer(pauseMs / 3, () => this.heartbeat(true)).unref();
     this.heartbeat(true);
   }
 

@@ -1,19 +1,24 @@
 import type { Logger } from 'pino';
 import type { KeyPair } from '../../keys/keys.ts';
-import type { Head } from '../../wire/codec.ts';
+import type { WireMessageHead } from '../../wire/codec.ts';
+import type { InProcessTransport } from '../../wire/in-process-transport.ts';
 import { LinkClient } from '../../wire/link-client.ts';
-import type { AgentHello, AgentNotice, ManyNotices, OutputMark } from '../../wire/messages.ts';
-import type { Nearby } from '../../wire/nearby.ts';
-import { gatewayWords } from '../../wire/vocabularies.ts';
+import { gatewayMessageValidator } from '../../wire/message-fields.ts';
+import type {
+  AgentHello,
+  AgentNotification,
+  NotificationBatch,
+  OutputFlowMark,
+} from '../../wire/messages.ts';
 import type { LinkFaults } from './faults.ts';
 import { OutputWindow } from './output-window.ts';
 
 /** Settings and callbacks of the agent's connection to its gateway. */
 export interface GatewayLinkOptions {
-  gateway: GatewayPlace;
+  gateway: GatewayEndpoint;
   keys: KeyPair;
   log: Logger;
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   faults: LinkFaults;
   /** Most messages that are buffered while the link to the gateway is down. */
   heldNotices: number;
@@ -22,11 +27,11 @@ export interface GatewayLinkOptions {
   outputWindowBytes: number;
   hello(): AgentHello;
   onRefused?: ((why: string) => void) | undefined;
-  onMessage(head: Head, frames: readonly Buffer[]): void;
+  onMessage(head: WireMessageHead, frames: readonly Buffer[]): void;
 }
 
 /** The address and public key with which an agent connects to its gateway. */
-export interface GatewayPlace {
+export interface GatewayEndpoint {
   endpoint: string;
   key: string;
   /** Endpoints of other gateways with the same key. One gateway leads at a time. */
@@ -34,7 +39,7 @@ export interface GatewayPlace {
 }
 
 interface Held {
-  notice: AgentNotice;
+  notice: AgentNotification;
   frames: readonly Uint8Array[];
   bytes: number;
 }
@@ -49,7 +54,7 @@ export class GatewayLink {
   readonly #client: LinkClient;
   readonly window: OutputWindow;
   /** Messages for the gateway from this event loop iteration, which will be sent as one batch. */
-  #batch: AgentNotice[] = [];
+  #batch: AgentNotification[] = [];
   #held: Held[] = [];
   #heldBytes = 0;
   /** performance.now() of the last message from the gateway. */
@@ -71,7 +76,7 @@ export class GatewayLink {
       endpoint: gateway.endpoint,
       serverKey: gateway.key,
       keys,
-      words: gatewayWords,
+      words: gatewayMessageValidator,
       log,
       nearby: options.nearby,
       hello: () => options.hello(),
@@ -97,7 +102,7 @@ export class GatewayLink {
    * Sends the gateway a message without blocking. Messages without binary frames are batched per
    * event loop iteration.
    */
-  notify(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
+  notify(notice: AgentNotification, frames: readonly Uint8Array[] = []): void {
     if (notice.t === 'agent-beat') this.window.heartbeat();
     if (frames.length === 0) {
       // Flush only after all pending microtasks (hence nextTick inside a microtask), so that an
@@ -118,7 +123,7 @@ export class GatewayLink {
     this.#say(notices.length === 1 ? notices[0]! : { t: 'many', notices }, []);
   }
 
-  #say(notice: AgentNotice | ManyNotices, frames: readonly Uint8Array[]): void {
+  #say(notice: AgentNotification | NotificationBatch, frames: readonly Uint8Array[]): void {
     const { faults } = this.#options;
     if (faults.none) {
       if (!this.#client.send(notice, frames)) this.#hold(notice, frames);
@@ -130,7 +135,7 @@ export class GatewayLink {
    * Answers a request of the gateway, and sends the pending batch of messages along. Answers are
    * not buffered while the link is down.
    */
-  answer(answer: Head, request: Head): void {
+  answer(answer: WireMessageHead, request: WireMessageHead): void {
     const { faults } = this.#options;
     if (request.takesNotices && faults.none && this.#batch.length > 0) {
       const both = { ...answer, notices: this.#batch };
@@ -178,7 +183,7 @@ export class GatewayLink {
     this.#options.log.info({ held: held.length }, 'linked to the gateway');
   }
 
-  #hold(notice: AgentNotice | ManyNotices, frames: readonly Uint8Array[]): void {
+  #hold(notice: AgentNotification | NotificationBatch, frames: readonly Uint8Array[]): void {
     if (notice.t === 'many') {
       for (const each of notice.notices) this.#hold(each, frames);
       return;
@@ -195,12 +200,12 @@ export class GatewayLink {
     }
   }
 
-  #hear(head: Head, frames: readonly Buffer[]): void {
+  #hear(head: WireMessageHead, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     const take = (): void => {
       // A flow control acknowledgement does not update `heardAt`: a standby gateway sends those
       // too, so they do not show that the leading gateway is alive.
-      if (head.t === 'output-mark') this.window.confirm((head as OutputMark).bytes);
+      if (head.t === 'output-mark') this.window.confirm((head as OutputFlowMark).bytes);
       else {
         this.heardAt = performance.now();
         this.#options.onMessage(head, frames);

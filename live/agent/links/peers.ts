@@ -1,28 +1,28 @@
 import type { Logger } from 'pino';
-import type { Message } from '../../../core/raft/index.ts';
-import { OpenQuestions } from '../../async/open-questions.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { type Claim, keyProof, refusalOf } from '../../keys/key-proof.ts';
+import type { RaftMessage } from '../../../core/raft/index.ts';
+import { PendingRequests } from '../../async/pending-requests.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { type HostIdentityClaim, keyProof, whyClaimRejected } from '../../keys/key-proof.ts';
 import type { KeyPair } from '../../keys/keys.ts';
-import type { Gatekeeper } from '../../keys/zap.ts';
-import { isLarge } from '../../log/chunked-json.ts';
+import type { KeyAuthorizer } from '../../keys/zap-authentication.ts';
+import { isLargeJson } from '../../log/chunked-json.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
-import type { Head } from '../../wire/codec.ts';
+import type { WireMessageHead } from '../../wire/codec.ts';
+import type { InProcessTransport } from '../../wire/in-process-transport.ts';
 import { LinkClient } from '../../wire/link-client.ts';
 import { type DeferredEndpoint, type LinkCounts, LinkServer } from '../../wire/link-server.ts';
+import { peerMessageValidator } from '../../wire/message-fields.ts';
 import {
-  type DescribeRequest,
+  type FingerprintRequest,
   type HostAddress,
   type PeerMessage,
   WIRE_FORMAT,
 } from '../../wire/messages.ts';
-import type { Nearby } from '../../wire/nearby.ts';
-import { packGroups, unpackGroups } from '../../wire/raft-frames.ts';
-import { peerWords } from '../../wire/vocabularies.ts';
+import { decodeRaftGroups, encodeRaftGroups } from '../../wire/raft-frames.ts';
 import type { BlobMessage } from '../blobs/blobs.ts';
-import { unreachable } from '../blobs/sender.ts';
-import type { ForwardAnswer, Peers } from '../ports.ts';
+import { hostUnreachableError } from '../blobs/sender.ts';
+import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';
 import type { LinkFaults } from './faults.ts';
 
 /** Settings of the connections to other agents, and the handlers of their messages. */
@@ -32,18 +32,18 @@ export interface PeerOptions {
   endpoint: string;
   deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
-  allowed: Gatekeeper;
+  allowed: KeyAuthorizer;
   log: Logger;
-  nearby?: Nearby | undefined;
+  nearby?: InProcessTransport | undefined;
   faults: LinkFaults;
   /** Interval of the heartbeats that this agent sends to other agents. */
   beatMs: number;
   /** How long to wait for the answer after forwarding log entries to the Raft leader's host. */
   forwardMs: number;
-  onRaft(kernel: string, messages: readonly Message[], from: string): void;
+  onRaft(kernel: string, messages: readonly RaftMessage[], from: string): void;
   /** Handles log entries that a peer forwards: proposes them if this host is the Raft leader. */
-  onForward(kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer>;
-  onDescribe(request: DescribeRequest): Promise<string | undefined> | undefined;
+  onForward(kernel: string, entries: readonly LogEntry[]): Promise<ForwardedEntriesReply>;
+  onDescribe(request: FingerprintRequest): Promise<string | undefined> | undefined;
   onBlob(from: string, message: BlobMessage, frames: readonly Uint8Array[]): void;
   /** The link to a host has ended. */
   onDown(host: string): void;
@@ -58,7 +58,7 @@ interface Peer {
   /** The link for blob chunks. */
   bulk: LinkClient;
   /** Raft messages batched in this event loop iteration, by kernel. */
-  raft: Map<string, Message[]>;
+  raft: Map<string, RaftMessage[]>;
   addedAt: number;
   lastContact: number;
   /** Timestamp (`at`) of the peer's last heartbeat, which this host's heartbeats echo back. */
@@ -88,40 +88,44 @@ export class PeerLinks implements Peers {
   readonly host: string;
   readonly #options: PeerOptions;
   readonly #server: LinkServer;
-  readonly #speakers: Map<string, Claim>;
+  readonly #speakers: Map<string, HostIdentityClaim>;
   readonly #peers = new Map<string, Peer>();
-  readonly #forwarding = new OpenQuestions<string, ForwardAnswer>();
-  readonly #describing = new OpenQuestions<string, string | undefined>();
-  readonly #heartbeats: Periodic;
+  readonly #forwarding = new PendingRequests<string, ForwardedEntriesReply>();
+  readonly #describing = new PendingRequests<string, string | undefined>();
+  readonly #heartbeats: PeriodicTimer;
   #lastQuestion = 0;
   #gatewayHeardAt = Number.NEGATIVE_INFINITY;
   #gatewaySilence = { ms: 0, endedAt: Number.NEGATIVE_INFINITY };
   #flushing = false;
 
-  private constructor(options: PeerOptions, server: LinkServer, speakers: Map<string, Claim>) {
+  private constructor(
+    options: PeerOptions,
+    server: LinkServer,
+    speakers: Map<string, HostIdentityClaim>,
+  ) {
     this.host = options.host;
     this.#options = options;
     this.#server = server;
     this.#speakers = speakers;
-    this.#heartbeats = new Periodic(options.beatMs, () => this.#heartbeat());
+    this.#heartbeats = new PeriodicTimer(options.beatMs, () => this.#heartbeat());
   }
 
   /** Starts listening for other agents. Throws `port-taken`. */
   static async listen(options: PeerOptions): Promise<PeerLinks> {
-    const speakers = new Map<string, Claim>();
+    const speakers = new Map<string, HostIdentityClaim>();
     let links: PeerLinks | undefined;
     const server = await LinkServer.listen({
       endpoint: options.endpoint,
       deferred: options.deferred,
       keys: options.keys,
       allowed: options.allowed,
-      words: peerWords,
+      words: peerMessageValidator,
       log: options.log,
       nearby: options.nearby,
       onHello: (connection, head) => {
         if (head.t !== 'peer-hello') return false;
-        const claim = head as unknown as Claim;
-        const refusal = refusalOf(claim, options.keys, options.allowed, 'peer');
+        const claim = head as unknown as HostIdentityClaim;
+        const refusal = whyClaimRejected(claim, options.keys, options.allowed, 'peer');
         if (refusal === '') speakers.set(connection, claim);
         else server.refuse(connection, 'key-invalid', refusal);
         return refusal === '';
@@ -187,7 +191,7 @@ export class PeerLinks implements Peers {
     }
   }
 
-  sendRaft(to: string, kernel: string, messages: readonly Message[]): void {
+  sendRaft(to: string, kernel: string, messages: readonly RaftMessage[]): void {
     const peer = this.#peers.get(to);
     if (peer === undefined || messages.length === 0) return;
     const held = peer.raft.get(kernel);
@@ -198,9 +202,13 @@ export class PeerLinks implements Peers {
     queueMicrotask(() => this.#flush());
   }
 
-  async forward(to: string, kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  async forward(
+    to: string,
+    kernel: string,
+    entries: readonly LogEntry[],
+  ): Promise<ForwardedEntriesReply> {
     const id = ++this.#lastQuestion;
-    const inFrames = this.#peers.get(to)?.takesLarge && isLarge(entries);
+    const inFrames = this.#peers.get(to)?.takesLarge && isLargeJson(entries);
     const payloads = inFrames ? await encodeLargeEntries(entries) : [];
     const frames = payloads.map((payload) => Buffer.from(payload));
     const message: PeerMessage =
@@ -208,7 +216,7 @@ export class PeerLinks implements Peers {
         ? { t: 'forward-large', id, kernel }
         : { t: 'forward', id, kernel, entries };
     const { forwardMs } = this.#options;
-    const silent = (): Error => unreachable(to, `silent for ${forwardMs} ms`);
+    const silent = (): Error => hostUnreachableError(to, `silent for ${forwardMs} ms`);
     return this.#forwarding.expect(to, id, forwardMs, silent, () => {
       if (!this.send(to, message, frames)) this.#failQuestions(to, 'there is no link');
     });
@@ -216,19 +224,20 @@ export class PeerLinks implements Peers {
 
   async describe(
     to: string,
-    request: DescribeRequest,
+    request: FingerprintRequest,
     ms: number,
     signal?: AbortSignal,
   ): Promise<string | undefined> {
     const { describes = false, lastContact = 0 } = this.#peers.get(to) ?? {};
     if (!describes || performance.now() - lastContact > RECENT_MS) return undefined;
     const id = ++this.#lastQuestion;
-    const late = (): Error => unreachable(to, `no fingerprints within ${Math.round(ms)} ms`);
+    const late = (): Error =>
+      hostUnreachableError(to, `no fingerprints within ${Math.round(ms)} ms`);
     const cancel = (): void => this.#describing.take(to, id)?.resolve(undefined);
     signal?.addEventListener('abort', cancel);
     const answer = this.#describing.expect(to, id, ms, late, () => {
       if (!this.send(to, { t: 'describe', id, ...request }))
-        throw unreachable(to, 'there is no link');
+        throw hostUnreachableError(to, 'there is no link');
     });
     return answer.finally(() => signal?.removeEventListener('abort', cancel));
   }
@@ -287,7 +296,7 @@ export class PeerLinks implements Peers {
   }
 
   /** Handles a message from a peer. Throws on a malformed one, which the link counts. */
-  hear(from: string, head: Head, frames: readonly Buffer[]): void {
+  hear(from: string, head: WireMessageHead, frames: readonly Buffer[]): void {
     const { faults } = this.#options;
     if (faults.none) this.#take(from, head as unknown as PeerMessage, frames);
     else faults.pass(() => this.#take(from, head as unknown as PeerMessage, frames));
@@ -313,7 +322,7 @@ export class PeerLinks implements Peers {
       endpoint: address.peer,
       serverKey: address.key,
       keys,
-      words: peerWords,
+      words: peerMessageValidator,
       log,
       hello: () => ({ t: 'peer-hello', v: WIRE_FORMAT, host, key: keys.publicKey, proof }),
       onUp: () => log.debug({ to: address.host }, 'the link to a peer is up'),
@@ -336,7 +345,7 @@ export class PeerLinks implements Peers {
       if (peer.raft.size === 0) continue;
       const held = Array.from(peer.raft, ([kernel, messages]) => ({ kernel, messages }));
       peer.raft = new Map();
-      const { groups, frames } = packGroups(held);
+      const { groups, frames } = encodeRaftGroups(held);
       this.send(host, { t: 'raft', groups: groups as never }, frames);
     }
   }
@@ -369,7 +378,7 @@ export class PeerLinks implements Peers {
           peer.gatewayHeardAt = performance.now() - message.gatewayMs;
         return;
       case 'raft':
-        for (const { kernel, messages } of unpackGroups(message.groups, frames))
+        for (const { kernel, messages } of decodeRaftGroups(message.groups, frames))
           this.#options.onRaft(kernel, messages, from);
         return;
       case 'forward':
@@ -400,7 +409,7 @@ export class PeerLinks implements Peers {
     frames: readonly Buffer[],
   ): Promise<void> {
     const { id, kernel } = message;
-    let answer: ForwardAnswer;
+    let answer: ForwardedEntriesReply;
     try {
       const entries =
         message.t === 'forward' ? message.entries : await Promise.all(frames.map(parseLargeEntry));
@@ -423,6 +432,7 @@ export class PeerLinks implements Peers {
 
   #failQuestions(host: string, why: string): void {
     for (const { resolve } of this.#describing.takeAll(host)) resolve(undefined);
-    for (const { reject } of this.#forwarding.takeAll(host)) reject(unreachable(host, why));
+    for (const { reject } of this.#forwarding.takeAll(host))
+      reject(hostUnreachableError(host, why));
   }
 }

@@ -1,6 +1,6 @@
 import { readField } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
-import { signed } from '../../jupyter/notes.ts';
+import { encodeUtf8 } from '../../jupyter/headers.ts';
+import { withSenderPrefix } from '../../jupyter/user-notes.ts';
 import type { DecidedCell, KernelReport } from '../../wire/messages.ts';
 
 const SHORT_REPLY_CHARS = 1_000;
@@ -13,7 +13,10 @@ const LAST_CELLS = 4;
  * old replies and names of variables. The largest reports are shortened first, so other notebooks
  * keep theirs whole. Waiting cells are never left out; the gateway limits them for each user.
  */
-export function withinSize(reports: readonly KernelReport[], maxBytes: number): KernelReport[] {
+export function truncateReports(
+  reports: readonly KernelReport[],
+  maxBytes: number,
+): KernelReport[] {
   const sized = reports.map((report) => ({ report, bytes: sizeOf(report) }));
   let total = sized.reduce((sum, { bytes }) => sum + bytes, 0);
   for (const shorten of [withoutDetails, withLastCells])
@@ -65,10 +68,10 @@ function withoutDetails(report: KernelReport): KernelReport {
 function withShortReply(cell: DecidedCell): DecidedCell {
   const { entry, count } = cell;
   if (entry.type !== 'end' || replyChars(entry) <= SHORT_REPLY_CHARS) return cell;
-  const whole = bytesOf(entry.reply.content);
+  const whole = encodeUtf8(entry.reply.content);
   const field = (name: string): string | undefined => readField(whole, name)?.slice(0, NAME_CHARS);
   const [status = 'ok', ename, evalue = ''] = ['status', 'ename', 'evalue'].map(field);
-  const note = signed(
+  const note = withSenderPrefix(
     "this reply's details were left out: its host's report exceeded reportBytes.",
   );
   const content = JSON.stringify({

@@ -5,7 +5,7 @@ import { parseAddress } from '../../wire/addresses.ts';
  * Whether a gateway process answers at a link endpoint. ZeroMQ greets every new connection, so the
  * first byte tells a live process from a frozen one, or from a proxy with nothing behind it.
  */
-export function gatewayAnswers(endpoint: string, timeoutMs: number): Promise<boolean> {
+export function isGatewayListening(endpoint: string, timeoutMs: number): Promise<boolean> {
   const address = parseAddress(endpoint);
   if (address === undefined) return Promise.resolve(false);
   return new Promise((resolve) => {

@@ -1,32 +1,32 @@
 import type { NbosError } from '../../../core/errors.ts';
 import {
-  type Entry,
+  allMemberIds,
   type MemoryStorage,
-  type Message,
-  membersOf,
-  NOBODY,
+  NO_MEMBER,
+  type RaftEntry,
+  type RaftMessage,
   RaftNode,
+  type RaftSnapshot,
   type Ready,
-  type Snapshot,
 } from '../../../core/raft/index.ts';
-import { PIECE_CHARS } from '../../log/chunked-json.ts';
+import { JSON_CHUNK_CHARS } from '../../log/chunked-json.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { parseEntry, parseLargeEntry } from '../../log/entry-codec.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
-import type { ForwardAnswer, StoredUpdate } from '../ports.ts';
+import type { ForwardedEntriesReply, StoredUpdate } from '../interfaces.ts';
 import {
-  addressOf,
+  addedMemberAddress,
   encodeIdentity,
-  encodeSnapshot,
-  type FoundGroup,
+  encodeSnapshotData,
   type GroupIdentity,
-  parseSnapshot,
+  type LoadedGroup,
+  parseSnapshotData,
   type SnapshotData,
 } from './identity.ts';
-import { isAlone, MemberChange } from './member-change.ts';
-import type { GroupMachine, GroupOptions } from './options.ts';
-import { Proposals, type ProposalsDependencies } from './proposals.ts';
-import { memoryOf, packed, stoppedError, updateOf } from './storage.ts';
+import { isOnlyMember, MemberChange } from './member-change.ts';
+import type { GroupOptions, GroupStateMachine } from './options.ts';
+import { type ProposalsDependencies, RaftProposalTracker } from './proposals.ts';
+import { compressSnapshot, stoppedError, storedUpdateOf, toMemoryStorage } from './storage.ts';
 
 /**
  * In a new Raft group, the member with the lowest id keeps starting elections for this many ticks,
@@ -41,14 +41,14 @@ const YIELD_AFTER_MS = 4;
  * One kernel's Raft member on this host: drives the RaftNode, persists its log, sends its messages
  * and applies committed entries. A fatal error stops only this group.
  */
-export class Group {
+export class RaftGroupMember {
   readonly kernel: string;
   readonly node: RaftNode;
   readonly #options: GroupOptions;
   readonly #identity: GroupIdentity;
   readonly #storage: MemoryStorage;
-  readonly #machine: GroupMachine;
-  readonly #proposals: Proposals;
+  readonly #machine: GroupStateMachine;
+  readonly #proposals: RaftProposalTracker;
   readonly #deps: ProposalsDependencies;
   readonly #addresses = new Map<number, string>();
   /**
@@ -66,13 +66,17 @@ export class Group {
   #toldLostQuorum = false;
   #write: Promise<void> = Promise.resolve();
 
-  constructor(options: GroupOptions, machine: GroupMachine, { identity, stored }: FoundGroup) {
+  constructor(
+    options: GroupOptions,
+    machine: GroupStateMachine,
+    { identity, stored }: LoadedGroup,
+  ) {
     const { kernel, limits, random } = options;
     this.kernel = kernel;
     this.#options = options;
     this.#machine = machine;
     this.#identity = identity;
-    this.#storage = memoryOf(kernel, stored);
+    this.#storage = toMemoryStorage(kernel, stored);
     this.node = new RaftNode({
       ...limits.raft,
       id: identity.member,
@@ -82,7 +86,7 @@ export class Group {
     this.#applied = this.#storage.snapshot().index;
     this.lastAtOpen = this.node.last;
     for (const { member, host } of identity.members) this.#addresses.set(member, host);
-    const first = this.lastAtOpen === 0 && membersOf(this.node.config)[0] === identity.member;
+    const first = this.lastAtOpen === 0 && allMemberIds(this.node.config)[0] === identity.member;
     this.#freshTicks = first ? FRESH_TICKS : 0;
     this.#deps = {
       kernel,
@@ -93,14 +97,14 @@ export class Group {
       hostOf: (member) => this.#addresses.get(member),
       pump: () => this.#pump(),
     };
-    this.#proposals = new Proposals(this.#deps);
+    this.#proposals = new RaftProposalTracker(this.#deps);
     for (const entry of stored.entries) this.#learn(entry);
   }
 
   /** Restores the machine from the snapshot. Campaigns at once in a new or single-member group. */
   start(data: SnapshotData | undefined): void {
     this.#restore(this.#storage.snapshot(), data);
-    if (this.#freshTicks > 0 || isAlone(this.node, this.member)) this.node.campaign();
+    if (this.#freshTicks > 0 || isOnlyMember(this.node, this.member)) this.node.campaign();
     this.#pump();
   }
 
@@ -114,7 +118,7 @@ export class Group {
 
   /** Members of the latest configuration that have a known host. */
   get members(): MemberAddress[] {
-    return membersOf(this.node.config).flatMap((member) => {
+    return allMemberIds(this.node.config).flatMap((member) => {
       const host = this.#addresses.get(member);
       return host === undefined ? [] : [{ member, host }];
     });
@@ -138,7 +142,7 @@ export class Group {
    * Passes a peer's messages to the Raft node. Also learns the host of an unknown sender, which may
    * have joined the group while this member was down.
    */
-  step(messages: readonly Message[], from: string): void {
+  step(messages: readonly RaftMessage[], from: string): void {
     this.#guard(() => {
       for (const message of messages) {
         if (!this.#addresses.has(message.from)) this.#addresses.set(message.from, from);
@@ -166,7 +170,7 @@ export class Group {
 
   #standAfresh(): void {
     if (this.#freshTicks === 0) return;
-    this.#freshTicks = this.node.leader === NOBODY ? this.#freshTicks - 1 : 0;
+    this.#freshTicks = this.node.leader === NO_MEMBER ? this.#freshTicks - 1 : 0;
     if (this.#freshTicks % FRESH_EVERY_TICKS === 1 && this.node.role !== 'candidate')
       this.node.campaign();
   }
@@ -185,7 +189,7 @@ export class Group {
     this.#guard(() => {
       const { node } = this;
       node.wake();
-      if (node.leader === NOBODY || this.#addresses.get(node.leader) !== host) return;
+      if (node.leader === NO_MEMBER || this.#addresses.get(node.leader) !== host) return;
       node.forgetLeader();
       const next = node.config.voters.find((member) => this.#addresses.get(member) !== host);
       if (next === this.member) node.campaign();
@@ -218,7 +222,7 @@ export class Group {
     this.checkRunning();
   }
 
-  proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  proposeHere(entries: readonly LogEntry[]): Promise<ForwardedEntriesReply> {
     return this.#proposals.proposeHere(entries, this.#options.limits.forwardedMs);
   }
 
@@ -304,13 +308,13 @@ export class Group {
     this.#send(ready.early);
     for (const entry of ready.entries) this.#learn(entry);
     if (ready.mustSync) {
-      await this.#toDisk(updateOf(ready, ready.hardState ?? this.#storage.hardState()));
+      await this.#toDisk(storedUpdateOf(ready, ready.hardState ?? this.#storage.hardState()));
       if (this.#stopped) return true;
       this.#commitTicks = 0;
     } else if (ready.hardState !== undefined && this.#commitTicks === 0)
       this.#commitTicks = this.#options.limits.commitTicks;
     const parsed = ready.committed.some(isLarge) ? await largeEntries(ready.committed) : undefined;
-    const data = ready.snapshot && (await parseSnapshot(this.kernel, ready.snapshot.data));
+    const data = ready.snapshot && (await parseSnapshotData(this.kernel, ready.snapshot.data));
     if (this.#stopped) return true;
     this.#storage.write(ready);
     this.#send(ready.messages);
@@ -346,10 +350,10 @@ export class Group {
       });
   }
 
-  #send(messages: readonly Message[]): void {
+  #send(messages: readonly RaftMessage[]): void {
     if (messages.length === 0) return;
     const { peers } = this.#options;
-    const byHost = new Map<string, Message[]>();
+    const byHost = new Map<string, RaftMessage[]>();
     for (const message of messages) {
       const host = this.#addresses.get(message.to);
       if (host === undefined) continue;
@@ -361,13 +365,13 @@ export class Group {
   }
 
   /** Learns a new member's address. Membership changes apply when appended, before they commit. */
-  #learn({ kind, data }: Entry): void {
+  #learn({ kind, data }: RaftEntry): void {
     if (kind !== 'config') return;
-    const add = addressOf(data);
+    const add = addedMemberAddress(data);
     if (add !== undefined) this.#addresses.set(add.member, add.host);
   }
 
-  #apply(entry: Entry, parsed: LogEntry | undefined): void {
+  #apply(entry: RaftEntry, parsed: LogEntry | undefined): void {
     if (this.#stopped) return;
     this.#applied = entry.index;
     this.#entriesSinceSnapshot++;
@@ -376,7 +380,7 @@ export class Group {
     this.#proposals.onApplied(entry.index, entry.term);
   }
 
-  #restore(snapshot: Snapshot, data: SnapshotData | undefined): void {
+  #restore(snapshot: RaftSnapshot, data: SnapshotData | undefined): void {
     for (const { member, host } of data?.members ?? []) this.#addresses.set(member, host);
     this.#applied = snapshot.index;
     this.#entriesSinceSnapshot = 0;
@@ -404,7 +408,7 @@ export class Group {
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
     const { members } = this;
-    const data = await encodeSnapshot({ members, state: this.#machine.snapshot() });
+    const data = await encodeSnapshotData({ members, state: this.#machine.snapshot() });
     if (this.#stopped) return true;
     this.#lastSnapshotBytes = data.length;
     const snapshot = this.node.snapshotAt(this.#applied, data);
@@ -418,18 +422,18 @@ export class Group {
       ...(compacts ? { compactTo } : {}),
       mustSync: false,
     });
-    this.#storage.keep(packed(snapshot));
+    this.#storage.keep(compressSnapshot(snapshot));
     if (compacts) this.#storage.compact(compactTo);
     return true;
   }
 }
 
-function isLarge({ kind, data }: Entry): boolean {
-  return kind === 'data' && data.length > PIECE_CHARS;
+function isLarge({ kind, data }: RaftEntry): boolean {
+  return kind === 'data' && data.length > JSON_CHUNK_CHARS;
 }
 
-async function largeEntries(entries: readonly Entry[]): Promise<Map<Entry, LogEntry>> {
-  const parsed = new Map<Entry, LogEntry>();
+async function largeEntries(entries: readonly RaftEntry[]): Promise<Map<RaftEntry, LogEntry>> {
+  const parsed = new Map<RaftEntry, LogEntry>();
   for (const entry of entries.filter(isLarge)) parsed.set(entry, await parseLargeEntry(entry.data));
   return parsed;
 }

@@ -4,15 +4,15 @@ import {
   LOG_FORMAT,
   type MemberId,
   type Payload,
-  type Snapshot,
+  type RaftSnapshot,
 } from '../../../core/raft/index.ts';
-import { refuseNewer } from '../../files/format-version.ts';
+import { assertSupportedVersion } from '../../files/format-version.ts';
 import { parseInChunks, stringifyInChunks } from '../../log/chunked-json.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { isMeta } from '../../log/entry-shapes.ts';
-import { areAll, isCount, isObject, isText } from '../../log/value-checks.ts';
+import { isKernelMeta } from '../../log/entry-shapes.ts';
+import { isArrayOf, isCount, isObject, isText } from '../../log/value-checks.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
-import type { LogStore, StoredGroup } from '../ports.ts';
+import type { LogStore, StoredGroup } from '../interfaces.ts';
 
 /** Format version of group identities, snapshot data and membership changes. */
 
@@ -34,7 +34,7 @@ export function encodeIdentity({ member, meta, members }: GroupIdentity): string
 export function parseIdentity(kernel: string, text: string): GroupIdentity {
   const value = parse(text, `the identity of kernel ${kernel} on this host`);
   const { member, meta, members } = value;
-  if (!isCount(member) || member < 1 || !isMeta(meta) || !areAll(members, isAddress))
+  if (!isCount(member) || member < 1 || !isKernelMeta(meta) || !isArrayOf(members, isAddress))
     throw corrupt(`the identity of kernel ${kernel} on this host`);
   return { member, meta, members: members as unknown as MemberAddress[] };
 }
@@ -42,7 +42,7 @@ export function parseIdentity(kernel: string, text: string): GroupIdentity {
 /** A new group's initial state. A joining member starts with an empty configuration. */
 function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
   const voters = joins ? [] : identity.members.map(({ member }) => member);
-  const snapshot: Snapshot = {
+  const snapshot: RaftSnapshot = {
     v: LOG_FORMAT,
     index: 0,
     term: 0,
@@ -60,7 +60,7 @@ interface GroupPlace {
 }
 
 /** A group as loaded from, or created in, this host's LogStore. */
-export interface FoundGroup {
+export interface LoadedGroup {
   readonly identity: GroupIdentity;
   readonly stored: StoredGroup;
   /** the stored snapshot, parsed; undefined for a log that has none yet */
@@ -72,33 +72,33 @@ export async function createGroup(
   { kernel, store }: GroupPlace,
   identity: GroupIdentity,
   joins: boolean,
-): Promise<FoundGroup> {
+): Promise<LoadedGroup> {
   const stored = freshGroup(identity, joins);
   await store.create(kernel, stored);
   return { identity, stored, snapshot: undefined };
 }
 
 /** Loads a group. Undefined if this host does not have it; throws `log-corrupt`. */
-export async function loadGroup({ kernel, store }: GroupPlace): Promise<FoundGroup | undefined> {
+export async function loadGroup({ kernel, store }: GroupPlace): Promise<LoadedGroup | undefined> {
   const stored = await store.load(kernel);
   if (stored === undefined) return undefined;
-  const snapshot = await parseSnapshot(kernel, stored.snapshot?.data ?? '');
+  const snapshot = await parseSnapshotData(kernel, stored.snapshot?.data ?? '');
   return { identity: parseIdentity(kernel, stored.identity), stored, snapshot };
 }
 
 /** The content of a Raft snapshot: the members' addresses and the kernel's replicated state. */
 export interface SnapshotData {
   readonly members: readonly MemberAddress[];
-  /** The KernelLog's state, which is opaque here. */
+  /** The KernelLogStateMachine's state, which is opaque here. */
   readonly state: unknown;
 }
 
-export function encodeSnapshot({ members, state }: SnapshotData): Promise<string> {
+export function encodeSnapshotData({ members, state }: SnapshotData): Promise<string> {
   return stringifyInChunks({ v: FORMAT, members, state });
 }
 
 /** Parses the data of a Raft snapshot. Undefined for the empty snapshot of a new group. */
-export async function parseSnapshot(
+export async function parseSnapshotData(
   kernel: string,
   data: Payload,
 ): Promise<SnapshotData | undefined> {
@@ -106,17 +106,17 @@ export async function parseSnapshot(
   const what = `a snapshot of kernel ${kernel}`;
   const value = await parseInChunks(textOf(data)).catch(() => Promise.reject(corrupt(what)));
   const { members, state } = ofKnownFormat(value, what);
-  if (!areAll(members, isAddress)) throw corrupt(what);
+  if (!isArrayOf(members, isAddress)) throw corrupt(what);
   return { members: members as unknown as MemberAddress[], state };
 }
 
 /** The payload of a membership change: the address of the added member, if any. */
-export function encodeChange(add: MemberAddress | undefined): string {
+export function encodeMemberChange(add: MemberAddress | undefined): string {
   return add === undefined ? '' : JSON.stringify({ v: FORMAT, add });
 }
 
 /** The address of the member that a Raft membership change adds, or undefined if it adds none. */
-export function addressOf(data: Payload): MemberAddress | undefined {
+export function addedMemberAddress(data: Payload): MemberAddress | undefined {
   if (data.length === 0) return undefined;
   const { add } = parse(textOf(data), 'a change of members');
   return isAddress(add) ? (add as MemberAddress) : undefined;
@@ -142,7 +142,7 @@ function parse(text: string, what: string): Readonly<Record<string, unknown>> {
 
 function ofKnownFormat(value: unknown, what: string): Readonly<Record<string, unknown>> {
   if (!isObject(value)) throw corrupt(what);
-  refuseNewer(what, value, FORMAT);
+  assertSupportedVersion(what, value, FORMAT);
   return value;
 }
 

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Entry, Snapshot } from '../../../core/raft/index.ts';
+import type { RaftEntry, RaftSnapshot } from '../../../core/raft/index.ts';
 import { encodedPayload } from '../../wire/raft-frames.ts';
 
 /**
@@ -16,7 +16,7 @@ export interface GroupKeys {
   entry(index: number): string;
 }
 
-export function keysOf(kernel: string): GroupKeys {
+export function groupKeysOf(kernel: string): GroupKeys {
   return {
     identity: `i/${kernel}`,
     hardState: `h/${kernel}`,
@@ -26,20 +26,20 @@ export function keysOf(kernel: string): GroupKeys {
 }
 
 /** The key range of all entries of a kernel. */
-export function rangeOf(kernel: string): { gte: string; lt: string } {
+export function entryKeyRange(kernel: string): { gte: string; lt: string } {
   return { gte: `e/${kernel}/`, lt: `e/${kernel}0` };
 }
 
-export function kernelOf(identityKey: string): string {
+export function kernelIdOfKey(identityKey: string): string {
   return identityKey.slice(2);
 }
 
-export function encodeEntry(entry: Entry): Buffer {
+export function encodeStoredEntry(entry: RaftEntry): Buffer {
   const { data, ...head } = entry;
   return withPayload(head, data);
 }
 
-export function encodeSnapshot(snapshot: Snapshot): Buffer {
+export function encodeStoredSnapshot(snapshot: RaftSnapshot): Buffer {
   const { data, ...head } = snapshot;
   return withPayload(head, data);
 }
@@ -47,27 +47,27 @@ export function encodeSnapshot(snapshot: Snapshot): Buffer {
 /**
  * Decodes a stored log entry. Throws `log-corrupt`, with `where` as the location in its message.
  */
-export function decodeEntry(value: Buffer, key: string, where: string): Entry {
-  const entry = parse<Entry>(value, where);
+export function decodeStoredEntry(value: Buffer, key: string, where: string): RaftEntry {
+  const entry = parse<RaftEntry>(value, where);
   const index = Number(key.slice(key.lastIndexOf('/') + 1));
   if (entry.index === index && Number.isSafeInteger(entry.term)) return entry;
-  throw corrupt(where, `entry ${index} is not one`);
+  throw logCorruptError(where, `entry ${index} is not one`);
 }
 
 /** Decodes a stored snapshot. Throws `log-corrupt`, with `where` as the location in its message. */
-export function decodeSnapshot(value: Buffer, where: string): Snapshot {
-  const snapshot = parse<Snapshot>(value, where);
+export function decodeStoredSnapshot(value: Buffer, where: string): RaftSnapshot {
+  const snapshot = parse<RaftSnapshot>(value, where);
   if (Number.isSafeInteger(snapshot.index) && Number.isSafeInteger(snapshot.term)) return snapshot;
-  throw corrupt(where, 'its snapshot is not one');
+  throw logCorruptError(where, 'its snapshot is not one');
 }
 
 /** Decodes a stored term and vote. Throws `log-corrupt`, with `where` as the location. */
-export function decodeJson<Value>(value: Buffer | undefined, where: string): Value {
-  if (value === undefined) throw corrupt(where, 'its term and vote are missing');
+export function decodeTermAndVote<Value>(value: Buffer | undefined, where: string): Value {
+  if (value === undefined) throw logCorruptError(where, 'its term and vote are missing');
   try {
     return JSON.parse(value.toString()) as Value;
   } catch {
-    throw corrupt(where, 'its term and vote cannot be read');
+    throw logCorruptError(where, 'its term and vote cannot be read');
   }
 }
 
@@ -94,10 +94,10 @@ function parse<Value>(value: Buffer, where: string): Value {
   } catch {
     // Invalid JSON gets the same `log-corrupt` error below as a truncated value.
   }
-  throw corrupt(where, 'a value in it is truncated or invalid');
+  throw logCorruptError(where, 'a value in it is truncated or invalid');
 }
 
-export function corrupt(where: string, what: string): NbosError {
+export function logCorruptError(where: string, what: string): NbosError {
   return new NbosError(
     'log-corrupt',
     `${where}: ${what}`,

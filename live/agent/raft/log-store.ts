@@ -5,22 +5,22 @@ import { ClassicLevel } from 'classic-level';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { Entry, HardState } from '../../../core/raft/index.ts';
+import type { HardState, RaftEntry } from '../../../core/raft/index.ts';
 import { assertReadable } from '../../../core/raft/log/entry.ts';
-import { isDiskFull, withReserve } from '../../files/disk-reserve.ts';
-import type { LogStore, StoredGroup, StoredUpdate } from '../ports.ts';
+import { isDiskFull, withDiskReserve } from '../../files/disk-reserve.ts';
+import type { LogStore, StoredGroup, StoredUpdate } from '../interfaces.ts';
 import {
-  corrupt,
-  decodeEntry,
-  decodeJson,
-  decodeSnapshot,
-  encodeEntry,
-  encodeSnapshot,
-  kernelOf,
-  keysOf,
-  rangeOf,
+  decodeStoredEntry,
+  decodeStoredSnapshot,
+  decodeTermAndVote,
+  encodeStoredEntry,
+  encodeStoredSnapshot,
+  entryKeyRange,
+  groupKeysOf,
+  kernelIdOfKey,
+  logCorruptError,
 } from './log-format.ts';
-import { type Operation, Overflow } from './overflow.ts';
+import { DiskFullOverflowFile, type LevelDbOperation } from './overflow-file.ts';
 
 type Database = ClassicLevel<string, Buffer>;
 
@@ -50,11 +50,11 @@ interface Waiting {
  * Stores the logs of all groups of a host in one LevelDB. Writes from one event loop iteration, and
  * those that arrive while the disk is busy, share a batch and a sync.
  */
-export class LevelStore implements LogStore {
+export class LevelDbLogStore implements LogStore {
   readonly #folder: string;
   readonly #log: Logger;
   /** While it has operations, `#failed` is true, so that no read misses them. */
-  readonly #overflow: Overflow;
+  readonly #overflow: DiskFullOverflowFile;
   /** Until this time, batches go to the overflow file without another try of LevelDB. */
   #overflowsUntil = 0;
   readonly #known = new Map<string, Known>();
@@ -62,7 +62,7 @@ export class LevelStore implements LogStore {
   /** The error of the batch that waits for room on the disk, if one does. */
   #stalledBy: NbosError | undefined;
   #db: Database;
-  #operations: Operation[] = [];
+  #operations: LevelDbOperation[] = [];
   #waiting: Waiting[] = [];
   #sync = false;
   /** True while a batch of LevelDB writes is scheduled or in progress. */
@@ -80,7 +80,7 @@ export class LevelStore implements LogStore {
   private constructor(
     folder: string,
     db: Database,
-    overflow: Overflow,
+    overflow: DiskFullOverflowFile,
     log: Logger,
     waitsForRoom: WaitsForRoom,
   ) {
@@ -97,13 +97,13 @@ export class LevelStore implements LogStore {
     folder: string,
     log: Logger,
     waitsForRoom: WaitsForRoom = () => false,
-  ): Promise<LevelStore> {
-    const db = await withReserve(folder, () => openDatabase(folder));
-    const overflow = await Overflow.open(folder).catch(async (error) => {
+  ): Promise<LevelDbLogStore> {
+    const db = await withDiskReserve(folder, () => openDatabase(folder));
+    const overflow = await DiskFullOverflowFile.open(folder).catch(async (error) => {
       await db.close();
       throw error;
     });
-    return new LevelStore(folder, db, overflow, log, waitsForRoom);
+    return new LevelDbLogStore(folder, db, overflow, log, waitsForRoom);
   }
 
   /** Call periodically. Takes the space for batches that find the disk full. Never rejects. */
@@ -113,7 +113,7 @@ export class LevelStore implements LogStore {
 
   async kernels(): Promise<readonly string[]> {
     const keys = await this.#read(() => this.#db.keys({ gte: 'i/', lt: 'i0' }).all());
-    return keys.map(kernelOf);
+    return keys.map(kernelIdOfKey);
   }
 
   async load(kernel: string): Promise<StoredGroup | undefined> {
@@ -122,7 +122,7 @@ export class LevelStore implements LogStore {
   }
 
   async #load(kernel: string): Promise<StoredGroup | undefined> {
-    const keys = keysOf(kernel);
+    const keys = groupKeysOf(kernel);
     const [identity, hardState, snapshot] = await this.#db.getMany([
       keys.identity,
       keys.hardState,
@@ -130,19 +130,19 @@ export class LevelStore implements LogStore {
     ]);
     if (identity === undefined) return undefined;
     const where = `log of kernel ${kernel} in ${this.#folder}`;
-    const found: Entry[] = [];
-    for await (const [key, value] of this.#db.iterator(rangeOf(kernel)))
-      found.push(decodeEntry(value, key, where));
-    const base = snapshot === undefined ? undefined : decodeSnapshot(snapshot, where);
+    const found: RaftEntry[] = [];
+    for await (const [key, value] of this.#db.iterator(entryKeyRange(kernel)))
+      found.push(decodeStoredEntry(value, key, where));
+    const base = snapshot === undefined ? undefined : decodeStoredSnapshot(snapshot, where);
     for (let at = 1; at < found.length; at++)
       if (found[at]!.index !== found[at - 1]!.index + 1 || found[at]!.term < found[at - 1]!.term)
-        throw corrupt(where, `entry ${found[at - 1]!.index + 1} is missing`);
+        throw logCorruptError(where, `entry ${found[at - 1]!.index + 1} is missing`);
     for (const { v } of base === undefined ? found : [...found, base]) assertReadable(v, where);
     // Entries covered by the snapshot were kept only for lagging members. Skip them on load.
     const entries = found.filter(({ index }) => index > (base?.index ?? 0));
     const first = (base?.index ?? 0) + 1;
     if (entries.length > 0 && entries[0]!.index !== first)
-      throw corrupt(where, `entries ${first} to ${entries[0]!.index - 1} are missing`);
+      throw logCorruptError(where, `entries ${first} to ${entries[0]!.index - 1} are missing`);
     this.#known.set(kernel, {
       first: found[0]?.index ?? first,
       terms: found.map(({ term }) => term),
@@ -150,7 +150,7 @@ export class LevelStore implements LogStore {
     });
     return {
       identity: identity.toString(),
-      hardState: decodeJson<HardState>(hardState, where),
+      hardState: decodeTermAndVote<HardState>(hardState, where),
       snapshot: base,
       entries,
     };
@@ -162,7 +162,7 @@ export class LevelStore implements LogStore {
     const known = { first: (group.snapshot?.index ?? 0) + 1, terms: [], broken: false };
     this.#known.set(kernel, known);
     if (group.snapshot === undefined)
-      this.#operations.push({ type: 'del', key: keysOf(kernel).snapshot });
+      this.#operations.push({ type: 'del', key: groupKeysOf(kernel).snapshot });
     const { identity, hardState, entries, snapshot } = group;
     const base = snapshot === undefined ? {} : { snapshot };
     return this.write(kernel, { identity, hardState, entries, ...base, mustSync: true });
@@ -181,9 +181,9 @@ export class LevelStore implements LogStore {
 
   async remove(kernel: string): Promise<void> {
     const known = this.#known.get(kernel) ?? { first: 1, terms: [], broken: false };
-    const keys = keysOf(kernel);
+    const keys = groupKeysOf(kernel);
     await this.#settled();
-    const held = await this.#read(() => this.#db.keys(rangeOf(kernel)).all());
+    const held = await this.#read(() => this.#db.keys(entryKeyRange(kernel)).all());
     for (const key of [keys.identity, keys.hardState, keys.snapshot, ...held])
       this.#operations.push({ type: 'del', key });
     this.#known.delete(kernel);
@@ -214,14 +214,14 @@ export class LevelStore implements LogStore {
   }
 
   #queue(kernel: string, known: Known, update: StoredUpdate): void {
-    const keys = keysOf(kernel);
+    const keys = groupKeysOf(kernel);
     const { identity, hardState, snapshot, restored, entries, compactTo } = update;
     const put = (key: string, value: Buffer): void => {
       this.#operations.push({ type: 'put', key, value });
     };
     if (identity !== undefined) put(keys.identity, Buffer.from(identity));
     if (snapshot !== undefined) {
-      put(keys.snapshot, encodeSnapshot(snapshot));
+      put(keys.snapshot, encodeStoredSnapshot(snapshot));
       // A snapshot from the leader replaces the whole log. A local one covers only a prefix.
       if (restored === true || known.terms[snapshot.index - known.first] !== snapshot.term) {
         this.#dropEntries(kernel, known, known.first);
@@ -231,7 +231,7 @@ export class LevelStore implements LogStore {
     if (entries !== undefined && entries.length > 0) {
       this.#dropEntries(kernel, known, entries[0]!.index);
       for (const entry of entries) {
-        put(keys.entry(entry.index), encodeEntry(entry));
+        put(keys.entry(entry.index), encodeStoredEntry(entry));
         known.terms.push(entry.term);
       }
     }
@@ -246,7 +246,7 @@ export class LevelStore implements LogStore {
   }
 
   #dropEntries(kernel: string, known: Known, from: number): void {
-    const { entry } = keysOf(kernel);
+    const { entry } = groupKeysOf(kernel);
     const kept = Math.max(0, from - known.first);
     for (let at = kept; at < known.terms.length; at++)
       this.#operations.push({ type: 'del', key: entry(known.first + at) });
@@ -287,10 +287,14 @@ export class LevelStore implements LogStore {
    * both are used up, repeats the batch as long as a kernel waits for room, and fails the writes of
    * the others.
    */
-  async #writeOrWait(operations: Operation[], sync: boolean, waiting: Waiting[]): Promise<void> {
+  async #writeOrWait(
+    operations: LevelDbOperation[],
+    sync: boolean,
+    waiting: Waiting[],
+  ): Promise<void> {
     for (; ; await sleep(FULL_DISK_RETRY_MS))
       try {
-        return await withReserve(this.#folder, () => this.#writeOrOverflow(operations, sync));
+        return await withDiskReserve(this.#folder, () => this.#writeOrOverflow(operations, sync));
       } catch (error) {
         const all = [...waiting, ...this.#waiting];
         const failing = all.filter(({ kernel }) => !this.#waitsForRoom(kernel));
@@ -302,7 +306,7 @@ export class LevelStore implements LogStore {
       }
   }
 
-  async #writeOrOverflow(operations: Operation[], sync: boolean): Promise<void> {
+  async #writeOrOverflow(operations: LevelDbOperation[], sync: boolean): Promise<void> {
     if (performance.now() < this.#overflowsUntil && (await this.#overflowed(operations))) return;
     try {
       await this.#write(operations, sync);
@@ -313,12 +317,12 @@ export class LevelStore implements LogStore {
   }
 
   /** Appends a batch to the overflow file, unless a read has made LevelDB usable again. */
-  #overflowed(operations: Operation[]): Promise<boolean> {
+  #overflowed(operations: LevelDbOperation[]): Promise<boolean> {
     return this.#repairs(async () => this.#failed && this.#overflow.append(operations));
   }
 
   /** A batch only puts and deletes keys, so repeating it is safe whatever reached the disk. */
-  async #write(operations: Operation[], sync: boolean): Promise<void> {
+  async #write(operations: LevelDbOperation[], sync: boolean): Promise<void> {
     await this.#usable();
     const since = performance.now();
     try {
@@ -350,7 +354,7 @@ export class LevelStore implements LogStore {
 
   /** Keeps the database open while `read` runs, even if another group's write fails meanwhile. */
   async #read<T>(read: () => Promise<T>): Promise<T> {
-    while (this.#failed) await withReserve(this.#folder, () => this.#usable());
+    while (this.#failed) await withDiskReserve(this.#folder, () => this.#usable());
     const reading = read();
     this.#reads.add(reading);
     return reading.finally(() => this.#reads.delete(reading));
@@ -388,7 +392,7 @@ function refuse(writes: readonly Waiting[], reason: NbosError): void {
  * Writes a LevelDB batch. The chained API is faster but holds copies of the values until garbage
  * collection, so batches with large values use the array API.
  */
-function writeBatch(db: Database, operations: Operation[], sync: boolean): Promise<void> {
+function writeBatch(db: Database, operations: LevelDbOperation[], sync: boolean): Promise<void> {
   if (operations.some((each) => each.type === 'put' && each.value.length > CHAINED_VALUE_BYTES))
     return db.batch(operations, { sync });
   const batch = db.batch();
@@ -421,7 +425,7 @@ async function openDatabase(folder: string): Promise<Database> {
     // A damaged CURRENT file names a manifest that does not exist.
     const isMissing = /No such file/.test(reason) && existsSync(join(folder, 'CURRENT'));
     const isPassing = isFull(reason) || (cause?.code === 'LEVEL_IO_ERROR' && !isMissing);
-    throw isPassing ? failed(reason) : corrupt(folder, reason);
+    throw isPassing ? failed(reason) : logCorruptError(folder, reason);
   }
 }
 

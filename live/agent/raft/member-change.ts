@@ -1,28 +1,32 @@
 import { NbosError } from '../../../core/errors.ts';
 import {
+  allMemberIds,
   type ConfigChange,
   isMember,
   isVoter,
-  membersOf,
+  PROPOSAL_REFUSALS,
   type RaftNode,
-  REFUSALS,
 } from '../../../core/raft/index.ts';
 import type { MemberAddress } from '../../wire/messages.ts';
-import { encodeChange } from './identity.ts';
-import { type Proposals, type ProposalsDependencies, passes } from './proposals.ts';
+import { encodeMemberChange } from './identity.ts';
+import {
+  isTransientRefusal,
+  type ProposalsDependencies,
+  type RaftProposalTracker,
+} from './proposals.ts';
 
 /** Whether `member` is the group's only member, and so needs no votes to lead. */
-export function isAlone({ config }: RaftNode, member: number): boolean {
-  return membersOf(config).length === 1 && config.voters[0] === member;
+export function isOnlyMember({ config }: RaftNode, member: number): boolean {
+  return allMemberIds(config).length === 1 && config.voters[0] === member;
 }
 
 /** Changes a group's membership in steps, skipping those that are already done. */
 export class MemberChange {
   readonly #deps: ProposalsDependencies;
-  readonly #proposals: Proposals;
+  readonly #proposals: RaftProposalTracker;
   readonly #deadline: number;
 
-  constructor(deps: ProposalsDependencies, proposals: Proposals) {
+  constructor(deps: ProposalsDependencies, proposals: RaftProposalTracker) {
     this.#deps = deps;
     this.#proposals = proposals;
     this.#deadline = deps.now() + deps.limits.catchUpMs;
@@ -66,14 +70,15 @@ export class MemberChange {
     const { node, now } = this.#deps;
     for (;;) {
       if (this.#proposals.stopped !== undefined) throw this.#proposals.stopped;
-      const answer = node.proposeChange(change, encodeChange(add));
+      const answer = node.proposeChange(change, encodeMemberChange(add));
       if (answer.ok) {
         const fate = this.#proposals.fateOf(answer.last, answer.term, this.#deadline);
         this.#deps.pump();
         const known = await fate;
         if (known === 'committed' || isDone(node, change)) return;
       } else if (answer.reason === 'not-leader') throw this.#notLeader();
-      else if (!passes(answer.reason)) throw this.#refused(change, REFUSALS[answer.reason]);
+      else if (!isTransientRefusal(answer.reason))
+        throw this.#refused(change, PROPOSAL_REFUSALS[answer.reason]);
       if (now() >= this.#deadline) throw this.#refused(change, 'it took too long');
       await this.#proposals.pause();
     }

@@ -1,7 +1,7 @@
 import type { RaftLimits, RoleStatus } from '../../../core/raft/index.ts';
-import { defaultsOf } from '../../limits.ts';
+import { limitDefaultsOf } from '../../limits.ts';
 import type { LogEntry } from '../../log/entries.ts';
-import type { LogStore, Peers } from '../ports.ts';
+import type { LogStore, Peers } from '../interfaces.ts';
 
 /** The subset of pino's logger that is needed here. */
 export interface Logger {
@@ -32,7 +32,7 @@ const LOG = {
   commitTicks: 4,
 } as const;
 
-const DEFAULTS = defaultsOf(LOG);
+const DEFAULTS = limitDefaultsOf(LOG);
 /** Timeouts and size limits of a kernel's Raft log. */
 export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
 
@@ -54,7 +54,7 @@ export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
 export const GROUP_LIMITS = groupLimits();
 
 /** The state machine that a Group drives. The group's loop makes all calls, in log order. */
-export interface GroupMachine {
+export interface GroupStateMachine {
   apply(index: number, entry: LogEntry): void;
   /** Returns the state that results from all applied log entries, as serializable data. */
   snapshot(): unknown;

@@ -1,10 +1,15 @@
 import { NbosError } from '../../../core/errors.ts';
-import { NOBODY, type RaftNode, REFUSALS, type Refusal } from '../../../core/raft/index.ts';
-import { isLarge } from '../../log/chunked-json.ts';
+import {
+  NO_MEMBER,
+  PROPOSAL_REFUSALS,
+  type ProposalRefusal,
+  type RaftNode,
+} from '../../../core/raft/index.ts';
+import { isLargeJson } from '../../log/chunked-json.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import { checkEntry, encodeEntry, encodeLargeEntries } from '../../log/entry-codec.ts';
 import { isEntry } from '../../log/entry-shapes.ts';
-import type { ForwardAnswer, Peers } from '../ports.ts';
+import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';
 import type { GroupLimits } from './options.ts';
 
 /** The parts of a Group that Proposals uses. */
@@ -37,7 +42,7 @@ interface Proof {
 }
 
 /** Transient refusals, which are retried. All others are final. */
-const PASSING: ReadonlySet<string> = new Set<Refusal | 'unknown-kernel' | 'no-quorum'>([
+const PASSING: ReadonlySet<string> = new Set<ProposalRefusal | 'unknown-kernel' | 'no-quorum'>([
   'not-leader',
   'not-ready',
   'transferring',
@@ -56,7 +61,7 @@ const MAX_CALLS = 4096;
  * otherwise, and retries when the outcome is unknown. Retries are safe because duplicate entries
  * are ignored.
  */
-export class Proposals {
+export class RaftProposalTracker {
   readonly #deps: ProposalsDependencies;
   #waiters: Waiter[] = [];
   #paused: (() => void)[] = [];
@@ -99,7 +104,7 @@ export class Proposals {
     const { now } = this.#deps;
     if (this.#calls >= MAX_CALLS) throw this.#noQuorum('too many proposals wait');
     for (const entry of entries) checkEntry(entry);
-    const payloads = isLarge(entries)
+    const payloads = isLargeJson(entries)
       ? await encodeLargeEntries(entries)
       : entries.map(encodeEntry);
     const deadline = now() + limitMs;
@@ -128,7 +133,7 @@ export class Proposals {
     const { node, kernel, peers } = this.#deps;
     if (node.role === 'leader') return this.#here(payloads, deadline);
     const host = this.#deps.hostOf(node.leader);
-    if (node.leader === NOBODY || host === undefined) {
+    if (node.leader === NO_MEMBER || host === undefined) {
       node.wake();
       return 'not-leader';
     }
@@ -167,10 +172,10 @@ export class Proposals {
   }
 
   /** Proposes if this member leads, for a peer that forwards. Never rejects. */
-  async proposeHere(entries: readonly LogEntry[], limitMs: number): Promise<ForwardAnswer> {
+  async proposeHere(entries: readonly LogEntry[], limitMs: number): Promise<ForwardedEntriesReply> {
     const { node, now } = this.#deps;
     if (!entries.every(isEntry)) return { ok: false, code: 'entry-invalid', leader: '' };
-    const payloads = isLarge(entries)
+    const payloads = isLargeJson(entries)
       ? await encodeLargeEntries(entries)
       : entries.map(encodeEntry);
     const leader = this.#deps.hostOf(node.leader) ?? '';
@@ -280,7 +285,7 @@ export class Proposals {
 
   #refused(reason: string): NbosError {
     const { kernel } = this.#deps;
-    const why = REFUSALS[reason as Refusal] ?? reason;
+    const why = PROPOSAL_REFUSALS[reason as ProposalRefusal] ?? reason;
     if (reason === 'too-large')
       return new NbosError(
         'entry-too-large',
@@ -292,6 +297,6 @@ export class Proposals {
 }
 
 /** Whether a refusal is transient. */
-export function passes(reason: Refusal): boolean {
+export function isTransientRefusal(reason: ProposalRefusal): boolean {
   return PASSING.has(reason);
 }

@@ -2,16 +2,21 @@ import { NbosError } from '../../../core/errors.ts';
 import { configurationOf, LOG_FORMAT } from '../../../core/raft/index.ts';
 import type { AbortEntry, KernelMeta } from '../../log/entries.ts';
 import { parseLargeEntry } from '../../log/entry-codec.ts';
-import { KernelLog } from '../../log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../log/kernel-log.ts';
 import type { KernelLogState } from '../../log/log-state.ts';
-import type { LogStore, StoredGroup } from '../ports.ts';
-import { encodeIdentity, encodeSnapshot, parseIdentity, parseSnapshot } from './identity.ts';
+import type { LogStore, StoredGroup } from '../interfaces.ts';
+import {
+  encodeIdentity,
+  encodeSnapshotData,
+  parseIdentity,
+  parseSnapshotData,
+} from './identity.ts';
 
 /**
  * A recovered Raft group skips this many log indexes, so that its reports to the gateway look newer
  * than any from the old group.
  */
-export const BEYOND = 1_000_000;
+export const RECOVERY_INDEX_GAP = 1_000_000;
 
 /**
  * Rebuilds a kernel's group from this host's log alone, with `as` as its only member. That id must
@@ -33,16 +38,20 @@ export async function recoverGroup(
       'Choose a replica whose host has one: `nbos kernels` lists them.',
     );
   const identity = parseIdentity(kernel, stored.identity);
-  const log = await logOf(kernel, stored);
+  const log = await replayLocalLog(kernel, stored);
   abortRunning(log);
   const last = stored.entries.at(-1) ?? stored.snapshot!;
   const { term } = stored.hardState;
-  const at = { index: last.index + BEYOND, term: last.term, nextTerm: term + 1 };
-  await beginAlone(store, { meta: identity.meta, member: as, host, ...at }, log.state());
+  const at = { index: last.index + RECOVERY_INDEX_GAP, term: last.term, nextTerm: term + 1 };
+  await createSingleMemberGroup(
+    store,
+    { meta: identity.meta, member: as, host, ...at },
+    log.state(),
+  );
 }
 
 /** Parameters for recreating a kernel's Raft group with this host as its only member. */
-export interface AloneGroup {
+export interface SingleMemberGroupOptions {
   meta: KernelMeta;
   member: number;
   host: string;
@@ -55,9 +64,9 @@ export interface AloneGroup {
 }
 
 /** Creates a single-member group whose log starts with `state`. Durable when it resolves. */
-export async function beginAlone(
+export async function createSingleMemberGroup(
   store: LogStore,
-  { meta, member, host, index, term, nextTerm }: AloneGroup,
+  { meta, member, host, index, term, nextTerm }: SingleMemberGroupOptions,
   state: KernelLogState,
 ): Promise<void> {
   const members = [{ member, host }];
@@ -69,27 +78,28 @@ export async function beginAlone(
       index,
       term,
       config: configurationOf([member]),
-      data: await encodeSnapshot({ members, state }),
+      data: await encodeSnapshotData({ members, state }),
     },
     entries: [],
   });
 }
 
 /** Applies all entries of this host's log, committed or not. */
-export async function logOf(
+export async function replayLocalLog(
   kernel: string,
   { snapshot, entries }: StoredGroup,
-): Promise<KernelLog> {
+): Promise<KernelLogStateMachine> {
   if (snapshot === undefined)
     throw new NbosError('log-corrupt', `the log of kernel ${kernel} has no beginning`);
-  const data = await parseSnapshot(kernel, snapshot.data);
-  const log = data === undefined ? new KernelLog() : KernelLog.from(data.state);
+  const data = await parseSnapshotData(kernel, snapshot.data);
+  const log =
+    data === undefined ? new KernelLogStateMachine() : KernelLogStateMachine.from(data.state);
   for (const { index, kind, data: payload } of entries)
     if (kind === 'data' && index > snapshot.index) log.apply(index, await parseLargeEntry(payload));
   return log;
 }
 
-function abortRunning(log: KernelLog): void {
+function abortRunning(log: KernelLogStateMachine): void {
   const start = log.running?.start;
   if (start === undefined) return;
   const { cell, attempt, epoch } = start;

@@ -1,23 +1,23 @@
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf } from '../../log/delta.ts';
+import { fileBlobsOf } from '../../log/delta.ts';
 import type { Blob, KernelMeta, ShutdownState } from '../../log/entries.ts';
-import { KernelLog } from '../../log/kernel-log.ts';
-import { NO_PINS } from '../../log/pins.ts';
-import type { Claims } from '../../stores/claims.ts';
-import type { LatestTable, SavedTable } from '../../stores/kernel-store.ts';
-import type { Beginning, Begun } from '../../wire/messages.ts';
-import type { LogStore } from '../ports.ts';
-import { BEYOND, beginAlone } from './recover.ts';
+import { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { NO_PINS } from '../../log/process-pins.ts';
+import type { LatestSnapshot, SavedSnapshot } from '../../stores/kernel-store.ts';
+import type { OwnershipClaims } from '../../stores/ownership-claims.ts';
+import type { LogRestoreParameters, RestoreOrigin } from '../../wire/messages.ts';
+import type { LogStore } from '../interfaces.ts';
+import { createSingleMemberGroup, RECOVERY_INDEX_GAP } from './recover.ts';
 
 /** Access to the external store, for restoring a kernel's variables when no host has them. */
-export interface TableSource {
+export interface SavedStateSource {
   readonly name: string;
-  readonly claims?: Pick<Claims, 'claim' | 'begin' | 'giveUp'>;
-  latestTable(kernel: string): Promise<(SavedTable & Partial<LatestTable>) | undefined>;
+  readonly claims?: Pick<OwnershipClaims, 'claim' | 'begin' | 'giveUp'>;
+  latestTable(kernel: string): Promise<(SavedSnapshot & Partial<LatestSnapshot>) | undefined>;
 }
 
 /** The host on which a kernel is restored. */
-export interface Ground {
+export interface RestoreHost {
   readonly host: string;
   readonly logs: LogStore;
   /** Downloads the blob files of the kernel's saved variables from the store to this host. */
@@ -35,10 +35,10 @@ const LOST = 'The hosts that had this kernel were lost before this cell ended.';
  * `format-version`, `log-corrupt`, `change-refused`.
  */
 export async function restoreGroup(
-  ground: Ground,
-  source: TableSource | undefined,
-  beginning: Beginning,
-): Promise<Begun> {
+  ground: RestoreHost,
+  source: SavedStateSource | undefined,
+  beginning: LogRestoreParameters,
+): Promise<RestoreOrigin> {
   const generation = await claimed(source, beginning);
   try {
     return await beginAs(generation, ground, source, beginning);
@@ -56,8 +56,8 @@ export async function restoreGroup(
  * former hosts. Returns that number, or 0 if none was claimed, for example without a store.
  */
 async function claimed(
-  source: TableSource | undefined,
-  { meta, empty }: Beginning,
+  source: SavedStateSource | undefined,
+  { meta, empty }: LogRestoreParameters,
 ): Promise<number> {
   try {
     return (await source?.claims?.claim(meta.kernel)) ?? 0;
@@ -70,10 +70,10 @@ async function claimed(
 
 async function beginAs(
   generation: number,
-  { host, logs, fetch, clear }: Ground,
-  source: TableSource | undefined,
-  beginning: Beginning,
-): Promise<Begun> {
+  { host, logs, fetch, clear }: RestoreHost,
+  source: SavedStateSource | undefined,
+  beginning: LogRestoreParameters,
+): Promise<RestoreOrigin> {
   const { meta, member, beyond, after, empty } = beginning;
   const saved = empty ? undefined : await source?.latestTable(meta.kernel);
   const table = saved !== undefined && saved.index >= after ? saved : undefined;
@@ -84,7 +84,7 @@ async function beginAs(
       'Check --store and its mount, or restart the kernel to begin without its variables.',
     );
   const log = logOf(table, beginning);
-  await fetch(filesOf([...log.units.values()]));
+  await fetch(fileBlobsOf([...log.units.values()]));
   if (empty && beginning.hasNamedStates) await keepNamedStates(log, source, fetch);
   if (generation > 0 && !(await source?.claims?.begin(meta.kernel, generation, table?.key ?? '')))
     throw new NbosError(
@@ -93,7 +93,7 @@ async function beginAs(
       'It continues there; nothing is lost.',
     );
   await clear();
-  const index = Math.max(beyond, table?.index ?? 0) + BEYOND;
+  const index = Math.max(beyond, table?.index ?? 0) + RECOVERY_INDEX_GAP;
   // Clear the pins (the reasons to keep the kernel's process), because that process is gone.
   const state = {
     ...log.state(),
@@ -103,7 +103,7 @@ async function beginAs(
     saved: table?.index ?? 0,
     generation,
   };
-  await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);
+  await createSingleMemberGroup(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);
   const begun = { index: table?.index ?? -1, store: source?.name ?? '' };
   return table?.isFallback ? { ...begun, isFallback: true } : begun;
 }
@@ -114,17 +114,17 @@ async function beginAs(
  * stored copy is ignored, because restarting is how users recover from that.
  */
 async function keepNamedStates(
-  log: KernelLog,
-  source: TableSource | undefined,
-  fetch: Ground['fetch'],
+  log: KernelLogStateMachine,
+  source: SavedStateSource | undefined,
+  fetch: RestoreHost['fetch'],
 ): Promise<void> {
   try {
     const saved = await source?.latestTable(log.meta!.kernel);
     if (saved === undefined) return;
-    const stored = KernelLog.from(saved.state);
+    const stored = KernelLogStateMachine.from(saved.state);
     const { history } = stored;
     stored.resetHistory(unkeptShutdownState(stored.meta!, log.meta!));
-    await fetch(filesOf(history.pastUnits()));
+    await fetch(fileBlobsOf(history.pastUnits()));
     log.history.load([], history.stored());
   } catch (error) {
     if (!(error instanceof NbosError && error.code.endsWith('-corrupt'))) throw error;
@@ -141,8 +141,12 @@ function unkeptShutdownState(
   return isShutDown || isOlder ? shutdownState : undefined;
 }
 
-function logOf(table: SavedTable | undefined, { meta, waiting }: Beginning): KernelLog {
-  const log = table === undefined ? new KernelLog() : KernelLog.from(table.state);
+function logOf(
+  table: SavedSnapshot | undefined,
+  { meta, waiting }: LogRestoreParameters,
+): KernelLogStateMachine {
+  const log =
+    table === undefined ? new KernelLogStateMachine() : KernelLogStateMachine.from(table.state);
   if (table === undefined) log.apply(1, { v: 1, type: 'create', meta });
   for (const [cell, { start }] of [...log.open]) {
     if (start === undefined && waiting.includes(cell)) continue;

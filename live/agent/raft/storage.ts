@@ -3,13 +3,13 @@ import { NbosError } from '../../../core/errors.ts';
 import {
   type HardState,
   MemoryStorage,
+  type RaftSnapshot,
   type Ready,
-  type Snapshot,
 } from '../../../core/raft/index.ts';
-import type { StoredGroup, StoredUpdate } from '../ports.ts';
+import type { StoredGroup, StoredUpdate } from '../interfaces.ts';
 
 /** Extracts what must be written to disk from a Ready, the Raft node's batch of pending work. */
-export function updateOf(ready: Ready, hardState: HardState): StoredUpdate {
+export function storedUpdateOf(ready: Ready, hardState: HardState): StoredUpdate {
   const { snapshot, entries } = ready;
   return {
     hardState,
@@ -20,7 +20,7 @@ export function updateOf(ready: Ready, hardState: HardState): StoredUpdate {
 }
 
 /** Builds the in-memory copy of a stored log, without the entries that its snapshot covers. */
-export function memoryOf(
+export function toMemoryStorage(
   kernel: string,
   { snapshot, entries, hardState }: StoredGroup,
 ): MemoryStorage {
@@ -30,7 +30,7 @@ export function memoryOf(
       `the log of kernel ${kernel} on this host has no beginning`,
       "Remove this host's copy of the kernel: another member holds it too.",
     );
-  const storage = new MemoryStorage(packed(snapshot));
+  const storage = new MemoryStorage(compressSnapshot(snapshot));
   storage.append(entries.filter(({ index }) => index > snapshot.index));
   storage.setHardState(hardState);
   return storage;
@@ -40,7 +40,7 @@ export function memoryOf(
 const MAX_PACKED = 512 * 1024;
 
 /** Compresses a snapshot in memory. Its data is needed only for a member that lags far behind. */
-export function packed({ data, ...head }: Snapshot): Snapshot {
+export function compressSnapshot({ data, ...head }: RaftSnapshot): RaftSnapshot {
   if (data.length === 0 || data.length > MAX_PACKED) return { ...head, data };
   // Copy the result, because zlib returns a slice of a larger buffer.
   const bytes = new Uint8Array(deflateRawSync(data, { level: constants.Z_BEST_SPEED }));

@@ -1,15 +1,15 @@
 import { NbosError } from '../../../core/errors.ts';
-import { filesOf } from '../../log/delta.ts';
+import { fileBlobsOf } from '../../log/delta.ts';
 import type { Blob } from '../../log/entries.ts';
-import type { Blobs } from '../ports.ts';
-import type { Group } from '../raft/group.ts';
+import type { HostBlobStore } from '../interfaces.ts';
+import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { KernelTable } from './state-table.ts';
+import type { ReplicaStateTable } from './state-table.ts';
 
 export interface LastCopyDependencies {
-  readonly table: KernelTable;
-  readonly group: Group;
-  readonly blobs: Blobs;
+  readonly table: ReplicaStateTable;
+  readonly group: RaftGroupMember;
+  readonly blobs: HostBlobStore;
   readonly log: Logger;
 }
 
@@ -18,7 +18,7 @@ export interface LastCopyDependencies {
  * removing the Raft member `leaving`: its host then deletes its files, and during a migration the
  * new host may not have fetched them yet. Rejects if the current variables cannot be copied.
  */
-export async function keepLastCopy(deps: LastCopyDependencies, leaving: number): Promise<void> {
+export async function evacuateLastCopy(deps: LastCopyDependencies, leaving: number): Promise<void> {
   const { table, group, blobs, log } = deps;
   const { kernel, node } = group;
   // A restarted agent knows which files to copy only after it has replayed the kernel's Raft log.
@@ -28,8 +28,8 @@ export async function keepLastCopy(deps: LastCopyDependencies, leaving: number):
     await blobs.ensure(kernel, files, group.hosts);
     if (leaving === group.member) await blobs.replicate(kernel, files, group.voterHosts, 2);
   };
-  await copy(filesOf([...table.log.units.values()]));
-  await copy(filesOf(table.log.history.pastUnits())).catch((err: unknown) =>
+  await copy(fileBlobsOf([...table.log.units.values()]));
+  await copy(fileBlobsOf(table.log.history.pastUnits())).catch((err: unknown) =>
     log.warn({ kernel, err }, 'the undo history was not copied'),
   );
 }

@@ -1,11 +1,11 @@
-import type { AgentNotice } from '../../wire/messages.ts';
-import type { Notify, Peers } from '../ports.ts';
-import type { Group } from '../raft/group.ts';
+import type { AgentNotification } from '../../wire/messages.ts';
+import type { NotifyGateway, Peers } from '../interfaces.ts';
+import type { RaftGroupMember } from '../raft/group.ts';
 
 export interface NotifierDependencies {
-  readonly group: Pick<Group, 'node' | 'leaderHost'>;
+  readonly group: Pick<RaftGroupMember, 'node' | 'leaderHost'>;
   readonly peers: Peers;
-  readonly notify: Notify;
+  readonly notify: NotifyGateway;
   readonly now: () => number;
 }
 
@@ -25,9 +25,9 @@ const KEPT_MS = 10_000;
  * them for a while, and send them if the leader is lost or cannot reach the gateway. The gateway
  * ignores duplicates.
  */
-export class Notifier {
+export class AppliedEntryNotifier {
   readonly #deps: NotifierDependencies;
-  readonly #kept: { readonly at: number; readonly notice: AgentNotice }[] = [];
+  readonly #kept: { readonly at: number; readonly notice: AgentNotification }[] = [];
   #askedAt = Number.NEGATIVE_INFINITY;
 
   constructor(deps: NotifierDependencies) {
@@ -42,7 +42,7 @@ export class Notifier {
     this.tick();
   }
 
-  applied(notice: AgentNotice): void {
+  applied(notice: AgentNotification): void {
     // Queue behind the buffered notices, because the gateway ignores older ones after a newer one.
     this.#kept.push({ at: this.#deps.now(), notice });
     this.tick();

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import type { FreshReplica, OpenReplica } from '../agent-options.ts';
-import type { OutputLimits } from '../kernel/limits.ts';
+import type { NewReplicaOptions, ReplicaOpener } from '../agent-options.ts';
+import type { OutputBufferLimits } from '../kernel/limits.ts';
 import { KernelOutputs } from '../kernel/outputs/numbered-outputs.ts';
 import { createGroup, loadGroup } from '../raft/identity.ts';
 import { type GroupLimits, groupLimits } from '../raft/options.ts';
@@ -18,8 +18,8 @@ const RANDOM_STEPS = 2 ** 47;
  * and random numbers.
  */
 export function replicaOpener(
-  limits: Partial<ReplicaLimits & OutputLimits & GroupLimits> = {},
-): OpenReplica {
+  limits: Partial<ReplicaLimits & OutputBufferLimits & GroupLimits> = {},
+): ReplicaOpener {
   return async ({ outputs, ...parts }, fresh) => {
     const options: ReplicaOptions = {
       ...parts,
@@ -28,14 +28,14 @@ export function replicaOpener(
       random: () => randomInt(RANDOM_STEPS) / RANDOM_STEPS,
       now: () => performance.now(),
     };
-    return fresh === undefined ? reopenReplica(options) : startReplica(options, fresh);
+    return fresh === undefined ? reopenReplica(options) : startNewReplica(options, fresh);
   };
 }
 
 /** Creates a new replica on this host. Resolves once its Raft member is durable and running. */
-export async function startReplica(
+export async function startNewReplica(
   options: ReplicaOptions,
-  { joins, ...identity }: FreshReplica,
+  { joins, ...identity }: NewReplicaOptions,
 ): Promise<KernelReplica> {
   const found = await createGroup(options, identity, joins);
   const replica = new KernelReplica(options, found);

@@ -1,8 +1,8 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions, ZERO_ALLOWED_BOUNDS } from '../../limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
-import { SUPERVISOR, SUPERVISOR_LIMITS } from '../supervisor/options.ts';
+import { SUPERVISOR_LIMITS, SUPERVISOR_OPTION_SPECS } from '../supervisor/options.ts';
 import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
 const KERNEL = {
@@ -10,7 +10,7 @@ const KERNEL = {
   verifyMs: [
     300_000,
     'timeout of verifying variables in another process, plus 1 s per 10 MB; 0: no verification',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   verifyIdleMs: [
     1_800_000,
@@ -30,16 +30,20 @@ const KERNEL = {
     'earlier states that a kernel keeps for %undo; 0: no undo',
     { min: 0, max: 1_000 },
   ],
-  undoMb: [2_048, "most disk space for a kernel's earlier states, on each of its hosts", OR_ZERO],
+  undoMb: [
+    2_048,
+    "most disk space for a kernel's earlier states, on each of its hosts",
+    ZERO_ALLOWED_BOUNDS,
+  ],
   saveWithCellMs: [
     500,
     'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   slowSaveMs: [
     0,
     'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   maxLagMs: [
     300_000,
@@ -54,14 +58,14 @@ const KERNEL = {
   tableBytes: 4_194_304,
 } as const;
 
-const DEFAULTS = { ...defaultsOf(KERNEL), ...SUPERVISOR_LIMITS };
+const DEFAULTS = { ...limitDefaultsOf(KERNEL), ...SUPERVISOR_LIMITS };
 /** Timeouts and size limits of a replica, including those of its supervisor and its Raft log. */
 export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
 export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
-export const REPLICA_OPTIONS = optionsOf('kernel', { ...SUPERVISOR, ...KERNEL });
+export const REPLICA_OPTIONS = limitsToOptions('kernel', { ...SUPERVISOR_OPTION_SPECS, ...KERNEL });
 
 /** A kernel's output message with its sequence number, as sent to the gateway. */
-export interface Numbered {
+export interface NumberedKernelOutput {
   readonly seq: number;
   readonly after: number;
   readonly cell: number;
@@ -75,11 +79,11 @@ export interface ReplicaOutputs {
   readonly first: number;
   readonly seen: number;
   advanceTo(next: number): void;
-  add(cell: number, attempt: number, message: JupyterMessage): Numbered;
+  add(cell: number, attempt: number, message: JupyterMessage): NumberedKernelOutput;
   outputsSeen(seq: number): void;
   decided(cell: number): void;
   has(from: number): boolean;
-  read(from: number): Promise<Numbered[]>;
+  read(from: number): Promise<NumberedKernelOutput[]>;
   close(): Promise<void>;
 }
 

@@ -1,75 +1,85 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
+import { NO_MEMBER, type RaftMessage, type RoleStatus } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import { workOf } from '../../api/job-types.ts';
-import { inBackground } from '../../async/background.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
+import { runInBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { isFromGuest } from '../../jupyter/guest.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
+import { isFromGuestClient } from '../../jupyter/guest.ts';
+import { encodeUtf8 } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { type NoteKind, streamNote } from '../../jupyter/notes.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
-import { filesOf } from '../../log/delta.ts';
+import { type NoteKind, streamNote } from '../../jupyter/user-notes.ts';
+import { fileBlobsOf } from '../../log/delta.ts';
 import {
   type AbortEntry,
   type Delta,
   type EndEntry,
   type KernelMeta,
   type LogEntry,
+  type StateUnit,
   UNFINISHED_FORK,
-  type Unit,
 } from '../../log/entries.ts';
-import type { Applied, KernelLog } from '../../log/kernel-log.ts';
-import { allHeldBy, shortageOf } from '../../log/losses.ts';
-import { heldBy, isPinned, keepLevelOf, lagOf, pinReason } from '../../log/pins.ts';
-import { MAX_LAST_SAVE_MS } from '../../stop-times.ts';
-import { framesOf } from '../../wire/codec.ts';
+import type { EntryApplyResult, KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { allUnsavedStateText, unsavedForShortageText } from '../../log/losses.ts';
+import {
+  isPinned,
+  keepLevelOf,
+  pinReason,
+  unsavedCellsText,
+  unsavedStateText,
+} from '../../log/process-pins.ts';
+import { MAX_LAST_SAVE_MS } from '../../shutdown-timeouts.ts';
+import { jupyterMessageToFrames } from '../../wire/codec.ts';
 import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type {
   AgentFault,
-  DescribeRequest,
+  BorrowedVariables,
+  FingerprintRequest,
   ForkedState,
   ForkSource,
-  KernelPosition,
   KernelReport,
-  LentState,
   MemberAddress,
+  ReplicaHeartbeat,
   ResumeAnswer,
   SaveAnswer,
   StateReport,
   SuspendAnswer,
 } from '../../wire/messages.ts';
-import { checkAll } from '../blobs/checked.ts';
+import { verifyBlobHashes } from '../blobs/hash-cache.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
-import type { GpuRoom } from '../kernel/room/request.ts';
+import type { ForwardedEntriesReply, ReplicaHandle } from '../interfaces.ts';
+import type { GpuMemoryService } from '../kernel/room/request.ts';
 import type { KernelEvents, KernelRuntime, PortBridge } from '../kernel/runtime.ts';
-import type { ForwardAnswer, Replica } from '../ports.ts';
-import { Group } from '../raft/group.ts';
-import type { FoundGroup } from '../raft/identity.ts';
-import type { GroupMachine } from '../raft/options.ts';
-import { silenceOf } from '../supervisor/fence.ts';
-import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/kernel-process.ts';
+import { RaftGroupMember } from '../raft/group.ts';
+import type { LoadedGroup } from '../raft/identity.ts';
+import type { GroupStateMachine } from '../raft/options.ts';
+import { isolatedForMs } from '../supervisor/fence.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
-import { type Cell, isCellInProcess } from '../supervisor/state.ts';
-import { keptWarning, prepareUndo } from '../undo/before-cell.ts';
-import { type CommandDependencies, runCommand } from '../undo/commands.ts';
+import { isCellInProcess, type SupervisedCell } from '../supervisor/state.ts';
+import type {
+  ClientChannel,
+  ProcessEvent,
+  SupervisedProcess,
+} from '../supervisor/supervised-process.ts';
+import { keepVerificationWarning, prepareUndo } from '../undo/before-cell.ts';
+import { type CommandDependencies, runUndoCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
-import { wishOf } from '../undo/preload-wish.ts';
-import { Successor } from '../undo/successor.ts';
-import { Backlog } from './backlog.ts';
-import { Changes } from './changes.ts';
-import { Decider } from './decider.ts';
-import { keepLastCopy } from './last-copy.ts';
-import { Notifier } from './notifier.ts';
+import { importsToPreload } from '../undo/preload-imports.ts';
+import { SuccessorProcess } from '../undo/successor.ts';
+import { DeferredSaves } from './deferred-saves.ts';
+import { evacuateLastCopy } from './last-copy.ts';
+import { AppliedEntryNotifier } from './notifier.ts';
 import type { ReplicaOptions } from './options.ts';
-import { OutputGate } from './output-gate.ts';
-import { Reporter } from './report.ts';
-import { ReplicaSaving } from './saving.ts';
-import { KernelTable } from './state-table.ts';
-import { INTERRUPT_NOTE, noteAfterStop } from './stop-interrupt.ts';
-import { Ticks } from './ticks.ts';
-import { Verifier } from './verifier.ts';
+import { CellOutcomeCommitter } from './outcome-committer.ts';
+import { OutputForwarder } from './output-forwarder.ts';
+import { ReplicaReporter } from './report.ts';
+import { StoreSaveScheduler } from './saving.ts';
+import { AGENT_STOP_NOTE, noteAfterAgentStop } from './shutdown-interrupt.ts';
+import { StateCommitter } from './state-committer.ts';
+import { ReplicaStateTable } from './state-table.ts';
+import { TickTimers } from './tick-timers.ts';
+import { SavedStateVerifier } from './verifier.ts';
 
 /** Log failures that are reported under their own code. Others become `replica-stopped`. */
 const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-version'];
@@ -91,25 +101,25 @@ const STOP_SIGNAL_SPREAD_MS = 1_000;
  * process. Committed entries are applied in log order, and the process's results are proposed as
  * new entries.
  */
-export class KernelReplica implements Replica, GroupMachine {
+export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly kernel: string;
   readonly #options: ReplicaOptions;
   readonly #meta: KernelMeta;
-  readonly #table: KernelTable;
+  readonly #table: ReplicaStateTable;
   readonly #supervisor: Supervisor;
-  readonly #process: KernelProcess;
-  readonly #group: Group;
-  readonly #outputs: OutputGate;
-  readonly #changes: Changes;
-  readonly #verifier: Verifier;
-  readonly #successor: Successor;
-  readonly #backlog: Backlog;
-  readonly #decider: Decider;
-  readonly #saving: ReplicaSaving;
-  readonly #reporter: Reporter;
-  readonly #ticks: Ticks;
-  readonly #notifier: Notifier;
-  readonly #faults: Cell['fault'][] = [];
+  readonly #process: SupervisedProcess;
+  readonly #group: RaftGroupMember;
+  readonly #outputs: OutputForwarder;
+  readonly #changes: StateCommitter;
+  readonly #verifier: SavedStateVerifier;
+  readonly #successor: SuccessorProcess;
+  readonly #backlog: DeferredSaves;
+  readonly #decider: CellOutcomeCommitter;
+  readonly #saving: StoreSaveScheduler;
+  readonly #reporter: ReplicaReporter;
+  readonly #ticks: TickTimers;
+  readonly #notifier: AppliedEntryNotifier;
+  readonly #faults: SupervisedCell['fault'][] = [];
   readonly #prompt = new OpenPrompt();
   #dead = false;
   /** true once this replica's cell was interrupted because the agent or Docker is stopping */
@@ -136,14 +146,14 @@ export class KernelReplica implements Replica, GroupMachine {
   /** true while a committed undo replaces the process */
   #isUndoing = false;
   /** another notebook's variables, until the `%restore` in this cell has ended */
-  #borrowed: { cell: number; state: LentState } | undefined;
+  #borrowed: { cell: number; state: BorrowedVariables } | undefined;
 
-  constructor(options: ReplicaOptions, found: FoundGroup) {
+  constructor(options: ReplicaOptions, found: LoadedGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
     this.#options = options;
     this.kernel = kernel;
     this.#meta = found.identity.meta;
-    const table = new KernelTable({ ...limits, kernel, blobs });
+    const table = new ReplicaStateTable({ ...limits, kernel, blobs });
     const supervised = this.#supervisorDependencies(table);
     const stopRequested = (): Promise<boolean> => this.#saveForContainerStop();
     this.#supervisor = new Supervisor({
@@ -151,17 +161,17 @@ export class KernelReplica implements Replica, GroupMachine {
       make: (first, events) => supervised.make(first, { ...events, stopRequested }),
     });
     const { process } = this.#supervisor;
-    const group = new Group({ ...options, limits: limits.group }, this, found);
-    const ticks = new Ticks(now);
-    this.#notifier = new Notifier({ group, peers, notify, now });
+    const group = new RaftGroupMember({ ...options, limits: limits.group }, this, found);
+    const ticks = new TickTimers(now);
+    this.#notifier = new AppliedEntryNotifier({ group, peers, notify, now });
     const deps = { kernel, table, process, group, limits, log, now, ticks };
     this.#table = table;
     this.#process = process;
     this.#group = group;
     this.#ticks = ticks;
-    this.#outputs = new OutputGate({ ...options, member: group.member });
-    this.#changes = new Changes(deps);
-    const verifier = new Verifier({
+    this.#outputs = new OutputForwarder({ ...options, member: group.member });
+    this.#changes = new StateCommitter(deps);
+    const verifier = new SavedStateVerifier({
       ...deps,
       peers,
       changes: this.#changes,
@@ -189,20 +199,25 @@ export class KernelReplica implements Replica, GroupMachine {
       onChange: () => this.#dead || this.#reporter.sendState(),
     });
     this.#verifier = verifier;
-    this.#successor = new Successor({
+    this.#successor = new SuccessorProcess({
       ...deps,
       memory: options.memory,
       ensure: async (units) => {
         await supervised.ensure(units);
-        await checkAll(blobs.directory(kernel), filesOf(units));
+        await verifyBlobHashes(blobs.directory(kernel), fileBlobsOf(units));
       },
       make: (mayBePreloaded) =>
         this.#makeAhead(false, mayBePreloaded ? this.#takePreloaded() : undefined),
       verifyStaying: (stays, describe) => verifier.verifyStaying(stays, describe),
     });
-    this.#backlog = new Backlog({ ...deps, devices, verifier, changes: this.#changes });
-    this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
-    const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
+    this.#backlog = new DeferredSaves({ ...deps, devices, verifier, changes: this.#changes });
+    this.#decider = new CellOutcomeCommitter({
+      ...deps,
+      peers,
+      changes: this.#changes,
+      outputs: this.#outputs,
+    });
+    const saving = new StoreSaveScheduler({ ...deps, saver, blobs, changes: this.#changes });
     this.#saving = saving;
     const reported = {
       meta: this.#meta,
@@ -212,27 +227,27 @@ export class KernelReplica implements Replica, GroupMachine {
       outputs,
       notify,
     };
-    this.#reporter = new Reporter({ ...deps, ...reported });
+    this.#reporter = new ReplicaReporter({ ...deps, ...reported });
   }
 
-  #supervisorDependencies(table: KernelTable): SupervisorDependencies {
+  #supervisorDependencies(table: ReplicaStateTable): SupervisorDependencies {
     const { blobs, peers, now, niced, makeRuntime, devices } = this.#options;
-    const ensure = (units: readonly Unit[]) =>
-      blobs.ensure(this.kernel, filesOf(units), this.#group.hosts);
+    const ensure = (units: readonly StateUnit[]) =>
+      blobs.ensure(this.kernel, fileBlobsOf(units), this.#group.hosts);
     const isOnly = (): boolean => this.#group.voterHosts.length === 1;
     const usesGpus = (): boolean =>
       devices.kept() !== undefined || this.#process.cuda.state === 'on';
     return {
       ...this.#options,
       table,
-      hasDiskFor: (units) => blobs.hasRoomFor(this.kernel, filesOf(units)),
+      hasDiskFor: (units) => blobs.hasRoomFor(this.kernel, fileBlobsOf(units)),
       replica: {
         log: () => table.log,
         held: () => this.#backlog.held,
         isSaved: () => this.#isSaved,
         hasKeptToVerify: () => this.#keptName !== undefined && table.log.runsCountedCell,
         survivors: () => table.survivors(),
-        silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
+        silentMs: () => isolatedForMs(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
         isStopping: () => this.#isStopping,
         endedSilenceMs: () => (isOnly() ? peers.endedSilenceMs() : 0),
@@ -258,7 +273,7 @@ export class KernelReplica implements Replica, GroupMachine {
         const select: CommandDependencies['select'] = (names, units) =>
           this.#process.use((runtime) => runtime.select!(names, units));
         const lent = borrowed?.state;
-        return runCommand({ ...parts, usesGpus, ensure, loadSuccessor, select, lent }, command);
+        return runUndoCommand({ ...parts, usesGpus, ensure, loadSuccessor, select, lent }, command);
       },
       prepareUndo: () => this.#prepareUndo(),
       make: (first, events) =>
@@ -283,7 +298,7 @@ export class KernelReplica implements Replica, GroupMachine {
    * Starts the Raft member, and the kernel's process in the background. A reopened replica starts
    * no process if its kernel is hibernated, or gets a new process for each cell.
    */
-  start({ snapshot }: FoundGroup, isNew: boolean): void {
+  start({ snapshot }: LoadedGroup, isNew: boolean): void {
     this.#group.start(snapshot);
     if (isNew || !(this.#meta.visits || this.#options.rests))
       this.#supervisor.send({ kind: 'wake' });
@@ -297,7 +312,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#log.meta;
   }
 
-  get #log(): KernelLog {
+  get #log(): KernelLogStateMachine {
     return this.#table.log;
   }
 
@@ -305,7 +320,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#log.executor === this.member;
   }
 
-  get #cell(): Readonly<Cell> | undefined {
+  get #cell(): Readonly<SupervisedCell> | undefined {
     return this.#supervisor.state.cell;
   }
 
@@ -314,14 +329,14 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   get #isSaved(): boolean {
-    return !this.#changes.isAhead && lagOf(this.#log) === '';
+    return !this.#changes.isAhead && unsavedCellsText(this.#log) === '';
   }
 
   async #prepareUndo(): Promise<void> {
     const cell = this.#cell;
     const parts = { table: this.#table, saving: this.#backlog };
     let warning = await this.#verifyKept();
-    if (cell && isFromGuest(cell.submit)) warning += await prepareUndo(parts, this.#isSaved);
+    if (cell && isFromGuestClient(cell.submit)) warning += await prepareUndo(parts, this.#isSaved);
     if (cell === undefined || cell !== this.#cell || cell.start.cell === this.#lastWarned) return;
     if (warning !== '') this.#lastWarned = cell.start.cell;
     this.#say('variables', warning);
@@ -335,13 +350,13 @@ export class KernelReplica implements Replica, GroupMachine {
     if (name === undefined) return '';
     await this.#verifier.verify();
     if (this.#cell !== undefined) this.#keptName = undefined;
-    return keptWarning(this.#log, name, this.#verifier.problem);
+    return keepVerificationWarning(this.#log, name, this.#verifier.problem);
   }
 
   /**
    * The handlers for a process's requests for GPU memory. Empty if this host allows no requests.
    */
-  #gpuRoom(make: GpuRoom['make']): Pick<KernelEvents, 'gpuRoom'> {
+  #gpuRoom(make: GpuMemoryService['make']): Pick<KernelEvents, 'gpuRoom'> {
     const { limits, devices } = this.#options;
     if (limits.askForRoom === 0 || devices.open === undefined) return {};
     const isProven = (): boolean => devices.whyNoRoom() === undefined;
@@ -379,7 +394,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { preloader, blobs } = this.#options;
     const { meta } = this.#log;
     if (!this.#wantsPreloading || !meta || meta.visits || this.#process.generation === 0) return;
-    const wish = wishOf(this.#log, blobs.directory(this.kernel), isForFork);
+    const wish = importsToPreload(this.#log, blobs.directory(this.kernel), isForFork);
     if (wish !== undefined) preloader?.want({ ...wish, meta, make: () => this.#makeAhead(true) });
   }
 
@@ -417,7 +432,10 @@ export class KernelReplica implements Replica, GroupMachine {
     const { kernel, member } = this;
     if (channel === 'stdin') this.#prompt.open(message);
     if (channel !== 'iopub')
-      this.#options.notify({ t: 'from-kernel', kernel, member, channel }, framesOf(message));
+      this.#options.notify(
+        { t: 'from-kernel', kernel, member, channel },
+        jupyterMessageToFrames(message),
+      );
     else if (this.#isExecutor || this.#addressed) this.#outputs.add(message);
   }
 
@@ -442,7 +460,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (!isUsed) this.#supervisor.send({ kind: 'outdated' });
   }
 
-  #follow({ index, entry }: Applied, former: number): void {
+  #follow({ index, entry }: EntryApplyResult, former: number): void {
     const { kernel, member } = this;
     this.#saving.follow(entry);
     switch (entry.type) {
@@ -522,7 +540,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (this.#options.saver?.isSuperseded(this.kernel)) this.#saving.takeBack();
     this.#outputs.begin(start!, submit);
     if (submit.cell !== this.#lastStarted)
-      this.#say('kernel', noteAfterStop(this.#log, start!.count));
+      this.#say('kernel', noteAfterAgentStop(this.#log, start!.count));
     this.#lastStarted = submit.cell;
     this.#process.prioritize();
     const fault = this.#faults.shift();
@@ -533,7 +551,7 @@ export class KernelReplica implements Replica, GroupMachine {
   #say(kind: NoteKind, text: string): void {
     const header = this.#log.running?.submit.header;
     if (text !== '' && header !== undefined)
-      this.#outputs.add(streamNote(kind, text, bytesOf(header), this.kernel));
+      this.#outputs.add(streamNote(kind, text, encodeUtf8(header), this.kernel));
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
@@ -549,7 +567,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (hasRun && this.#process.wantsVerification) this.#verifier.request();
     const ranIn = hasRun ? this.#process.generation : undefined;
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
-    const isGuest = isOwn && isFromGuest(this.#cell!.submit);
+    const isGuest = isOwn && isFromGuestClient(this.#cell!.submit);
     if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings, isGuest);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
     const command = isCommitted ? entry.command : undefined;
@@ -594,7 +612,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /** After a snapshot from the leader, discards what the process did that is not in the log. */
-  #leaveBehind({ executor, pinned, resets, replacedAt }: KernelLog): void {
+  #leaveBehind({ executor, pinned, resets, replacedAt }: KernelLogStateMachine): void {
     const cell = this.#cell;
     const lost = cell !== undefined && !this.#table.isInForce(cell.start);
     const demoted = executor === this.member && !this.#isExecutor;
@@ -629,7 +647,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#inBackground('a kernel process did not end', this.#supervisor.stop(false));
   }
 
-  step(messages: readonly Message[], from: string): void {
+  step(messages: readonly RaftMessage[], from: string): void {
     this.#group.step(messages, from);
   }
 
@@ -658,7 +676,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#supervisor.tick();
     this.#hurryForCells();
     const isIdle = this.#cell === undefined;
-    if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
+    if (isIdle && this.#group.node.leader !== NO_MEMBER) this.#decider.abandonOld();
     const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
     this.#changes.tick(maySave && this.#backlog.isSaveDue, () => this.#backlog.saveInPause());
     this.#verifier.tick();
@@ -690,7 +708,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#group.propose(entries);
   }
 
-  proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  proposeHere(entries: readonly LogEntry[]): Promise<ForwardedEntriesReply> {
     return this.#group.proposeHere(entries);
   }
 
@@ -700,7 +718,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const removesVoter = remove !== undefined && config.voters.includes(remove);
     const leavesOne = config.voters.length === 2 || (this.latestMeta ?? this.#meta).replicas === 1;
     if (removesVoter && role === 'leader' && leavesOne)
-      await keepLastCopy({ ...this.#options, table: this.#table, group }, remove);
+      await evacuateLastCopy({ ...this.#options, table: this.#table, group }, remove);
     await group.changeMembers(add, remove);
   }
 
@@ -757,7 +775,7 @@ export class KernelReplica implements Replica, GroupMachine {
     while (isWanted() && this.#verifier.status === 'pending') await this.#ticks.wait(0);
     // The second save finds what has changed during the verification.
     if (!(await save()) || this.#verifier.status !== 'passed') return false;
-    if (this.#changes.isAhead || lagOf(this.#log) !== '') return false;
+    if (this.#changes.isAhead || unsavedCellsText(this.#log) !== '') return false;
     this.#supervisor.send({ kind: 'vacate' });
     return this.#process.generation !== generation;
   }
@@ -804,14 +822,14 @@ export class KernelReplica implements Replica, GroupMachine {
    * that would be lost with the process.
    */
   async #collectLast(): Promise<void> {
-    const before = heldBy(this.#log.condition);
+    const before = unsavedStateText(this.#log.condition);
     if (pinReason(this.#log, 'disk') !== '') await this.#flushBeforeEnd();
     await this.#flush(true);
-    const held = heldBy(this.#log.condition) || this.#verifier.problem;
+    const held = unsavedStateText(this.#log.condition) || this.#verifier.problem;
     if ((before === '' && held !== '') || this.#verifier.status === 'failed')
       throw new NbosError(
         'change-refused',
-        `hibernating would lose unsaved state: ${allHeldBy(this.#log.condition) || held}`,
+        `hibernating would lose unsaved state: ${allUnsavedStateText(this.#log.condition) || held}`,
       );
   }
 
@@ -839,17 +857,21 @@ export class KernelReplica implements Replica, GroupMachine {
     // Save without verifying: the source kernel keeps its process, so forking can lose nothing.
     await this.#flush(false);
     const state = forkedState(this.#log, source);
-    await this.#options.blobs.ensure(this.kernel, filesOf(state.delta.units), this.#group.hosts);
+    await this.#options.blobs.ensure(
+      this.kernel,
+      fileBlobsOf(state.delta.units),
+      this.#group.hosts,
+    );
     this.#wantsPreloading = true;
     this.#wishForPreloading(source.at === undefined);
     return state;
   }
 
-  borrow(cell: number, state: LentState): void {
+  borrow(cell: number, state: BorrowedVariables): void {
     this.#borrowed = { cell, state };
   }
 
-  describe(request: DescribeRequest): Promise<string | undefined> {
+  describe(request: FingerprintRequest): Promise<string | undefined> {
     return this.#verifier.describe(request);
   }
 
@@ -862,7 +884,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#dead || history.bytes === 0 ? 0 : history.bytes - history.namedBytes;
   }
 
-  position(): KernelPosition {
+  position(): ReplicaHeartbeat {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
     const gpuMemory = this.#options.devices.memory?.();
     const { slowHandover } = this.#supervisor;
@@ -881,7 +903,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   #kept(): Pick<
-    KernelPosition,
+    ReplicaHeartbeat,
     | 'kept'
     | 'hasClaim'
     | 'exhaustedCell'
@@ -965,7 +987,8 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async #saveBeforeEnd(): Promise<void> {
     await this.#saveUnsavedCells();
-    const shortage = this.#isExecutor && this.#process.generation > 0 && shortageOf(this.#log);
+    const shortage =
+      this.#isExecutor && this.#process.generation > 0 && unsavedForShortageText(this.#log);
     if (!shortage) return;
     // Log as an error: warnings do not reach the operator's terminal.
     const about = { kernel: this.kernel, user: this.#meta.userId };
@@ -974,13 +997,13 @@ export class KernelReplica implements Replica, GroupMachine {
 
   /** A job is not interrupted: it has no variables, and must fail with its host to be retried. */
   get #runsUsersCell(): boolean {
-    return this.#log.runsCountedCell && workOf(this.#meta) === 'cell';
+    return this.#log.runsCountedCell && cellOrJobNoun(this.#meta) === 'cell';
   }
 
   async #saveUnsavedCells(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;
     const isHeldBack = this.#process.generation > 0 && pinReason(this.#log, 'disk') !== '';
-    const isUnsaved = isHeldBack || (mayLag && lagOf(this.#log) !== '');
+    const isUnsaved = isHeldBack || (mayLag && unsavedCellsText(this.#log) !== '');
     if (this.#dead || !(isUnsaved || this.#runsUsersCell)) return;
     if (!this.#isExecutor) return this.#awaitExecutorsSave();
     if (lostCells !== '' && !this.#runsUsersCell) return;
@@ -998,7 +1021,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { start, run, result } = this.#cell;
     if (this.#runsUsersCell && this.#isCellInProcess && result === undefined) {
       this.#decider.markInterrupted(start);
-      this.#say('kernel', INTERRUPT_NOTE);
+      this.#say('kernel', AGENT_STOP_NOTE);
     }
     // A long cell may spend this share of its run time on saving before it replies.
     const savingMs = ((now() - (run?.at ?? now())) * limits.saveShare) / 2;
@@ -1028,7 +1051,7 @@ export class KernelReplica implements Replica, GroupMachine {
       if (this.#dead || executor === undefined || this.#process.state === 'resting') return false;
       const isHeard = now() - peers.lastContact(executor.host) < MAX_INTERRUPT_MS;
       const limitMs = this.#log.running ? MAX_INTERRUPT_MS : MAX_LAST_SAVE_MS;
-      const isUnsaved = lagOf(this.#log) !== '' || pinReason(this.#log, 'disk') !== '';
+      const isUnsaved = unsavedCellsText(this.#log) !== '' || pinReason(this.#log, 'disk') !== '';
       return isHeard && (isUnsaved || this.#runsUsersCell) && now() - from < limitMs;
     };
     while (isSaving()) await this.#ticks.wait(0);
@@ -1039,7 +1062,12 @@ export class KernelReplica implements Replica, GroupMachine {
    * which the commit needs, may be shutting down too.
    */
   async #flushLast(): Promise<void> {
-    if (this.#dead || this.#supervisor.state.mode === 'stopped' || lagOf(this.#log) === '') return;
+    if (
+      this.#dead ||
+      this.#supervisor.state.mode === 'stopped' ||
+      unsavedCellsText(this.#log) === ''
+    )
+      return;
     const { log, limits } = this.#options;
     const late = sleep(limits.gpuParkMs, undefined, { ref: false });
     await Promise.race([this.#flush(false), late]).catch((error: unknown) =>
@@ -1048,6 +1076,6 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   #inBackground(what: string, work: Promise<unknown>): void {
-    inBackground(this.#options.log, what, work, { kernel: this.kernel });
+    runInBackground(this.#options.log, what, work, { kernel: this.kernel });
   }
 }

@@ -2,48 +2,53 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { filesOf } from '../../log/delta.ts';
+import { fileBlobsOf } from '../../log/delta.ts';
 import type {
-  AgentNotice,
+  AgentNotification,
   ForkedState,
   GatewayRequest,
-  KernelPosition,
   KernelReport,
+  ReplicaHeartbeat,
   RequestOf,
   RestoreAnswer,
   StoredKernel,
 } from '../../wire/messages.ts';
-import type { AgentOptions, FreshReplica } from '../agent-options.ts';
+import type { AgentOptions, NewReplicaOptions } from '../agent-options.ts';
 import type { PeerBlobs } from '../blobs/blobs.ts';
-import { trustForFork } from '../blobs/checked.ts';
+import { shareHashCacheWithFork } from '../blobs/hash-cache.ts';
 import type { DeviceGuard } from '../gpu/device-guard.ts';
+import type { NotifyGateway, OutputBackpressure, ReplicaHandle } from '../interfaces.ts';
 import { shieldKernels, unshieldKernels } from '../kernel/users/oom-rank.ts';
 import type { PeerLinks } from '../links/peers.ts';
+import { availableHostMemory } from '../memory/available-memory.ts';
 import { MemoryBudget } from '../memory/budget.ts';
-import { memoryRoom } from '../memory/room.ts';
-import type { Processes } from '../pool.ts';
-import type { Notify, Replica, Room } from '../ports.ts';
-import type { LevelStore } from '../raft/log-store.ts';
+import type { PrewarmedProcessPool } from '../prewarm-pool.ts';
+import type { LevelDbLogStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
-import { type Ground, restoreGroup } from '../raft/restore.ts';
-import { type AsidePlace, mayBeLastCopy, type Successor, setAside } from '../raft/set-aside.ts';
-import type { Saver } from '../saving/saver.ts';
-import type { DiskRoom } from '../undo/disk-room.ts';
-import { Preloader } from '../undo/preloader.ts';
+import { type RestoreHost, restoreGroup } from '../raft/restore.ts';
+import {
+  mayBeLastCopy,
+  type ReplacementLogInfo,
+  type SalvageHost,
+  salvageLogAsNewKernel,
+} from '../raft/salvage-log.ts';
+import type { HostSaver } from '../saving/host-saver.ts';
+import { ImportPreloader } from '../undo/preloader.ts';
+import type { UndoStatePruner } from '../undo/undo-state-pruner.ts';
 import { Watchdog } from '../watchdog/watchdog.ts';
-import { Resting } from './resting.ts';
+import { HibernationMarkers } from './hibernation-markers.ts';
 
 export interface ReplicasDependencies {
   options: AgentOptions;
-  store: LevelStore;
+  store: LevelDbLogStore;
   peers: PeerLinks;
   blobs: PeerBlobs;
-  processes: Processes;
-  saver: Saver | undefined;
+  processes: PrewarmedProcessPool;
+  saver: HostSaver | undefined;
   guard: DeviceGuard;
-  notify: Notify;
-  room: Room;
-  diskRoom: DiskRoom;
+  notify: NotifyGateway;
+  room: OutputBackpressure;
+  diskRoom: UndoStatePruner;
 }
 
 /** A queued request to start a replica (`comes` is true) or to stop it. */
@@ -62,7 +67,7 @@ const FULL_REPORT_EVERY_HEARTBEATS = 20;
 /** The replicas on this host, by kernel. Starts and stops of one kernel run one at a time. */
 export class Replicas {
   readonly #deps: ReplicasDependencies;
-  readonly #replicas = new Map<string, Replica>();
+  readonly #replicas = new Map<string, ReplicaHandle>();
   /** kernels whose log is here and cannot be used, with the reason */
   readonly #unusable = new Map<string, NbosError>();
   /** Kernels whose replica stopped after a failure, and is to be reopened from its log. */
@@ -79,27 +84,29 @@ export class Replicas {
   readonly #told = new Map<string, string>();
   /** By kernel, the log index up to which the gateway has sent the cells' replies. */
   readonly #replied = new Map<string, number>();
-  readonly #resting: Resting;
+  readonly #resting: HibernationMarkers;
   readonly #watchdog: Watchdog;
   readonly #memory: MemoryBudget;
-  readonly #preloader: Preloader;
+  readonly #preloader: ImportPreloader;
   #heartbeats = 0;
 
   constructor(deps: ReplicasDependencies) {
     this.#deps = deps;
     this.#watchdog = new Watchdog(() => deps.peers.hosts().length > 0, deps.options.log);
-    this.#resting = new Resting(deps.options.folder);
+    this.#resting = new HibernationMarkers(deps.options.folder);
     const { hasContainers = false, userGroups } = deps.options.runtimes;
     this.#memory = new MemoryBudget({
       poolsOf: (user) =>
-        [memoryRoom(hasContainers), userGroups?.poolOf(user)].filter((pool) => pool !== undefined),
+        [availableHostMemory(hasContainers), userGroups?.poolOf(user)].filter(
+          (pool) => pool !== undefined,
+        ),
       shield: (totalMb) =>
         totalMb === undefined
           ? unshieldKernels(this.#pids())
           : shieldKernels(this.#pids(), totalMb),
     });
     const now = (): number => performance.now();
-    this.#preloader = new Preloader({ memory: this.#memory, log: deps.options.log, now });
+    this.#preloader = new ImportPreloader({ memory: this.#memory, log: deps.options.log, now });
   }
 
   /** The kernels' main processes, as far as this agent can see them. */
@@ -130,7 +137,7 @@ export class Replicas {
   }
 
   /** Runs `work` on every replica, and logs errors instead of throwing. */
-  each(work: (replica: Replica) => void): void {
+  each(work: (replica: ReplicaHandle) => void): void {
     for (const replica of this.#replicas.values())
       try {
         work(replica);
@@ -140,12 +147,12 @@ export class Replicas {
       }
   }
 
-  find(kernel: string): Replica | undefined {
+  find(kernel: string): ReplicaHandle | undefined {
     return this.#replicas.get(kernel);
   }
 
   /** Throws `kernel-unknown` if the kernel, or the given `member` of it, is not here. */
-  get(kernel: string, member?: number): Replica {
+  get(kernel: string, member?: number): ReplicaHandle {
     const replica = this.#replicas.get(kernel);
     if (replica !== undefined && (member === undefined || replica.member === member))
       return replica;
@@ -210,7 +217,7 @@ export class Replicas {
     });
   }
 
-  #wake(replica: Replica, pooled: string): void {
+  #wake(replica: ReplicaHandle, pooled: string): void {
     this.#pooled.set(replica.kernel, pooled);
     replica.wake();
     // Resend the replica's status in the next heartbeat even if unchanged: the gateway waits for
@@ -222,7 +229,12 @@ export class Replicas {
    * Removes a replica's process, log and files, and if the kernel is `closed`, its copy in the
    * store. Does nothing if this host now has a replica with a different Raft member id.
    */
-  stop(kernel: string, member: number, closed: boolean, successor: Successor = {}): Promise<void> {
+  stop(
+    kernel: string,
+    member: number,
+    closed: boolean,
+    successor: ReplacementLogInfo = {},
+  ): Promise<void> {
     return this.#asTold(kernel, { member, comes: false }, async () => {
       if (!closed) await this.#protectUnread(kernel, (code) => !LASTING.includes(code));
       const replica = this.#replicas.get(kernel);
@@ -266,7 +278,7 @@ export class Replicas {
       refuseOlder(before, beginning.member);
       if (before === undefined) await this.#purge(kernel);
       await blobs.prepare(kernel);
-      const ground: Ground = {
+      const ground: RestoreHost = {
         host: options.host,
         logs: store,
         fetch: (files) => blobs.fetchStored(kernel, files),
@@ -300,9 +312,9 @@ export class Replicas {
     const state = await source.fork(request);
     await this.#work.run(to, async () => {
       try {
-        await blobs.share(kernel, to, filesOf(state.delta.units), hosts);
+        await blobs.share(kernel, to, fileBlobsOf(state.delta.units), hosts);
         if (source.position().process === 'ready')
-          await trustForFork(blobs.directory(to), filesOf(state.delta.units));
+          await shareHashCacheWithFork(blobs.directory(to), fileBlobsOf(state.delta.units));
       } finally {
         if (!this.#replicas.has(to)) await blobs.remove(to);
       }
@@ -364,9 +376,9 @@ export class Replicas {
   }
 
   /** The replica statuses for a heartbeat: those that changed, and periodically all of them. */
-  positions(): KernelPosition[] {
+  positions(): ReplicaHeartbeat[] {
     const whole = this.#heartbeats++ % FULL_REPORT_EVERY_HEARTBEATS === 0;
-    const found: KernelPosition[] = [];
+    const found: ReplicaHeartbeat[] = [];
     this.each((replica) => {
       const position = replica.position();
       const { member, role, applied, process, pid, store, startFailure } = position;
@@ -402,7 +414,7 @@ export class Replicas {
     const replicas = [...this.#replicas.values()];
     // A suspended cell can be saved only on its GPUs, so each kernel leaves them once it is saved.
     const areGpusNeeded = replicas.some((replica) => replica.isSuspended);
-    const save = async (replica: Replica): Promise<void> => {
+    const save = async (replica: ReplicaHandle): Promise<void> => {
       await replica.saveLast?.();
       if (areGpusNeeded) await replica.freeGpus?.();
     };
@@ -454,7 +466,7 @@ export class Replicas {
     kernel: string,
     niced: boolean,
     pooled: string,
-    fresh: FreshReplica | undefined,
+    fresh: NewReplicaOptions | undefined,
   ): Promise<void> {
     const { options, store, peers, blobs, processes, saver, guard, notify, room } = this.#deps;
     await blobs.prepare(kernel);
@@ -509,7 +521,10 @@ export class Replicas {
     this.#replicas.set(kernel, replica);
   }
 
-  #heardFailure(kernel: string, { code }: Extract<AgentNotice, { t: 'replica-failed' }>): void {
+  #heardFailure(
+    kernel: string,
+    { code }: Extract<AgentNotification, { t: 'replica-failed' }>,
+  ): void {
     if (code === 'replica-stopped' || isOfDisk(code)) this.failed(kernel);
   }
 
@@ -517,18 +532,18 @@ export class Replicas {
    * Call before a replica is deleted while its kernel goes on. If it has variables that exist
    * nowhere else, stops it and keeps them as a hibernated kernel. On failure the replica stays.
    */
-  async #setAside(kernel: string, successor: Successor = {}): Promise<void> {
+  async #setAside(kernel: string, successor: ReplacementLogInfo = {}): Promise<void> {
     const { store, blobs, options } = this.#deps;
     const { host, log } = options;
     const replica = this.#replicas.get(kernel);
     if (replica === undefined) return;
     const report = replica.report();
     if (!mayBeLastCopy(report, successor)) return;
-    const share: AsidePlace['share'] = (to, files) => blobs.share(kernel, to, files, [host]);
+    const share: SalvageHost['share'] = (to, files) => blobs.share(kernel, to, files, [host]);
     this.#replicas.delete(kernel);
     try {
       await replica.stop('leave');
-      const copy = await setAside({ host, logs: store, share }, report, successor);
+      const copy = await salvageLogAsNewKernel({ host, logs: store, share }, report, successor);
       if (copy === undefined || this.#replicas.has(copy)) return;
       log.warn({ kernel, copy }, 'a kernel went on without this log, which is kept as a copy');
       await this.#resting.add(copy);
@@ -592,7 +607,7 @@ export class Replicas {
 }
 
 /** Member ids only increase, so a request for a lower one comes from an outdated gateway. */
-function refuseOlder(here: Replica | undefined, member: number): void {
+function refuseOlder(here: ReplicaHandle | undefined, member: number): void {
   if (here === undefined || here.member <= member) return;
   throw new NbosError(
     'change-refused',

@@ -1,27 +1,27 @@
-import { isUnnamed, unreplicatedWith } from '../../log/delta.ts';
+import { isIPythonResultName, unreplicatedVariables } from '../../log/delta.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { NO_PINS, pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
-import type { KernelPosition, KernelReport, StateReport } from '../../wire/messages.ts';
-import type { Notify } from '../ports.ts';
-import type { Group } from '../raft/group.ts';
-import type { KernelProcess } from '../supervisor/kernel-process.ts';
-import type { Changes } from './changes.ts';
+import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../log/process-pins.ts';
+import type { KernelReport, ReplicaHeartbeat, StateReport } from '../../wire/messages.ts';
+import type { NotifyGateway } from '../interfaces.ts';
+import type { RaftGroupMember } from '../raft/group.ts';
+import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { ReplicaOutputs } from './options.ts';
-import type { ReplicaSaving } from './saving.ts';
-import type { KernelTable } from './state-table.ts';
-import type { Verifier } from './verifier.ts';
+import type { StoreSaveScheduler } from './saving.ts';
+import type { StateCommitter } from './state-committer.ts';
+import type { ReplicaStateTable } from './state-table.ts';
+import type { SavedStateVerifier } from './verifier.ts';
 
 export interface ReporterDependencies {
   /** The kernel's metadata to report until the log's CREATE entry has been applied. */
   readonly meta: KernelMeta;
-  readonly group: Group;
-  readonly table: KernelTable;
-  readonly process: KernelProcess;
-  readonly changes: Changes;
-  readonly saving: ReplicaSaving;
-  readonly verifier: Verifier;
+  readonly group: RaftGroupMember;
+  readonly table: ReplicaStateTable;
+  readonly process: SupervisedProcess;
+  readonly changes: StateCommitter;
+  readonly saving: StoreSaveScheduler;
+  readonly verifier: SavedStateVerifier;
   readonly outputs: ReplicaOutputs;
-  readonly notify: Notify;
+  readonly notify: NotifyGateway;
   now(): number;
 }
 
@@ -35,7 +35,7 @@ const MESSAGE_CHARS = 200;
 const FAILURE_CHARS = 600;
 
 /** Builds a replica's heartbeat status and its full reports for the gateway. */
-export class Reporter {
+export class ReplicaReporter {
   readonly #deps: ReporterDependencies;
   #told = '';
   #toldSavedMs = 0;
@@ -48,7 +48,7 @@ export class Reporter {
   }
 
   /** The replica's status for heartbeats. */
-  position(): KernelPosition {
+  position(): ReplicaHeartbeat {
     const { group, process, saving } = this.#deps;
     const { kernel, member, node, applied } = group;
     const learner = node.config.learners.includes(member);
@@ -63,7 +63,7 @@ export class Reporter {
     return { kernel, member, role, applied, process: state, pid, ...facts };
   }
 
-  #memory(): Pick<KernelPosition, 'memoryMb' | 'verifyMb' | 'isVerifying'> {
+  #memory(): Pick<ReplicaHeartbeat, 'memoryMb' | 'verifyMb' | 'isVerifying'> {
     const { group, process, verifier, now } = this.#deps;
     const { pid } = process;
     const when = `${group.applied} ${process.state}`;
@@ -132,7 +132,7 @@ export class Reporter {
     return {
       ...state,
       ...NO_PINS,
-      ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'lag')),
+      ...pinsToFields(pinsOf(state).filter(({ kind }) => kind !== 'lag')),
       unloaded: state.unloaded === undefined ? lost : `${lost}; ${state.unloaded}`,
     };
   }
@@ -143,19 +143,19 @@ export class Reporter {
     const { status: verification, problem } = verifier;
     const pins =
       problem === ''
-        ? pinFields(table.log)
-        : pinFieldsOf([
+        ? pickPinFields(table.log)
+        : pinsToFields([
             ...pinsOf(table.log),
             { kind: 'unverified', reason: problem, variable: '' },
           ]);
-    const lost = [...process.failed].find(({ names }) => !names.every(isUnnamed));
+    const lost = [...process.failed].find(({ names }) => !names.every(isIPythonResultName));
     const names = [...process.failed]
       .flatMap(({ names }) => names)
-      .filter((each) => !isUnnamed(each));
+      .filter((each) => !isIPythonResultName(each));
     const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
     const shown = names.slice(0, NAMES_SHOWN).join(', ') + more;
     return {
-      unreplicated: unreplicatedWith(unreplicated, process.failed),
+      unreplicated: unreplicatedVariables(unreplicated, process.failed),
       ...pins,
       stateBytes,
       ...(history.bytes > 0 && {

@@ -1,25 +1,25 @@
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../async/background.ts';
-import { filesOf } from '../../log/delta.ts';
-import type { LogEntry, Unit } from '../../log/entries.ts';
-import type { KernelPosition, SaveAnswer } from '../../wire/messages.ts';
-import type { Blobs } from '../ports.ts';
-import type { Group } from '../raft/group.ts';
+import { runInBackground } from '../../async/background.ts';
+import { fileBlobsOf } from '../../log/delta.ts';
+import type { LogEntry, StateUnit } from '../../log/entries.ts';
+import type { ReplicaHeartbeat, SaveAnswer } from '../../wire/messages.ts';
+import type { HostBlobStore } from '../interfaces.ts';
+import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { Savable } from '../saving/saved-kernel.ts';
-import type { Saver } from '../saving/saver.ts';
-import type { KernelProcess } from '../supervisor/kernel-process.ts';
-import type { Changes } from './changes.ts';
-import type { KernelTable } from './state-table.ts';
+import type { HostSaver } from '../saving/host-saver.ts';
+import type { SavableReplica } from '../saving/kernel-saver.ts';
+import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { StateCommitter } from './state-committer.ts';
+import type { ReplicaStateTable } from './state-table.ts';
 
-export interface SavingDependencies {
+export interface SaveSchedulerDependencies {
   readonly kernel: string;
-  readonly table: KernelTable;
-  readonly group: Group;
-  readonly changes: Changes;
-  readonly blobs: Blobs;
-  readonly saver: Saver | undefined;
-  readonly process: Pick<KernelProcess, 'releaseBlobs'>;
+  readonly table: ReplicaStateTable;
+  readonly group: RaftGroupMember;
+  readonly changes: StateCommitter;
+  readonly blobs: HostBlobStore;
+  readonly saver: HostSaver | undefined;
+  readonly process: Pick<SupervisedProcess, 'releaseBlobs'>;
   readonly log: Logger;
   now(): number;
 }
@@ -37,8 +37,8 @@ const MAX_REPEATS = 7;
  * Schedules saves of a kernel to the external store while this replica is the Raft leader, and
  * deletes the replica's unused blob files.
  */
-export class ReplicaSaving implements Savable {
-  readonly #deps: SavingDependencies;
+export class StoreSaveScheduler implements SavableReplica {
+  readonly #deps: SaveSchedulerDependencies;
   #collectAt = Number.POSITIVE_INFINITY;
   /** Log index of the last entry that dropped undo states in order to free their space. */
   #droppedAt = 0;
@@ -46,16 +46,17 @@ export class ReplicaSaving implements Savable {
   #isRemoving = false;
   #historyBytes = 0;
   /** Units (groups of variables) of the undo history whose blobs this host has tried to fetch. */
-  readonly #fetched = new WeakSet<Unit>();
+  readonly #fetched = new WeakSet<StateUnit>();
 
-  constructor(deps: SavingDependencies) {
+  constructor(deps: SaveSchedulerDependencies) {
     this.#deps = deps;
   }
 
   /** Called for each entry that has changed the log. */
   follow(entry: LogEntry): void {
     const { type } = entry;
-    const hasFiles = (type === 'end' || type === 'state') && filesOf(entry.delta.units).length > 0;
+    const hasFiles =
+      (type === 'end' || type === 'state') && fileBlobsOf(entry.delta.units).length > 0;
     // Schedule garbage collection: new blobs may replace old ones, and a finished save to the store
     // no longer needs the blobs that it uploaded.
     if (hasFiles || type === 'saved') this.outdated();
@@ -85,10 +86,10 @@ export class ReplicaSaving implements Savable {
     if (table.log.history.bytes === 0) return;
     const units = table.log.history.pastUnits().filter((unit) => !this.#fetched.has(unit));
     const isOnlyCopy = table.log.meta?.replicas === 1;
-    if (!isOnlyCopy && !blobs.hasRoomFor(kernel, filesOf(units))) return;
+    if (!isOnlyCopy && !blobs.hasRoomFor(kernel, fileBlobsOf(units))) return;
     for (const unit of units) this.#fetched.add(unit);
     const fetched = blobs
-      .ensure(kernel, filesOf(units), group.hosts)
+      .ensure(kernel, fileBlobsOf(units), group.hosts)
       .catch((err: unknown) => log.warn({ kernel, err }, 'the undo history was not fetched'));
     if (isOnlyCopy && group.hosts.length > 1) await fetched;
   }
@@ -126,7 +127,7 @@ export class ReplicaSaving implements Savable {
       .finally(() => {
         this.#isRemoving = false;
       });
-    inBackground(log, 'old state was not removed', removed, { kernel });
+    runInBackground(log, 'old state was not removed', removed, { kernel });
   }
 
   stop(): void {
@@ -134,13 +135,13 @@ export class ReplicaSaving implements Savable {
   }
 
   /** Saving progress for heartbeats. Empty unless this member leads and there is a store. */
-  standing(): Pick<KernelPosition, 'store' | 'storedIndex'> {
+  standing(): Pick<ReplicaHeartbeat, 'store' | 'storedIndex'> {
     const { saver, kernel, table } = this.#deps;
     if (saver === undefined || !this.#leads) return {};
     return { store: saver.standing(kernel), storedIndex: table.log.saved };
   }
 
-  unsaved(): ReturnType<Savable['unsaved']> {
+  unsaved(): ReturnType<SavableReplica['unsaved']> {
     const { log } = this.#deps.table;
     if (!this.#leads || log.meta === undefined || log.saved >= log.changedAt) return undefined;
     return {
@@ -151,7 +152,7 @@ export class ReplicaSaving implements Savable {
     };
   }
 
-  expected(): ReturnType<Savable['expected']> {
+  expected(): ReturnType<SavableReplica['expected']> {
     const { meta, saved, changedAt, generation } = this.#deps.table.log;
     if (!this.#leads || meta === undefined || saved < changedAt) return undefined;
     return { changedAt, generation, files: this.#deps.table.files() };
@@ -202,7 +203,7 @@ export class ReplicaSaving implements Savable {
   takeBack(): void {
     const { saver, kernel, table, log } = this.#deps;
     const asked = saver?.takeBack(kernel, this, table.log.generation);
-    if (asked !== undefined) inBackground(log, 'the store was not asked', asked, { kernel });
+    if (asked !== undefined) runInBackground(log, 'the store was not asked', asked, { kernel });
   }
 
   get #leads(): boolean {

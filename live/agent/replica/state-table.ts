@@ -1,16 +1,21 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { writeWhole } from '../../files/write-whole.ts';
-import { filesOf, inlineBytes, isVariable, withFewerInline } from '../../log/delta.ts';
-import type { Blob, Delta, HistoryLimits, StartEntry, Unit } from '../../log/entries.ts';
-import { KernelLog } from '../../log/kernel-log.ts';
-import { ALL_LOST, asSaved, listed, lossesOf } from '../../log/losses.ts';
-import type { Blobs } from '../ports.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { fileBlobsOf, inlineBytes, isVariable, moveInlineBlobsToFiles } from '../../log/delta.ts';
+import type { Blob, Delta, HistoryLimits, StartEntry, StateUnit } from '../../log/entries.ts';
+import { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import {
+  ALL_VARIABLES_LOST_TEXT,
+  nameListSentence,
+  rollbackPointText,
+  unsavedLossSentences,
+} from '../../log/losses.ts';
+import type { HostBlobStore } from '../interfaces.ts';
 
 export interface StateTableDependencies {
   readonly kernel: string;
-  readonly blobs: Blobs;
+  readonly blobs: HostBlobStore;
   /** Most inline bytes in one log entry. Beyond that, the entry's largest blobs move to files. */
   readonly entryBytes: number;
   /** Most inline bytes in the kernel's whole state, which snapshots write and read in one piece. */
@@ -27,16 +32,16 @@ export interface StateTableDependencies {
  * The kernel's state on this host: what its log says, and the files that hold what is too large for
  * a log. It knows nothing of processes or of other members.
  */
-export class KernelTable {
+export class ReplicaStateTable {
   readonly #deps: StateTableDependencies;
-  #log = new KernelLog();
+  #log = new KernelLogStateMachine();
   #counted = { revision: -1, bytes: 0 };
 
   constructor(deps: StateTableDependencies) {
     this.#deps = deps;
   }
 
-  get log(): KernelLog {
+  get log(): KernelLogStateMachine {
     return this.#log;
   }
 
@@ -54,21 +59,22 @@ export class KernelTable {
 
   /** The blob files of the current state and of the history. */
   files(): Blob[] {
-    return filesOf([...this.#log.units.values(), ...this.#log.history.pastUnits()]);
+    return fileBlobsOf([...this.#log.units.values(), ...this.#log.history.pastUnits()]);
   }
 
   /** The size of the blob files that `delta` adds to the current state. */
   newBytesOf({ units }: Delta): number {
-    const files = filesOf(units);
+    const files = fileBlobsOf(units);
     if (files.length === 0) return 0;
-    const known = new Set(filesOf([...this.#log.units.values()]).map(({ hash }) => hash));
+    const known = new Set(fileBlobsOf([...this.#log.units.values()]).map(({ hash }) => hash));
     return files.reduce((sum, { hash, bytes }) => sum + (known.has(hash) ? 0 : bytes), 0);
   }
 
   /** Restores a snapshot, or the initial state if undefined. Returns the previous log. */
-  restore(state: unknown): KernelLog {
+  restore(state: unknown): KernelLogStateMachine {
     const before = this.#log;
-    this.#log = state === undefined ? new KernelLog() : KernelLog.from(state);
+    this.#log =
+      state === undefined ? new KernelLogStateMachine() : KernelLogStateMachine.from(state);
     this.#log.revision = before.revision + 1;
     return before;
   }
@@ -87,11 +93,11 @@ export class KernelTable {
     const { kernel, blobs, entryBytes, tableBytes } = this.#deps;
     const folder = blobs.directory(kernel);
     const max = Math.min(entryBytes, Math.max(0, tableBytes - this.#inlineBytes()));
-    const fitting = await withFewerInline(delta, max, (blob, bytes) =>
-      writeWhole(join(folder, blob.hash), bytes, { durable: false }),
+    const fitting = await moveInlineBlobsToFiles(delta, max, (blob, bytes) =>
+      writeFileAtomically(join(folder, blob.hash), bytes, { durable: false }),
     );
     this.#checkRoom(fitting);
-    const files = filesOf(fitting.units);
+    const files = fileBlobsOf(fitting.units);
     if (files.length > 0)
       await blobs.replicate(kernel, files, voters, Math.floor(voters.length / 2) + 1);
     return fitting;
@@ -147,14 +153,17 @@ export class KernelTable {
   survivors(): string {
     const { units, unreplicated, meta } = this.#log;
     if (meta?.sessionType === JOB_SESSION) return '';
-    if (meta !== undefined && meta.language !== 'python') return ALL_LOST;
+    if (meta !== undefined && meta.language !== 'python') return ALL_VARIABLES_LOST_TEXT;
     const isLost = new Set(unreplicated.map(({ name }) => name));
-    const isModule = ({ kind }: Unit): boolean => kind === 'modules';
+    const isModule = ({ kind }: StateUnit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all
       .flatMap(({ names }) => names)
       .filter((name) => isVariable(name) && !name.startsWith('__') && !isLost.has(name));
-    const said = [...lossesOf(this.#log), listed(`Kept, ${asSaved(this.#log)}`, kept)].join(' ');
+    const said = [
+      ...unsavedLossSentences(this.#log),
+      nameListSentence(`Kept, ${rollbackPointText(this.#log)}`, kept),
+    ].join(' ');
     return said.trim() || 'There were no variables before it.';
   }
 
@@ -164,7 +173,7 @@ export class KernelTable {
    */
   removeOldFiles(also: Iterable<string>): Promise<boolean> {
     const keep = new Set(this.files().map(({ hash }) => hash));
-    // Inline blobs may have files too, from which a process is loading them: see withoutMuchInline.
+    // Inline blobs may have files too, from which a process is loading them: see spillInlineBlobs.
     for (const { skeleton, buffers } of this.#log.units.values())
       for (const { hash } of [skeleton, ...buffers]) keep.add(hash);
     for (const hash of also) keep.add(hash);
@@ -174,10 +183,10 @@ export class KernelTable {
   }
 }
 
-const unitBytes = new WeakMap<Unit, number>();
+const unitBytes = new WeakMap<StateUnit, number>();
 
 /** Approximate bytes that a unit (group of saved variables) takes in a Raft snapshot. */
-function bytesOf(unit: Unit): number {
+function bytesOf(unit: StateUnit): number {
   if (!unitBytes.has(unit)) unitBytes.set(unit, JSON.stringify(unit).length);
   return unitBytes.get(unit)!;
 }

@@ -1,33 +1,33 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
-import { isUnnamed } from '../../log/delta.ts';
+import { isIPythonResultName } from '../../log/delta.ts';
 import type { Delta } from '../../log/entries.ts';
-import { type PinKind, pinsOf } from '../../log/pins.ts';
-import type { DescribeRequest, Verification } from '../../wire/messages.ts';
+import { type PinKind, pinsOf } from '../../log/process-pins.ts';
+import type { FingerprintRequest, VerificationStatus } from '../../wire/messages.ts';
+import type { Peers } from '../interfaces.ts';
 import type { CompareOutcome } from '../kernel/runtime.ts';
 import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
 import { secondProcessMb } from '../memory/load-size.ts';
-import type { Peers } from '../ports.ts';
-import type { Group } from '../raft/group.ts';
+import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Supervisor } from '../supervisor/runner.ts';
-import type { Changes } from './changes.ts';
+import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { KernelTable } from './state-table.ts';
-import type { Ticks } from './ticks.ts';
+import type { StateCommitter } from './state-committer.ts';
+import type { ReplicaStateTable } from './state-table.ts';
+import type { TickTimers } from './tick-timers.ts';
 
 export interface VerifierDependencies {
   readonly kernel: string;
-  readonly process: KernelProcess;
-  readonly table: KernelTable;
-  readonly changes: Changes;
-  readonly group: Group;
+  readonly process: SupervisedProcess;
+  readonly table: ReplicaStateTable;
+  readonly changes: StateCommitter;
+  readonly group: RaftGroupMember;
   readonly peers: Peers;
-  readonly ticks: Ticks;
+  readonly ticks: TickTimers;
   readonly memory: MemoryBudget;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
@@ -103,7 +103,7 @@ const temporarySlots = pLimit(2);
  * variables) and fingerprints its copy, and the process that ran the cells compares that with the
  * original. The Python helper reports a difference as a pin: a reason to keep the process.
  */
-export class Verifier {
+export class SavedStateVerifier {
   readonly #deps: VerifierDependencies;
   #state: State = { is: 'idle' };
   /** Of the last process that changed variables, which may have ended. */
@@ -120,7 +120,7 @@ export class Verifier {
    * How far the saved variables are verified to load in another process. Undefined if verification
    * is off, as for kernels whose process ends after each cell.
    */
-  get status(): Verification | undefined {
+  get status(): VerificationStatus | undefined {
     const { process, table, limits } = this.#deps;
     const { language, visits } = table.log.meta ?? {};
     if (language !== 'python' || visits || limits.verifyMs === 0 || !process.canVerify)
@@ -193,7 +193,7 @@ export class Verifier {
     }
     if (this.status === undefined) return;
     for (const { id, kind, names } of units)
-      if (kind === 'ambient' ? !UNVERIFIED.test(id) : !names.every(isUnnamed))
+      if (kind === 'ambient' ? !UNVERIFIED.test(id) : !names.every(isIPythonResultName))
         originals.pending.add(id);
     originals.lacksMemory = false;
     originals.changedAt = now();
@@ -224,7 +224,7 @@ export class Verifier {
       // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('lag')) return;
       if (this.#isPinnedBy('activity') && !this.#deps.changes.isQuiet) return;
-      inBackground(log, 'verification failed', this.#start(work, false), { kernel });
+      runInBackground(log, 'verification failed', this.#start(work, false), { kernel });
     }
   }
 
@@ -284,7 +284,7 @@ export class Verifier {
    * On a standby: loads the requested variables and returns their fingerprints. Undefined if this
    * replica has no process that could load them.
    */
-  async describe({ index, ids, isUrgent }: DescribeRequest): Promise<string | undefined> {
+  async describe({ index, ids, isUrgent }: FingerprintRequest): Promise<string | undefined> {
     const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
     // A stopped replica gets no more ticks, and must still answer.
@@ -482,7 +482,7 @@ export class Verifier {
         this.#temporaryEnded = run.aborted.catch(() => temporary.stop(false));
         await this.#temporaryEnded.finally(grant.release);
       });
-      inBackground(log, 'a temporary process did not end', held, { kernel });
+      runInBackground(log, 'a temporary process did not end', held, { kernel });
     });
   }
 }

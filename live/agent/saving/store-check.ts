@@ -1,9 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { Blob } from '../../log/entries.ts';
-import { counting, type KernelStore, type StoredBlob } from '../../stores/kernel-store.ts';
+import { type KernelStore, type StoredBlob, validSnapshots } from '../../stores/kernel-store.ts';
 
 /** What the store must have of a kernel whose log says that everything is saved. */
-export interface Expected {
+export interface ExpectedStoreContents {
   /** Log index of the kernel's last change. The store must have a save of this index or later. */
   readonly changedAt: number;
   readonly generation: number;
@@ -17,10 +17,10 @@ export type CheckDepth = 'listed' | 'read-back';
  * Describes what the store has lost of a kernel, or returns ''. Deletes damaged blobs, because a
  * save skips the blobs that the store lists. Rejects when the store fails.
  */
-export async function lossIn(
+export async function checkStoreForLoss(
   store: KernelStore,
   kernel: string,
-  { changedAt, generation, files }: Expected,
+  { changedAt, generation, files }: ExpectedStoreContents,
   depth: CheckDepth,
 ): Promise<string> {
   const { blobs, tables, claims } = await store.objects(kernel);
@@ -28,7 +28,10 @@ export async function lossIn(
   // The store must still have the claim that names this Raft group as the kernel's owner. Without
   // that claim, a restore would ignore the group's saves.
   if ((begun?.generation ?? 0) !== generation) return `the claim of generation ${generation}`;
-  const table = depth === 'listed' ? counting(tables, begun).at(-1) : await readable(store, kernel);
+  const table =
+    depth === 'listed'
+      ? validSnapshots(tables, begun).at(-1)
+      : await newestReadableState(store, kernel);
   if (table === undefined || table.index < changedAt) return 'the newest table of variables';
   const listed = new Map(blobs.map((blob) => [blob.hash, blob]));
   let lost = 0;
@@ -43,7 +46,7 @@ export async function lossIn(
 }
 
 /** The kernel's newest saved state that can be read from the store, or undefined if none can. */
-export function readable(
+export function newestReadableState(
   store: KernelStore,
   kernel: string,
 ): Promise<{ key: string; index: number } | undefined> {

@@ -4,9 +4,9 @@ import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import { localGroupNames, passwdEntry } from '../../grants/directory.ts';
-import type { Account } from '../../grants/grant.ts';
-import type { AccountTrouble } from '../../grants/host-setup.ts';
+import type { UnixAccount } from '../../grants/grant.ts';
+import type { AccountMismatch } from '../../grants/host-setup.ts';
+import { localGroupNames, passwdEntry } from '../../grants/user-directory.ts';
 
 const MAX_TROUBLES = 20;
 const CREATE_MS = 30_000;
@@ -41,12 +41,12 @@ const THIS_MACHINE: AccountDatabase = {
  * Compares the accounts that the gateway names with those of a joined host. Linux knows only
  * numbers, so a kernel with a uid that is somebody else's here could read that person's files.
  */
-export class HostAccounts {
+export class HostAccountChecker {
   readonly #host: string;
   readonly #createsAccounts: boolean;
   readonly #database: AccountDatabase;
   /** The accounts that did not fit at their last check, by uid. */
-  readonly #troubled = new Map<number, Account>();
+  readonly #troubled = new Map<number, UnixAccount>();
   /** `useradd` fails while another one holds the lock of /etc/passwd. */
   readonly #creating = pLimit(1);
 
@@ -60,7 +60,7 @@ export class HostAccounts {
    * The account with which a process starts on this host.
    * @throws NbosError account-refused
    */
-  async admit(account: Account): Promise<Account> {
+  async admit(account: UnixAccount): Promise<UnixAccount> {
     // The gateway's own account runs the administrator's kernels and those that are prewarmed. Each
     // machine numbers its system accounts differently, and this one has no files to keep.
     if (account.folder === '')
@@ -71,19 +71,23 @@ export class HostAccounts {
   }
 
   /** Checks the accounts again that did not fit, because an operator may have corrected them. */
-  async troubles(): Promise<AccountTrouble[]> {
+  async troubles(): Promise<AccountMismatch[]> {
     const found = await Promise.all([...this.#troubled.values()].map((each) => this.#check(each)));
     return found.filter((each) => each !== undefined);
   }
 
-  async #check(account: Account): Promise<AccountTrouble | undefined> {
+  async #check(account: UnixAccount): Promise<AccountMismatch | undefined> {
     const trouble = (await this.#conflictOf(account)) ?? (await this.#provide(account));
     if (trouble === undefined) this.#troubled.delete(account.uid);
     else if (this.#troubled.size < MAX_TROUBLES) this.#troubled.set(account.uid, account);
     return trouble;
   }
 
-  async #conflictOf({ name, uid, groupNames = {} }: Account): Promise<AccountTrouble | undefined> {
+  async #conflictOf({
+    name,
+    uid,
+    groupNames = {},
+  }: UnixAccount): Promise<AccountMismatch | undefined> {
     const conflicts: { what: string; command: string }[] = [];
     const add = (number: string, owner: string, command: string): void => {
       conflicts.push({
@@ -107,11 +111,11 @@ export class HostAccounts {
   }
 
   /** Creates the account if this host lacks it. Says why not, if it still does. */
-  async #provide(account: Account): Promise<AccountTrouble | undefined> {
+  async #provide(account: UnixAccount): Promise<AccountMismatch | undefined> {
     const { name, uid, gid, home } = account;
     // An account that is given by its numbers has no name on the gateway's machine either.
     if (home === '' || (await this.#database.user(uid))) return undefined;
-    const lacks = (why: string): AccountTrouble => ({
+    const lacks = (why: string): AccountMismatch => ({
       what: `${this.#host} has no account with the uid ${uid} of ${name}${why}, so ssh and whoami fail in that user's cells`,
       advice: `On ${this.#host}, create ${name} with the uid ${uid} and the gid ${gid}, or connect it to your directory of users.`,
       isRefused: false,
@@ -125,7 +129,7 @@ export class HostAccounts {
     );
   }
 
-  async #create({ name, uid, gid, home, groupNames }: Account): Promise<void> {
+  async #create({ name, uid, gid, home, groupNames }: UnixAccount): Promise<void> {
     const database = this.#database;
     if (await database.user(uid)) return;
     const wanted = { [gid]: name, ...groupNames };

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
-import type { Grant, HostEnvironment } from '../../grants/grant.ts';
+import type { HostEnvironment, KernelGrant } from '../../grants/grant.ts';
 import type { HostSetup, PythonSetup } from '../../grants/host-setup.ts';
 import { inheritedEnvironment } from '../kernel/environment/environment.ts';
-import type { HostAccounts } from './host-accounts.ts';
+import type { HostAccountChecker } from './host-accounts.ts';
 
 const LIST_MS = 10_000;
 const NOBODY = { uid: 65_534, gid: 65_534 };
@@ -16,19 +16,19 @@ for folder in filter(os.path.isdir, sys.path):
 `;
 
 /** The accounts and Pythons of a host whose kernels are plain processes, on a site of several. */
-export class Setup {
+export class HostSetupService {
   readonly #python: string;
-  readonly #accounts: HostAccounts | undefined;
+  readonly #accounts: HostAccountChecker | undefined;
   environments: readonly HostEnvironment[] = [];
 
   /** `accounts` is left out on the gateway's machine, which the accounts come from. */
-  constructor(python: string, accounts?: HostAccounts) {
+  constructor(python: string, accounts?: HostAccountChecker) {
     this.#python = python;
     this.#accounts = accounts;
   }
 
   /** @throws NbosError account-refused */
-  async admit(grant: Grant): Promise<Grant> {
+  async admit(grant: KernelGrant): Promise<KernelGrant> {
     const account = grant.account && (await this.#accounts?.admit(grant.account));
     return account === undefined ? grant : { ...grant, account };
   }

@@ -1,16 +1,16 @@
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
-import { isFull, refusalOf } from '../../jupyter/inbox.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../jupyter/headers.ts';
+import { inboxFullResponse, isInboxFull } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/notes.ts';
-import { pinReason } from '../../log/pins.ts';
-import { type GpuWish, isReturn } from '../../wire/gpu-return.ts';
-import type { KernelPosition } from '../../wire/messages.ts';
-import { forMainShell } from '../kernel/connection/subshells.ts';
+import { streamNote } from '../../jupyter/user-notes.ts';
+import { pinReason } from '../../log/process-pins.ts';
+import { type BetweenCellGpuReason, isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
+import type { ReplicaHeartbeat } from '../../wire/messages.ts';
+import { withoutSubshellId } from '../kernel/connection/subshells.ts';
 import { isWidgetQuery } from '../kernel/connection/widget-queries.ts';
-import type { Waiter } from '../kernel/cuda.ts';
-import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
-import type { Cell, Supervised } from './state.ts';
+import type { CudaWaiterKind } from '../kernel/cuda.ts';
+import type { SupervisedCell, SupervisorState } from './state.ts';
+import type { ProcessDependencies, SupervisedProcess } from './supervised-process.ts';
 
 /** How often a parked process is asked whether something in it waits for CUDA. */
 const WATCH_MS = 1_000;
@@ -31,22 +31,26 @@ const NOTICES = {
  * Finds out when work outside cells needs a GPU lease, which heartbeats then ask for. Until then
  * it holds widget messages back, because a callback that blocks in CUDA cannot be interrupted.
  */
-export class BetweenCells {
+export class BetweenCellGpuDemand {
   readonly #deps: ProcessDependencies;
-  readonly #state: Readonly<Supervised>;
-  readonly #process: KernelProcess;
+  readonly #state: Readonly<SupervisorState>;
+  readonly #process: SupervisedProcess;
   #held: { message: JupyterMessage }[] = [];
   #mayRunCallback = false;
   /** Whether the main shell has reported that it is busy with a widget's message. */
   #isInCallback = false;
-  #waiter: Waiter = 'none';
+  #waiter: CudaWaiterKind = 'none';
   #watchAt = 0;
   /** When to tell the user of the current wait: undefined without a wait, Infinity once told. */
   #noticeAt: number | undefined;
   #lastHeader = '{}';
   #hasExplainedRefusal = false;
 
-  constructor(deps: ProcessDependencies, state: Readonly<Supervised>, process: KernelProcess) {
+  constructor(
+    deps: ProcessDependencies,
+    state: Readonly<SupervisorState>,
+    process: SupervisedProcess,
+  ) {
     this.#deps = deps;
     this.#state = state;
     this.#process = process;
@@ -59,11 +63,11 @@ export class BetweenCells {
     this.#mayRunCallback = true;
     if (this.#held.length === 0 && !this.#lacksGpu) return false;
     const { limits, kernel, notify } = this.#deps;
-    if (isFull(this.#held, limits))
+    if (isInboxFull(this.#held, limits))
       notify({
         type: 'message',
         channel: 'iopub',
-        message: refusalOf('shell', message, kernel)[1],
+        message: inboxFullResponse('shell', message, kernel)[1],
       });
     else this.#held.push({ message });
     return true;
@@ -99,10 +103,10 @@ export class BetweenCells {
   }
 
   /** Call just before a cell is sent. The held callbacks run ahead of it, under its lease. */
-  cellBegins({ submit }: Cell, devices: readonly number[]): void {
+  cellBegins({ submit }: SupervisedCell, devices: readonly number[]): void {
     if (devices.length > 0) this.#deliver(devices);
     this.#isInCallback = false;
-    if (isReturn(submit)) return;
+    if (isBetweenCellGpuRequest(submit)) return;
     this.#lastHeader = submit.header;
     this.#hasExplainedRefusal = false;
     this.#mayRunCallback = this.#held.length > 0;
@@ -113,8 +117,8 @@ export class BetweenCells {
       const metadata = { ...parseObject(message.metadata), nbos: { devices } };
       this.#process.send('shell', {
         ...message,
-        header: forMainShell(message.header),
-        metadata: bytesOf(JSON.stringify(metadata)),
+        header: withoutSubshellId(message.header),
+        metadata: encodeUtf8(JSON.stringify(metadata)),
       });
     }
   }
@@ -125,7 +129,7 @@ export class BetweenCells {
     this.#isInCallback = false;
     if (this.#held.length > 0) this.#say('dropped');
     for (const { message } of this.#held.splice(0)) {
-      const idle = messageOf({
+      const idle = buildMessage({
         header: newHeader('status', kernel),
         parent: message.header,
         content: { execution_state: 'idle' },
@@ -168,17 +172,17 @@ export class BetweenCells {
   }
 
   #say(notice: keyof typeof NOTICES): void {
-    const parent = this.#held[0]?.message.header ?? bytesOf(this.#lastHeader);
+    const parent = this.#held[0]?.message.header ?? encodeUtf8(this.#lastHeader);
     const message = streamNote('gpu', NOTICES[notice], parent, this.#deps.kernel);
     this.#deps.notify({ type: 'message', channel: 'iopub', message });
   }
 
-  position(): Pick<KernelPosition, 'wantsGpu' | 'mayRunCallback'> {
+  position(): Pick<ReplicaHeartbeat, 'wantsGpu' | 'mayRunCallback'> {
     const wantsGpu = this.#wish();
     return { ...(wantsGpu && { wantsGpu }), ...(this.#mayRunCallback && { mayRunCallback: true }) };
   }
 
-  #wish(): GpuWish | undefined {
+  #wish(): BetweenCellGpuReason | undefined {
     if (this.#held.length > 0) return 'turn';
     if (!this.#isParked) return undefined;
     if (this.#waiter === 'shell' && this.#mayRunCallback) return 'turn';

@@ -1,19 +1,22 @@
-import type { GpuWork } from '../../../core/state/kept.ts';
-import { workOf } from '../../api/job-types.ts';
+import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
 import { GRACE_PERIOD } from '../../log/grace-period.ts';
-import type { Context } from './context.ts';
-import type { Outcome } from './events.ts';
-import { Fence } from './fence.ts';
-import type { Cell, Preparing, SuspensionRequest } from './state.ts';
+import type { SupervisorContext } from './context.ts';
+import type { CellRunOutcome } from './events.ts';
+import { IsolationFence } from './fence.ts';
+import type { PreparingPhase, SupervisedCell, SuspensionRequest } from './state.ts';
 
-export const YIELD: Outcome = { type: 'yield' };
+export const YIELD_OUTCOME: CellRunOutcome = { type: 'yield' };
 /**
  * If more processes than this end while a cell is prepared, the cell goes back to the scheduler.
  */
 const MAX_REPLACEMENTS = 5;
 
 /** Takes on a cell that the log has started on this replica, and begins preparing it to run. */
-export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 'fault'>): void {
+export function acceptCell(
+  context: SupervisorContext,
+  asked: Pick<SupervisedCell, 'start' | 'submit' | 'fault'>,
+): void {
   const { state, limits, now } = context;
   const { start, submit, fault } = asked;
   const { fenceMarginMs: marginMs, contactMs } = limits;
@@ -21,7 +24,7 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
     start,
     submit,
     fault,
-    fence: new Fence({ gracePeriod: start.patience ?? GRACE_PERIOD, marginMs, contactMs }),
+    fence: new IsolationFence({ gracePeriod: start.patience ?? GRACE_PERIOD, marginMs, contactMs }),
     acceptedAt: now,
     phase: {
       is: 'preparing',
@@ -42,24 +45,29 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
   };
   // The START may have been on its way for the whole silence, and the gateway have given it up.
   state.cell.fence.check(now, context.replica.endedSilenceMs());
-  if (fault === 'yield' || prefersOtherHost(context, state.cell)) conclude(context, YIELD);
+  if (fault === 'yield' || prefersOtherHost(context, state.cell))
+    proposeOutcome(context, YIELD_OUTCOME);
 }
 
 /**
  * A replica without spare disk space for the variables gives a cell back once, because a majority
  * of the replicas already has their files.
  */
-function prefersOtherHost(context: Context, cell: Cell): boolean {
+function prefersOtherHost(context: SupervisorContext, cell: SupervisedCell): boolean {
   const { facts, replica } = context;
   if (facts.isLoaded || replica.log().meta?.replicas === 1) return false;
   return yieldsOf(context, cell) === 0 && facts.lacksDisk;
 }
 
-function yieldsOf({ replica }: Context, { start }: Cell): number {
+function yieldsOf({ replica }: SupervisorContext, { start }: SupervisedCell): number {
   return replica.log().open.get(start.cell)?.yields ?? 0;
 }
 
-export function enter({ now, limits }: Context, phase: Preparing, stage: Preparing['stage']): void {
+export function enterPrepareStage(
+  { now, limits }: SupervisorContext,
+  phase: PreparingPhase,
+  stage: PreparingPhase['stage'],
+): void {
   phase.stage = stage;
   phase.stageAt = now;
   phase.giveUpAt = now + limits.devicesMs;
@@ -68,21 +76,27 @@ export function enter({ now, limits }: Context, phase: Preparing, stage: Prepari
 /**
  * Proposes the cell's outcome to the log, once. The cell keeps its GPUs until an outcome commits.
  */
-export function conclude(context: Context, outcome: Outcome): void {
+export function proposeOutcome(context: SupervisorContext, outcome: CellRunOutcome): void {
   const { cell } = context.state;
   if (cell === undefined || cell.phase.is === 'over') return;
   close(context, cell);
   context.effects.push({ kind: 'conclude', cell, outcome });
 }
 
-export function concludeWithResult(context: Context, { result, run, acceptedAt }: Cell): void {
+export function proposeResult(
+  context: SupervisorContext,
+  { result, run, acceptedAt }: SupervisedCell,
+): void {
   const prepareMs = run!.at - acceptedAt;
   const cards = sumOfWork(run!.work, context.ledger.work());
-  conclude(context, { type: 'end', result: result!, prepareMs, cards });
+  proposeOutcome(context, { type: 'end', result: result!, prepareMs, cards });
 }
 
 /** Neighbours give way before a cell starts, and also for its allocations while it runs. */
-function sumOfWork(before: GpuWork | undefined, during: GpuWork | undefined): GpuWork | undefined {
+function sumOfWork(
+  before: GpuHandoverWork | undefined,
+  during: GpuHandoverWork | undefined,
+): GpuHandoverWork | undefined {
   if (during === undefined) return before;
   const { process = 'kept', parkings = 0, restarts = 0 } = before ?? {};
   const reserveParkings = (before?.reserveParkings ?? 0) + (during.reserveParkings ?? 0);
@@ -95,15 +109,15 @@ function sumOfWork(before: GpuWork | undefined, during: GpuWork | undefined): Gp
   };
 }
 
-export function reject(context: Context, why: string): void {
-  const message = `The ${workOf(context.replica.log().meta)} did not run: ${why}.`;
-  conclude(context, { type: 'abort', reason: 'rejected', message });
+export function rejectCell(context: SupervisorContext, why: string): void {
+  const message = `The ${cellOrJobNoun(context.replica.log().meta)} did not run: ${why}.`;
+  proposeOutcome(context, { type: 'abort', reason: 'rejected', message });
 }
 
 /**
  * Forgets the current cell. Its GPU lease ends once no variables are being loaded onto the GPUs.
  */
-export function drop(context: Context): void {
+export function dropCell(context: SupervisorContext): void {
   const { state, ledger } = context;
   const { cell } = state;
   if (cell === undefined) return;
@@ -113,13 +127,14 @@ export function drop(context: Context): void {
   if (state.lease === undefined) ledger.release(cell.start.cell);
 }
 
-function close(context: Context, cell: Cell): void {
+function close(context: SupervisorContext, cell: SupervisedCell): void {
   const { state, ledger } = context;
   if (cell.phase.is === 'over') return;
   const wasSuspended = cell.phase.is === 'suspended';
   cell.phase = { is: 'over', wasSuspended };
   ledger.withdraw();
-  for (const request of cell.requests.splice(0)) refuse(context, request, !wasSuspended);
+  for (const request of cell.requests.splice(0))
+    refuseSuspensionRequest(context, request, !wasSuspended);
   // Abandon the cell's task if it changes nothing on the GPUs, since it might wait for a long time.
   const to = state.task?.cell === cell ? state.task.to : undefined;
   if (
@@ -133,7 +148,11 @@ function close(context: Context, cell: Cell): void {
 }
 
 /** Answers a request to suspend or resume a cell that is neither running nor suspended. */
-export function refuse({ effects }: Context, request: SuspensionRequest, isResumed: boolean): void {
+export function refuseSuspensionRequest(
+  { effects }: SupervisorContext,
+  request: SuspensionRequest,
+  isResumed: boolean,
+): void {
   const answer = request.to === 'suspend' ? ({ refused: 'busy' } as const) : { isResumed };
   effects.push({ kind: 'answer', request, answer });
 }
@@ -142,29 +161,34 @@ export function refuse({ effects }: Context, request: SuspensionRequest, isResum
  * Handles the current cell when its process ends. A cell whose code was not yet sent to the process
  * is prepared again in the next process.
  */
-export function loseProcess(context: Context, why: string): void {
+export function handleProcessLoss(context: SupervisorContext, why: string): void {
   const { cell, task } = context.state;
   if (cell === undefined) return;
   const { phase } = cell;
   if (phase.is === 'preparing') {
-    enter(context, phase, 'load');
-    // Do not count a process that ended while loading variables: KernelProcess limits those
+    enterPrepareStage(context, phase, 'load');
+    // Do not count a process that ended while loading variables: SupervisedProcess limits those
     // retries.
-    if (task?.to !== 'load' && ++phase.replacements > MAX_REPLACEMENTS) conclude(context, YIELD);
-  } else if (cell.result !== undefined) concludeWithResult(context, cell);
-  else if (phase.is !== 'over') conclude(context, outcomeOfLoss(context, cell, why));
+    if (task?.to !== 'load' && ++phase.replacements > MAX_REPLACEMENTS)
+      proposeOutcome(context, YIELD_OUTCOME);
+  } else if (cell.result !== undefined) proposeResult(context, cell);
+  else if (phase.is !== 'over') proposeOutcome(context, outcomeOfLoss(context, cell, why));
 }
 
 /**
  * The outcome of a cell whose process died. A cell that had not begun goes back to the scheduler,
  * but at most `maxYields` times, because user code can make a cell look as if it had not begun.
  */
-function outcomeOfLoss(context: Context, cell: Cell, why: string): Outcome {
+function outcomeOfLoss(
+  context: SupervisorContext,
+  cell: SupervisedCell,
+  why: string,
+): CellRunOutcome {
   const { facts, replica, limits } = context;
-  if (!facts.hasBegun && yieldsOf(context, cell) < limits.maxYields) return YIELD;
+  if (!facts.hasBegun && yieldsOf(context, cell) < limits.maxYields) return YIELD_OUTCOME;
   const when = facts.diedRecording
     ? "while NotebookOS recorded its variables, not in the cell's own code. If it crashed, please report this as a fault of NotebookOS"
-    : `while this ${workOf(replica.log().meta)} ran`;
+    : `while this ${cellOrJobNoun(replica.log().meta)} ran`;
   const message = `The kernel process died (${why}) ${when}. ${replica.survivors()}`;
   return { type: 'abort', reason: 'executor-died', message };
 }

@@ -1,14 +1,14 @@
 import { assert } from '../../../core/errors.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
 import type { GpuLedger } from '../gpu/kernel-devices.ts';
-import type { CudaFacts } from '../kernel/cuda.ts';
+import type { CudaStatus } from '../kernel/cuda.ts';
 import type { SupervisorEffect } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
-import type { Supervised, Task } from './state.ts';
+import type { SupervisorState, SupervisorTask } from './state.ts';
 
 /** The facts about its replica that the supervisor reads. */
-export interface ReplicaView {
-  log(): KernelLog;
+export interface SupervisorReplicaView {
+  log(): KernelLogStateMachine;
   /**
    * Describes the unsaved state that would be lost if the kernel's process ended, or returns ''.
    */
@@ -21,7 +21,7 @@ export interface ReplicaView {
   survivors(): string;
   /**
    * How long this host has had no contact with a majority of the replicas, or with the gateway if
-   * there is only one replica; see `silenceOf`.
+   * there is only one replica; see `isolatedForMs`.
    */
   silentMs(): number;
   gatewaySilentMs(): number;
@@ -33,12 +33,12 @@ export interface ReplicaView {
   isStopping(): boolean;
 }
 
-/** The facts about the current process that the supervisor reads; see KernelProcess. */
-export interface ProcessView {
+/** The facts about the current process that the supervisor reads; see SupervisedProcess. */
+export interface SupervisorProcessView {
   readonly isLoaded: boolean;
   readonly lacksDisk: boolean;
   readonly hasWaiting: boolean;
-  readonly cuda: CudaFacts;
+  readonly cuda: CudaStatus;
   readonly hasBegun: boolean;
   readonly diedRecording: boolean;
 }
@@ -46,11 +46,11 @@ export interface ProcessView {
 /**
  * Everything that one step of the supervisor's state machine reads or writes, all synchronously.
  */
-export interface Context {
-  readonly state: Supervised;
+export interface SupervisorContext {
+  readonly state: SupervisorState;
   readonly ledger: GpuLedger;
-  readonly replica: ReplicaView;
-  readonly facts: ProcessView;
+  readonly replica: SupervisorReplicaView;
+  readonly facts: SupervisorProcessView;
   readonly limits: SupervisorLimits;
   /**
    * False if the GPUs are only simulated, so that there is no device access or memory to manage.
@@ -61,24 +61,24 @@ export interface Context {
 }
 
 /** Delay before GPUs that could not be taken or opened are tried again. */
-export const RETRY_MS = 100;
+export const GPU_RETRY_MS = 100;
 const MAX_NOTES = 5;
 
 /**
  * Asks the Supervisor to start an asynchronous task. The result arrives as a `task-ended` event.
  */
-export function perform({ state, effects }: Context, task: Task): void {
+export function startTask({ state, effects }: SupervisorContext, task: SupervisorTask): void {
   assert(state.task === undefined, 'a kernel has one task at a time');
   state.task = task;
   effects.push({ kind: 'perform', task });
 }
 
 /** Adds a line for the user, which is shown under the next cell. */
-export function note({ state }: Context, text: string): void {
+export function addUserNote({ state }: SupervisorContext, text: string): void {
   if (!state.notes.includes(text)) state.notes = [...state.notes, text].slice(-MAX_NOTES);
 }
 
 /** Whether CUDA has started in the kernel's own process, as opposed to a child. */
-export function hasCuda({ facts: { cuda } }: Context): boolean {
+export function hasProcessStartedCuda({ facts: { cuda } }: SupervisorContext): boolean {
   return cuda.state === 'on' || cuda.state === 'broken';
 }

@@ -1,15 +1,15 @@
-import type { GpuWork } from '../../../core/state/kept.ts';
+import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
 import type { GuestReply } from '../../jupyter/guest.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
-import type { Violation } from '../gpu/kernel-devices.ts';
-import type { GpuNeed, ParkAnswer, Size } from '../kernel/cuda.ts';
+import type { LeaseViolation } from '../gpu/kernel-devices.ts';
+import type { GpuNeed, GpuStateSize, ParkResult } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
-import type { Cell, SuspensionRequest, Task } from './state.ts';
+import type { SupervisedCell, SupervisorTask, SuspensionRequest } from './state.ts';
 
 /** The inputs of the supervisor's state machine, which `step` handles one at a time. */
 export type SupervisorEvent =
-  | { kind: 'tick'; claim: Violation | undefined }
+  | { kind: 'tick'; claim: LeaseViolation | undefined }
   /**
    * `wake` starts a process at once. `needed` does so only if the replica is hibernated or has
    * failed to start too often. `rest` ends the process until one is needed.
@@ -35,8 +35,8 @@ export type SupervisorEvent =
   | { kind: 'reset' }
   /** The idle process is saved and verified, and is replaced so that it leaves its GPU. */
   | { kind: 'vacate' }
-  | ({ kind: 'cell-started' } & Pick<Cell, 'start' | 'submit' | 'fault'>)
-  | { kind: 'cell-ran'; cell: Cell; result: CellResult }
+  | ({ kind: 'cell-started' } & Pick<SupervisedCell, 'start' | 'submit' | 'fault'>)
+  | { kind: 'cell-ran'; cell: SupervisedCell; result: CellResult }
   | { kind: 'cell-failed'; message: string }
   /**
    * The log has ended this attempt at the cell. `isCommitted`: it has accepted the cell's result.
@@ -44,12 +44,12 @@ export type SupervisorEvent =
   | { kind: 'cell-decided'; isCommitted: boolean }
   | { kind: 'interrupt' }
   | { kind: 'suspension-asked'; attempt: number; request: SuspensionRequest }
-  | { kind: 'task-ended'; task: Task; result: TaskResult };
+  | { kind: 'task-ended'; task: SupervisorTask; result: TaskResult };
 
-export type { Size };
+export type { GpuStateSize };
 
 /** The answer to `%undo`, `%keep` or `%states`, and what to commit for it. */
-export interface CommandResult {
+export interface UndoCommandResult {
   readonly text: string;
   readonly isRefused?: true;
   /** The reasons of a refusal that `--force` would override. */
@@ -64,7 +64,7 @@ export interface CommandResult {
  * The result of an asynchronous Task, which returns to the state machine in a `task-ended` event.
  */
 export type TaskResult =
-  | { is: 'commanded'; result: CommandResult }
+  | { is: 'commanded'; result: UndoCommandResult }
   | { is: 'done' }
   | { is: 'failed'; message: string }
   | ({ is: 'counted' } & GpuNeed)
@@ -78,16 +78,16 @@ export type TaskResult =
   /**
    * The process's GPU memory was measured. `size` is undefined if the Python helper did not answer.
    */
-  | { is: 'measured'; size: Size | undefined }
-  | { is: 'parked' | 'restored'; answer: ParkAnswer };
+  | { is: 'measured'; size: GpuStateSize | undefined }
+  | { is: 'parked' | 'restored'; answer: ParkResult };
 
 /** The actions that a step of the state machine asks the Supervisor to carry out. */
 export type SupervisorEffect =
   | { kind: 'start-process'; mayUsePrewarmed: boolean }
   | { kind: 'end-process'; why: string; isGraceful: boolean }
   | { kind: 'pause' | 'resume' | 'interrupt' }
-  | { kind: 'perform'; task: Task }
-  | { kind: 'conclude'; cell: Cell; outcome: Outcome }
+  | { kind: 'perform'; task: SupervisorTask }
+  | { kind: 'conclude'; cell: SupervisedCell; outcome: CellRunOutcome }
   | { kind: 'answer'; request: SuspensionRequest; answer: SuspendAnswer | ResumeAnswer }
   | { kind: 'report-death'; why: string; wasUp: boolean }
   /** Starting has failed more than `maxStarts` times in a row. Retries continue with backoff. */
@@ -97,14 +97,14 @@ export type SupervisorEffect =
 /**
  * A cell's outcome as proposed by the replica that ran it. It counts only if the log accepts it.
  */
-export type Outcome =
+export type CellRunOutcome =
   | {
       readonly type: 'end';
       readonly result: CellResult;
       readonly prepareMs: number;
-      readonly cards?: GpuWork | undefined;
+      readonly cards?: GpuHandoverWork | undefined;
     }
-  | { readonly type: 'command'; readonly result: CommandResult }
+  | { readonly type: 'command'; readonly result: UndoCommandResult }
   /**
    * Gives a cell that has not begun back to the scheduler. `gpus` is the number of GPUs that the
    * cell needs, if it was given too few.

@@ -1,5 +1,5 @@
 import type { GracePeriod } from '../../log/grace-period.ts';
-import type { Peers } from '../ports.ts';
+import type { Peers } from '../interfaces.ts';
 
 export interface FenceLimits {
   /** The gateway's grace period for an unresponsive host. */
@@ -17,7 +17,7 @@ export interface FenceLimits {
  * other replicas may start the next cell. The cell resumes when contact returns, unless it was
  * aborted.
  */
-export class Fence {
+export class IsolationFence {
   readonly #limits: FenceLimits;
   #isPaused = false;
   #backAt: number | undefined;
@@ -38,7 +38,7 @@ export class Fence {
 
   /**
    * Says whether to pause or resume the cell now. `silentMs` is how long this host has been
-   * isolated (see `silenceOf`).
+   * isolated (see `isolatedForMs`).
    */
   check(now: number, silentMs: number): 'pause' | 'resume' | undefined {
     if (silentMs > this.pauseAfterMs) {
@@ -66,7 +66,7 @@ export class Fence {
  * How long this host has had no contact with those who could abort its cell: a majority of `hosts`,
  * or the gateway if this host has the only replica.
  */
-export function silenceOf(hosts: readonly string[], peers: Peers, now: number): number {
+export function isolatedForMs(hosts: readonly string[], peers: Peers, now: number): number {
   if (hosts.length === 1) return peers.gatewaySilentMs();
   const silences = hosts
     .map((host) => (host === peers.host ? 0 : Math.max(0, now - peers.lastContact(host))))

@@ -1,22 +1,32 @@
-import { keepLevelOf, type PinKind, pinReason } from '../../log/pins.ts';
-import type { Violation } from '../gpu/kernel-devices.ts';
-import type { GivingWay } from '../gpu/ledger/requests.ts';
-import { type Context, hasCuda, note, perform } from './context.ts';
-import type { Size, TaskResult } from './events.ts';
-import { measure, whyNotPark } from './park.ts';
+import { keepLevelOf, type PinKind, pinReason } from '../../log/process-pins.ts';
+import type { LeaseViolation } from '../gpu/kernel-devices.ts';
+import type { GpuReleaseAction } from '../gpu/ledger/release-requests.ts';
+import {
+  addUserNote,
+  hasProcessStartedCuda,
+  type SupervisorContext,
+  startTask,
+} from './context.ts';
+import type { GpuStateSize, TaskResult } from './events.ts';
+import { startGpuMeasurement, whyNotPark } from './park.ts';
 import { replaceProcess } from './process.ts';
-import { isCellInProcess, runsWithoutGpus, type Supervised, type Task } from './state.ts';
+import {
+  isCellInProcess,
+  runsWithoutGpus,
+  type SupervisorState,
+  type SupervisorTask,
+} from './state.ts';
 
 /**
  * Whether the kernel may be made to free its GPUs. That includes a kernel whose cell still waits
  * for GPUs, because two such kernels could otherwise wait for each other forever.
  */
-function isIdle({ cell, lease }: Supervised): boolean {
+function isIdle({ cell, lease }: SupervisorState): boolean {
   return lease === undefined && cell?.run === undefined;
 }
 
 /** Between cells: saves the GPU state, and frees the GPUs when another kernel needs them. */
-export function tickIdle(context: Context): void {
+export function tickBetweenCells(context: SupervisorContext): void {
   const { state, ledger, facts, limits, now } = context;
   if (!isIdle(state)) state.idleSince = now;
   const kept = ledger.kept();
@@ -24,17 +34,17 @@ export function tickIdle(context: Context): void {
   // GPU without a lease, the next poll reports that again.
   if (state.process && (!kept || !isIdle(state))) state.process.eviction = undefined;
   if (kept === undefined) return;
-  describe(context);
+  updateGpuLedger(context);
   if (state.task !== undefined) return;
   // A short cell is left to end, because saving is simpler and cheaper between cells.
   const keepsProcess = ledger.wayOut() === 'park' || ledger.wayOut() === 'trim';
   if (runsWithoutGpus(state) && isLongCell(context) && keepsProcess) giveWay(context);
   if (!isIdle(state) || !facts.isLoaded) return;
   // The child process that tied this kernel to its GPUs may have ended.
-  const mayBeVacant = !hasCuda(context) && kept.state !== 'parked';
+  const mayBeVacant = !hasProcessStartedCuda(context) && kept.state !== 'parked';
   if (mayBeVacant) ledger.vacate();
   if (mayBeVacant && kept.state === 'stuck' && now - state.idleSince > limits.gpuParkMs)
-    note(
+    addUserNote(
       context,
       'a background process of this kernel has kept its GPU since the last cell, because it ' +
         'cannot be parked. That time counts against your GPU quota.',
@@ -43,12 +53,12 @@ export function tickIdle(context: Context): void {
   if (facts.cuda.state === 'broken')
     replaceProcess(context, { is: 'damaged', why: 'a CUDA error between cells made it unusable' });
   else if (wayOut(context) === undefined) {
-    if (facts.cuda.unsaved === 'cells' && isDue) perform(context, { to: 'save' });
-  } else if (mayBeVacant) perform(context, { to: 'vacate' });
+    if (facts.cuda.unsaved === 'cells' && isDue) startTask(context, { to: 'save' });
+  } else if (mayBeVacant) startTask(context, { to: 'vacate' });
   else giveWay(context);
 }
 
-function isLongCell({ state, limits, now }: Context): boolean {
+function isLongCell({ state, limits, now }: SupervisorContext): boolean {
   return now - (state.cell?.run?.at ?? now) > limits.devicesMs;
 }
 
@@ -57,7 +67,7 @@ function isLongCell({ state, limits, now }: Context): boolean {
  * host memory or by restarting. During a long cell without GPUs it can only be parked. During one
  * that has leased just some of those GPUs, neither is possible.
  */
-export function describe(context: Context): void {
+export function updateGpuLedger(context: SupervisorContext): void {
   const { state, ledger, facts, replica, now } = context;
   if (ledger.kept() === undefined) return;
   const { usedMb, canPark } = facts.cuda;
@@ -81,7 +91,10 @@ export function describe(context: Context): void {
  * Handles a kernel that was found using a GPU without a lease. Parks or restarts its processes
  * where possible, and kills them as a last resort.
  */
-export function claimed(context: Context, { letsGo, exit }: Violation): void {
+export function handleUnleasedGpuUse(
+  context: SupervisorContext,
+  { letsGo, exit }: LeaseViolation,
+): void {
   const { state, replica, facts, limits, now } = context;
   if (state.process === undefined) return;
   if (!letsGo || !facts.cuda.canPark) evict(context, exit, letsGo);
@@ -95,19 +108,19 @@ export function claimed(context: Context, { letsGo, exit }: Violation): void {
   }
 }
 
-function evict(context: Context, why: string, mayBeSilent: boolean): void {
+function evict(context: SupervisorContext, why: string, mayBeSilent: boolean): void {
   const { state, replica } = context;
   const isSettled = mayBeSilent && isIdle(state) && replica.isSaved();
   if (isSettled && replaceProcess(context, { is: 'voluntary' })) return;
   if (!isCellInProcess(state) && replica.held() !== '')
-    note(
+    addUserNote(
       context,
       `the kernel's process was killed, because ${why}. Lost with it: ${replica.held()}.`,
     );
   replaceProcess(context, { is: 'died', why });
 }
 
-function wayOut({ state, ledger }: Context): GivingWay | undefined {
+function wayOut({ state, ledger }: SupervisorContext): GpuReleaseAction | undefined {
   return state.process?.eviction === undefined ? ledger.wayOut() : 'park';
 }
 
@@ -115,30 +128,34 @@ function wayOut({ state, ledger }: Context): GivingWay | undefined {
  * A cache is emptied before parking, so that the driver shows the size with which the process will
  * return. Only a cell's end reports the cache, and threads and callbacks may have filled it since.
  */
-function mayHaveCache({ facts, replica }: Context): boolean {
+function mayHaveCache({ facts, replica }: SupervisorContext): boolean {
   const hasBackground = pinReason(replica.log(), 'activity') || pinReason(replica.log(), 'widget');
   return facts.cuda.state === 'on' && Boolean(facts.cuda.cacheMb || hasBackground);
 }
 
-function giveWay(context: Context): void {
+function giveWay(context: SupervisorContext): void {
   const way = context.ledger.kept() && wayOut(context);
   // If the kernel is already parked (its GPU state is in host memory), park it again: a background
   // job may have started CUDA since. Skip measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
   else if (way === 'trim' || (way === 'park' && mayHaveCache(context)))
-    perform(context, { to: 'trim' });
-  else if (way === 'park') measure(context);
-  else if (way === 'restart') perform(context, { to: 'verify' });
+    startTask(context, { to: 'trim' });
+  else if (way === 'park') startGpuMeasurement(context);
+  else if (way === 'restart') startTask(context, { to: 'verify' });
 }
 
 /**
  * Handles the result of a task between cells. Another kernel's request for the GPUs may have
  * changed while the task ran.
  */
-export function idleTaskEnded(context: Context, task: Task, result: TaskResult): void {
+export function handleIdleTaskResult(
+  context: SupervisorContext,
+  task: SupervisorTask,
+  result: TaskResult,
+): void {
   const { state, ledger, limits, now } = context;
   if (result.is === 'failed') state.stuckUntil = now + limits.gpuParkMs;
-  describe(context);
+  updateGpuLedger(context);
   if (task.to === 'finish-save' || (task.to === 'save' && task.before === undefined)) return;
   if (result.is !== 'failed') goOn(context, task, result);
   if (state.task !== undefined) return;
@@ -148,10 +165,10 @@ export function idleTaskEnded(context: Context, task: Task, result: TaskResult):
   endEviction(context, result.is === 'parked' && result.answer.state === 'done');
 }
 
-function goOn(context: Context, task: Task, result: TaskResult): void {
+function goOn(context: SupervisorContext, task: SupervisorTask, result: TaskResult): void {
   const way = wayOut(context);
   if (task.to === 'vacate') giveWay(context);
-  else if (task.to === 'trim' && way === 'park') measure(context);
+  else if (task.to === 'trim' && way === 'park') startGpuMeasurement(context);
   else if (task.to === 'verify' && way === 'park') giveWay(context);
   else if (task.to === 'verify' && way === 'restart') replaceProcess(context, { is: 'voluntary' });
   else if (task.to === 'measure' && result.is === 'measured' && way === 'park')
@@ -160,7 +177,11 @@ function goOn(context: Context, task: Task, result: TaskResult): void {
   else if (result.is === 'parked' && result.answer.state === 'done') context.ledger.parked();
 }
 
-function measured(context: Context, countedMb: number, size: Size | undefined): void {
+function measured(
+  context: SupervisorContext,
+  countedMb: number,
+  size: GpuStateSize | undefined,
+): void {
   const { state, ledger, facts, limits, now } = context;
   // Stop if the process uses more GPU memory than was assumed. The host must first check again that
   // this much fits into the host memory allowed for GPU state (`parkedMb`).
@@ -179,15 +200,15 @@ function measured(context: Context, countedMb: number, size: Size | undefined): 
   // Park without saving first if all GPU state is saved, or already copied to host memory for
   // saving.
   else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
-  else perform(context, { to: 'save', before: 'park' });
+  else startTask(context, { to: 'save', before: 'park' });
 }
 
-function park(context: Context, isCodeRunning = runsWithoutGpus(context.state)): void {
+function park(context: SupervisorContext, isCodeRunning = runsWithoutGpus(context.state)): void {
   const beside = isCodeRunning && { isBesideCell: true };
-  perform(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
+  startTask(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
 }
 
-function endEviction(context: Context, isParked: boolean): void {
+function endEviction(context: SupervisorContext, isParked: boolean): void {
   const { process } = context.state;
   const why = process?.eviction;
   if (why === undefined) return;

@@ -1,8 +1,8 @@
-import type { Context } from './context.ts';
+import type { SupervisorContext } from './context.ts';
 import { isCellInProcess } from './state.ts';
 
 /** The first invariant that does not hold, or undefined. Tests call this after every step. */
-export function brokenInvariant({ state, ledger }: Context): string | undefined {
+export function brokenInvariant({ state, ledger }: SupervisorContext): string | undefined {
   const { mode, process, failure, cell, lease, task } = state;
   const phase = cell?.phase.is;
   const isParked = ledger.kept()?.state === 'parked';

@@ -1,7 +1,7 @@
-import { type KernelMeta, type SubmitEntry, usualNeed } from '../../log/entries.ts';
-import type { Asked, Taken } from '../gpu/ledger/records.ts';
-import { type Context, hasCuda } from './context.ts';
-import type { Cell } from './state.ts';
+import { defaultCellResources, type KernelMeta, type SubmitEntry } from '../../log/entries.ts';
+import type { GpuLeaseResult, GpuRequirements } from '../gpu/ledger/records.ts';
+import { hasProcessStartedCuda, type SupervisorContext } from './context.ts';
+import type { SupervisedCell } from './state.ts';
 
 /**
  * The functions in this file change a cell's GPU lease. They update the supervisor's state and the
@@ -11,7 +11,7 @@ import type { Cell } from './state.ts';
 export const MILLIS_PER_GPU = 1_000;
 
 /** Tries to lease GPUs for a cell. Returns their ids, or the reason why the cell got none. */
-export function takeLease(context: Context, cell: Cell): Taken {
+export function takeLease(context: SupervisorContext, cell: SupervisedCell): GpuLeaseResult {
   const { state, ledger } = context;
   const { devices: allocated } = cell.start;
   const taken = ledger.take(cell.start.cell, allocated, askedOf(context, cell, allocated.length));
@@ -20,17 +20,21 @@ export function takeLease(context: Context, cell: Cell): Taken {
 }
 
 /** Makes a running cell without GPUs wait for those of its parked process, until `reclaimLease`. */
-export function awaitLateLease(context: Context, cell: Cell, gpus: readonly number[]): void {
+export function awaitLateLease(
+  context: SupervisorContext,
+  cell: SupervisedCell,
+  gpus: readonly number[],
+): void {
   context.state.lease = undefined;
   cell.lateGpus = gpus;
   context.ledger.awaitLease(cell.start.cell, gpus, askedOf(context, cell, gpus.length));
 }
 
 function askedOf(
-  { replica, ledger }: Context,
-  { submit, start, lateGpus }: Cell,
+  { replica, ledger }: SupervisorContext,
+  { submit, start, lateGpus }: SupervisedCell,
   gpus: number,
-): Asked {
+): GpuRequirements {
   if (start.claim !== undefined) return { shared: true, vramMb: 0, claim: start.claim };
   const { gpuMillis, vramMb } = needOf(submit, gpus, replica.log().meta);
   const shared = gpuMillis < MILLIS_PER_GPU;
@@ -45,7 +49,7 @@ function askedOf(
  */
 function needOf({ need }: SubmitEntry, allocated: number, meta: KernelMeta | undefined) {
   if (Math.ceil(need.gpuMillis / MILLIS_PER_GPU) >= allocated) return need;
-  const usual = meta && usualNeed(meta);
+  const usual = meta && defaultCellResources(meta);
   const isUsual = usual !== undefined && Math.ceil(usual.gpuMillis / MILLIS_PER_GPU) === allocated;
   return isUsual ? usual : { gpuMillis: allocated * MILLIS_PER_GPU, vramMb: 0 };
 }
@@ -54,13 +58,17 @@ function needOf({ need }: SubmitEntry, allocated: number, meta: KernelMeta | und
  * Releases a suspended cell's GPUs until `reclaimLease`. `parkedMb` is the size of the GPU state
  * that was moved to host memory, or undefined if none was.
  */
-export function suspendLease(context: Context, cell: Cell, parkedMb: number | undefined) {
+export function suspendLease(
+  context: SupervisorContext,
+  cell: SupervisedCell,
+  parkedMb: number | undefined,
+) {
   context.state.lease = undefined;
   return context.ledger.suspend(cell.start.cell, parkedMb);
 }
 
 /** Takes a suspended cell's own GPUs back. Undefined while they are occupied. */
-export function reclaimLease({ state, ledger }: Context, cell: Cell) {
+export function reclaimLease({ state, ledger }: SupervisorContext, cell: SupervisedCell) {
   const [request] = cell.requests;
   const gpus = ledger.reclaim(
     cell.start.cell,
@@ -71,25 +79,25 @@ export function reclaimLease({ state, ledger }: Context, cell: Cell) {
 }
 
 /** Records the leased GPUs as the process's own. Once CUDA has started, they cannot change. */
-export function bind(context: Context): void {
+export function bindGpusToProcess(context: SupervisorContext): void {
   const { lease } = context.state;
-  if (lease !== undefined && hasCuda(context)) context.ledger.bind(lease.gpus);
+  if (lease !== undefined && hasProcessStartedCuda(context)) context.ledger.bind(lease.gpus);
 }
 
 /**
  * A child or thread that outlives its cell may have started CUDA since the last poll. The GPUs
  * count as occupied until the driver has been asked, so that no neighbour leases them meanwhile.
  */
-export function presumeOccupied({ state, ledger, hasDevices }: Context): void {
+export function presumeGpusOccupied({ state, ledger, hasDevices }: SupervisorContext): void {
   if (state.lease !== undefined && hasDevices) ledger.bind(state.lease.gpus, true);
 }
 
 /** Releases the GPUs of a cell that is over, but not while variables are being moved onto them. */
-export function settleLease(context: Context): void {
+export function releaseFinishedLease(context: SupervisorContext): void {
   const { state, ledger } = context;
   const { lease } = state;
   if (lease === undefined || lease.cell === state.cell || lease.cell === state.task?.cell) return;
-  bind(context);
+  bindGpusToProcess(context);
   state.lease = undefined;
   ledger.release(lease.cell.start.cell);
 }

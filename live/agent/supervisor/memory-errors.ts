@@ -1,6 +1,6 @@
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { mayBeForMemory, OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
+import { mayBeOutOfMemoryError, OUT_OF_MEMORY_PATTERN } from '../../wire/gpu-memory.ts';
 
 /** How programs report that a GPU is full. A plain "out of memory" may be about the host's RAM. */
 const PRINTED = [
@@ -19,7 +19,7 @@ const TRACEBACK = 'Traceback (most recent call last)';
  * runs it, and shows only in the output. But a cell may also print an old log, so printed text
  * counts only together with a sign that a program has failed.
  */
-export class MemoryErrors {
+export class GpuOomDetector {
   #hasPrintedError = false;
   #hasPrintedTraceback = false;
 
@@ -57,11 +57,11 @@ export class MemoryErrors {
 export function mayHaveLackedMemory(reply: JupyterMessage): boolean {
   const { status, ename, evalue, nbos_exit_code: exitCode } = parseObject(reply.content) ?? {};
   return status === 'error'
-    ? mayBeForMemory(String(ename), String(evalue))
+    ? mayBeOutOfMemoryError(String(ename), String(evalue))
     : exitCode !== undefined;
 }
 
 function isOwnError(reply: JupyterMessage): boolean {
   const { ename = '', evalue = '' } = parseObject(reply.content) ?? {};
-  return OUT_OF_MEMORY.test(`${ename} ${evalue}`);
+  return OUT_OF_MEMORY_PATTERN.test(`${ename} ${evalue}`);
 }

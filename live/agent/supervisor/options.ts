@@ -1,8 +1,8 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
-import { defaultsOf, OR_ZERO } from '../../limits.ts';
-import { ASK_FOR_ROOM, GPU_LIMITS } from '../limits.ts';
+import { limitDefaultsOf, ZERO_ALLOWED_BOUNDS } from '../../limits.ts';
+import { ASK_FOR_ROOM_OPTION, GPU_LIMITS } from '../limits.ts';
 
-export const SUPERVISOR = {
+export const SUPERVISOR_OPTION_SPECS = {
   applyMs: [
     60_000,
     'how long loading variables may make no progress, plus 1 s per 10 MB; doubles with each try',
@@ -10,12 +10,12 @@ export const SUPERVISOR = {
   spareModules: [
     2_000,
     'approximate number of imported modules above which only one standby preloads; 0: all preload',
-    OR_ZERO,
+    ZERO_ALLOWED_BOUNDS,
   ],
   mostRestartMs: [300_000, 'longest backoff before restarting a process'],
   devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
   gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
-  ...ASK_FOR_ROOM,
+  ...ASK_FOR_ROOM_OPTION,
   resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
 
   /** How long before its grace period ends an isolated host pauses a cell. */
@@ -37,6 +37,10 @@ export const SUPERVISOR = {
   maxYields: 2,
 } as const;
 
-export const SUPERVISOR_LIMITS = { ...defaultsOf(SUPERVISOR), ...INBOX_LIMITS, ...GPU_LIMITS };
+export const SUPERVISOR_LIMITS = {
+  ...limitDefaultsOf(SUPERVISOR_OPTION_SPECS),
+  ...INBOX_LIMITS,
+  ...GPU_LIMITS,
+};
 /** Timeouts and retry limits for starting a kernel's process and preparing its cells. */
 export type SupervisorLimits = typeof SUPERVISOR_LIMITS;

@@ -1,21 +1,25 @@
-import type { ParkAnswer } from '../kernel/cuda.ts';
-import { type Context, perform } from './context.ts';
-import type { Size } from './events.ts';
+import type { ParkResult } from '../kernel/cuda.ts';
+import { type SupervisorContext, startTask } from './context.ts';
+import type { GpuStateSize } from './events.ts';
 import { replaceProcess } from './process.ts';
-import type { Cell } from './state.ts';
+import type { SupervisedCell } from './state.ts';
 
 /**
  * Parking moves the GPU memory of a process tree into host memory. An idle kernel and a running
- * cell take the same steps with the same checks: `measure`, `park` and later `restore`.
+ * cell take the same steps with the same checks: `startGpuMeasurement`, `park` and later `restore`.
  */
 
 /** Starts measuring the kernel's GPU memory, the first step in moving it to host memory. */
-export function measure(context: Context, cell?: Cell): void {
-  perform(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
+export function startGpuMeasurement(context: SupervisorContext, cell?: SupervisedCell): void {
+  startTask(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
 }
 
 /** Why a kernel's GPU state of this size cannot be moved to host memory, or '' if it can. */
-export function whyNotPark({ ledger }: Context, size: Size, cell?: Cell): string {
+export function whyNotPark(
+  { ledger }: SupervisorContext,
+  size: GpuStateSize,
+  cell?: SupervisedCell,
+): string {
   if (size.reason !== '') return size.reason;
   const roomMb = ledger.roomToSuspendMb(cell?.start.cell ?? -1);
   if (roomMb === undefined) return 'parking is off';
@@ -25,10 +29,10 @@ export function whyNotPark({ ledger }: Context, size: Size, cell?: Cell): string
 /**
  * Records the result of parking or restoring GPU state. Replaces the process if that damaged it.
  */
-export function checkpointed(
-  context: Context,
+export function handleCheckpointResult(
+  context: SupervisorContext,
   what: 'parked' | 'restored',
-  { state: answer, reason }: ParkAnswer,
+  { state: answer, reason }: ParkResult,
 ): void {
   const { state, ledger, effects } = context;
   if (answer === 'done') {

@@ -1,37 +1,52 @@
 import { parseObject } from '../../jupyter/fields.ts';
-import { isFromGuest } from '../../jupyter/guest.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
+import { isFromGuestClient } from '../../jupyter/guest.ts';
+import { encodeUtf8 } from '../../jupyter/headers.ts';
 import {
+  HISTORY_COMMAND_PRECHECK,
   type HistoryCommand,
   historyCommandOf,
-  MAY_BE_COMMAND,
 } from '../../log/history-command.ts';
-import { type GpuNeed, UNCHECKED } from '../kernel/cuda.ts';
-import { conclude, enter, reject, YIELD } from './cell.ts';
-import { type Context, hasCuda, note, perform, RETRY_MS } from './context.ts';
+import { type GpuNeed, UNCHECKED_CODE_GPU_NEED } from '../kernel/cuda.ts';
+import { enterPrepareStage, proposeOutcome, rejectCell, YIELD_OUTCOME } from './cell.ts';
+import {
+  addUserNote,
+  GPU_RETRY_MS,
+  hasProcessStartedCuda,
+  type SupervisorContext,
+  startTask,
+} from './context.ts';
 import type { TaskResult } from './events.ts';
-import { bind, MILLIS_PER_GPU, takeLease } from './lease.ts';
+import { bindGpusToProcess, MILLIS_PER_GPU, takeLease } from './lease.ts';
 import { replaceProcess } from './process.ts';
-import { type Cell, isOnDemand, type Preparing, type Task } from './state.ts';
+import {
+  type PreparingPhase,
+  type SupervisedCell,
+  type SupervisorTask,
+  takesGpusOnDemand,
+} from './state.ts';
 
 /** Advances a started cell until it can run: leases its GPUs and moves the variables onto them. */
-export function prepare(context: Context, cell: Cell, phase: Preparing): void {
+export function prepareCell(
+  context: SupervisorContext,
+  cell: SupervisedCell,
+  phase: PreparingPhase,
+): void {
   const { state, now } = context;
   while (state.task === undefined && cell.phase === phase && now >= phase.retryAt) {
     const next = runStage(context, cell, phase);
     if (next === undefined) return;
-    if (typeof next === 'string') enter(context, phase, next);
-    else perform(context, { ...next, cell });
+    if (typeof next === 'string') enterPrepareStage(context, phase, next);
+    else startTask(context, { ...next, cell });
   }
 }
 
-type Next = Task | Preparing['stage'] | undefined;
+type Next = SupervisorTask | PreparingPhase['stage'] | undefined;
 
 /**
  * Returns the task that the cell's current preparation stage needs, the next stage if no task is
  * needed, or undefined to wait.
  */
-function runStage(context: Context, cell: Cell, phase: Preparing): Next {
+function runStage(context: SupervisorContext, cell: SupervisedCell, phase: PreparingPhase): Next {
   const { state, ledger, facts, hasDevices } = context;
   const gpus = state.lease?.gpus ?? [];
   const kept = ledger.kept();
@@ -43,13 +58,16 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       // In a Python kernel, the helper stops the cell, and adds what it finds itself.
       const lost = cell.start.losses?.texts.join(' ');
       if (lost && context.replica.log().meta?.language !== 'python')
-        return void reject(context, `${lost} To go on, run the cell again`);
+        return void rejectCell(context, `${lost} To go on, run the cell again`);
       const command = commandOf(context, cell);
       if (command !== undefined) return { to: 'command', command };
-      if (!phase.isUndoPrepared && (isFromGuest(cell.submit) || context.replica.hasKeptToVerify()))
+      if (
+        !phase.isUndoPrepared &&
+        (isFromGuestClient(cell.submit) || context.replica.hasKeptToVerify())
+      )
         return { to: 'prepare-undo' };
       const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
-      const onDemand = isOnDemand(cell);
+      const onDemand = takesGpusOnDemand(cell);
       if (!mayLack && !onDemand) return 'book';
       if (onDemand && cell.submit.asksForGpus)
         return void counted(context, cell, phase, { gpus: askedGpus(cell), why: '' });
@@ -61,7 +79,7 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       return hasDevices ? { to: 'open', gpus } : 'restore';
     case 'restore':
       if (phase.borrows && kept?.state === 'parked')
-        return void reject(
+        return void rejectCell(
           context,
           'it uses variables on a GPU, which is lent to another notebook',
         );
@@ -76,99 +94,117 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       return facts.hasWaiting || !facts.isLoaded ? { to: 'load' } : 'run';
     case 'run':
       state.lease!.allowsLoading = false;
-      bind(context);
+      bindGpusToProcess(context);
       return { to: 'run' };
   }
 }
 
-function allocate(context: Context, cell: Cell, phase: Preparing): Next {
+function allocate(context: SupervisorContext, cell: SupervisedCell, phase: PreparingPhase): Next {
   const { ledger, limits, now } = context;
   const taken = takeLease(context, cell);
   if (typeof taken !== 'string') return 'open';
   // The kernel is tied to other GPUs. If its main process uses them, verify the saved state before
   // a restart. If only a child process did, first check whether that child has ended.
-  if (taken === 'restart-process') return { to: hasCuda(context) ? 'verify' : 'vacate' };
+  if (taken === 'restart-process')
+    return { to: hasProcessStartedCuda(context) ? 'verify' : 'vacate' };
   // Extend the deadline while other kernels are freeing the GPUs. Even otherwise the cell waits
   // briefly, because this host may not have heard yet that the GPUs' previous cell has ended.
   if (ledger.awaitsOthers())
     phase.giveUpAt = Math.min(now + limits.devicesMs, phase.stageAt + limits.gpuGiveWayMs);
-  if (taken === 'unknown-device' || now >= phase.giveUpAt) conclude(context, YIELD);
+  if (taken === 'unknown-device' || now >= phase.giveUpAt) proposeOutcome(context, YIELD_OUTCOME);
   return undefined;
 }
 
 /** Handles the result of a task that prepares a cell to run, such as loading its variables. */
-export function prepared(context: Context, task: Task, phase: Preparing, result: TaskResult): void {
+export function handlePrepareResult(
+  context: SupervisorContext,
+  task: SupervisorTask,
+  phase: PreparingPhase,
+  result: TaskResult,
+): void {
   const cell = task.cell!;
   switch (result.is) {
     case 'failed':
       failed(context, task, phase, result.message);
       return;
     case 'commanded':
-      conclude(context, { type: 'command', result: result.result });
+      proposeOutcome(context, { type: 'command', result: result.result });
       return;
     case 'counted':
       counted(context, cell, phase, result);
       return;
     case 'opened':
-      if (result.fits) enter(context, phase, 'restore');
+      if (result.fits) enterPrepareStage(context, phase, 'restore');
       // A neighbour has grown since the plan was made, so the scheduler must plan again.
-      else if (context.ledger.neighboursMb() > 0) conclude(context, YIELD);
+      else if (context.ledger.neighboursMb() > 0) proposeOutcome(context, YIELD_OUTCOME);
       else
-        reject(
+        rejectCell(
           context,
           'another program holds so much memory of its GPU that the variables of this kernel do ' +
             'not fit. They are kept: run the cell again later',
         );
       return;
     case 'restored':
-      if (result.answer.state === 'refused') conclude(context, YIELD);
+      if (result.answer.state === 'refused') proposeOutcome(context, YIELD_OUTCOME);
       return;
     case 'probed':
       phase.isProbed = true;
-      if (!result.findsGpus) perform(context, { to: 'verify', cell });
+      if (!result.findsGpus) startTask(context, { to: 'verify', cell });
       return;
     default:
   }
   if (task.to === 'run') begin(context, cell, phase);
   else if (task.to === 'prepare-undo') phase.isUndoPrepared = true;
-  else if (task.to === 'load' && phase.stage === 'load-gpu') enter(context, phase, 'run');
-  else if (task.to === 'vacate' && context.ledger.kept()) perform(context, { to: 'verify', cell });
+  else if (task.to === 'load' && phase.stage === 'load-gpu')
+    enterPrepareStage(context, phase, 'run');
+  else if (task.to === 'vacate' && context.ledger.kept())
+    startTask(context, { to: 'verify', cell });
   else if (task.to === 'verify' && phase.stage === 'count')
     replaceProcess(context, { is: 'voluntary' });
   else if (task.to === 'verify' && phase.stage === 'book') replaceForOtherGpus(context, cell);
   else if (task.to === 'verify' && !replaceProcess(context, { is: 'voluntary' }))
-    note(
+    addUserNote(
       context,
       'CUDA or a library has started without a GPU in this kernel, and only a new process can find one. ' +
         `That would lose ${context.replica.held()}. Delete it, or run nbos sleep --force, and the next cell has its GPU.`,
     );
 }
 
-function failed(context: Context, { to }: Task, phase: Preparing, why: string): void {
+function failed(
+  context: SupervisorContext,
+  { to }: SupervisorTask,
+  phase: PreparingPhase,
+  why: string,
+): void {
   const { now, state } = context;
   // The cell can still run in its present process.
   if (to === 'verify' && phase.stage === 'count') return;
-  if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + RETRY_MS;
-  else if (to === 'command') reject(context, why);
-  else if (to === 'count' && isOnDemand(state.cell!))
-    conclude(context, { type: 'yield', ...UNCHECKED });
+  if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + GPU_RETRY_MS;
+  else if (to === 'command') rejectCell(context, why);
+  else if (to === 'count' && takesGpusOnDemand(state.cell!))
+    proposeOutcome(context, { type: 'yield', ...UNCHECKED_CODE_GPU_NEED });
   else if (to === 'load' && state.lease === undefined) {
     const message = `No process could be started: ${why}.`;
-    conclude(context, { type: 'abort', reason: 'executor-died', message });
-  } else conclude(context, YIELD);
+    proposeOutcome(context, { type: 'abort', reason: 'executor-died', message });
+  } else proposeOutcome(context, YIELD_OUTCOME);
 }
 
 /** Gives a cell back to the scheduler if it needs more GPUs than it was assigned. */
-function counted(context: Context, cell: Cell, phase: Preparing, { gpus, why }: GpuNeed): void {
+function counted(
+  context: SupervisorContext,
+  cell: SupervisedCell,
+  phase: PreparingPhase,
+  { gpus, why }: GpuNeed,
+): void {
   const { silent, store_history } = contentOf(cell);
   phase.borrows = gpus > cell.start.devices.length;
   // Silent or unnumbered requests come from extensions, not from the user, and never get GPUs.
   const isExtension = silent === true || store_history === false;
-  if (!phase.borrows || isExtension) enter(context, phase, 'book');
+  if (!phase.borrows || isExtension) enterPrepareStage(context, phase, 'book');
   else if (!phase.isRenewed && needsNewProcess(context, cell, gpus)) {
     phase.isRenewed = true;
-    perform(context, { to: 'verify', cell });
-  } else conclude(context, { type: 'yield', gpus, why });
+    startTask(context, { to: 'verify', cell });
+  } else proposeOutcome(context, { type: 'yield', gpus, why });
 }
 
 /**
@@ -176,47 +212,53 @@ function counted(context: Context, cell: Cell, phase: Preparing, { gpus, why }: 
  * GPU stands still during the start. A process cannot get more GPUs than CUDA has started with. One
  * that has started with several cannot share, and would have its neighbours suspended.
  */
-function needsNewProcess(context: Context, cell: Cell, gpus: number): boolean {
+function needsNewProcess(context: SupervisorContext, cell: SupervisedCell, gpus: number): boolean {
   const { ledger, replica } = context;
   const own = ledger.kept()?.cards.length ?? 0;
-  if (!isOnDemand(cell) || own === 0 || !hasCuda(context) || replica.held() !== '') return false;
+  if (
+    !takesGpusOnDemand(cell) ||
+    own === 0 ||
+    !hasProcessStartedCuda(context) ||
+    replica.held() !== ''
+  )
+    return false;
   const wanted = Math.max(gpus, askedGpus(cell));
   const wantsToShare = wanted === 1 && !cell.submit.asksForGpus && !replica.log().meta?.wholeGpus;
   return own < wanted || (own > 1 && wantsToShare && ledger.hasSharingNeighbours());
 }
 
-function askedGpus({ submit }: Cell): number {
+function askedGpus({ submit }: SupervisedCell): number {
   return Math.ceil(submit.need.gpuMillis / MILLIS_PER_GPU);
 }
 
 /** Replaces a process that is bound to other GPUs than the cell's, or refuses the cell. */
-function replaceForOtherGpus(context: Context, cell: Cell): void {
+function replaceForOtherGpus(context: SupervisorContext, cell: SupervisedCell): void {
   const { ledger, replica } = context;
   const own = ledger.kept()?.cards.length ?? 0;
   if (own === 0 || replaceProcess(context, { is: 'voluntary' })) return;
   if (own < cell.start.devices.length)
-    reject(
+    rejectCell(
       context,
       `CUDA has started with ${own} GPU in this kernel, and a new process for more would lose ` +
         `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}", or give it up with nbos sleep --force`,
     );
   else if (ledger.hasDeadGpu())
     replaceProcess(context, { is: 'damaged', why: 'its GPU has failed' });
-  else conclude(context, YIELD);
+  else proposeOutcome(context, YIELD_OUTCOME);
 }
 
 /**
  * Lets the cell's code begin, unless the gateway may have given the cell up: a host that returns
  * reads the cell's START before it reads the ABORT that follows.
  */
-function begin(context: Context, cell: Cell, phase: Preparing): void {
+function begin(context: SupervisorContext, cell: SupervisedCell, phase: PreparingPhase): void {
   const { state, ledger, replica, now } = context;
   if (cell.fence.paused) {
-    phase.retryAt = now + RETRY_MS;
+    phase.retryAt = now + GPU_RETRY_MS;
     return;
   }
   if (!replica.isCurrent(cell.fence.pauseAfterMs)) {
-    perform(context, { to: 'catch-up', cell });
+    startTask(context, { to: 'catch-up', cell });
     return;
   }
   const { generation } = state.process!;
@@ -228,13 +270,19 @@ function begin(context: Context, cell: Cell, phase: Preparing): void {
  * The cell's `%undo`, `%keep` or `%states` command, if any. A request without an execution count is
  * never treated as one, because the undo history identifies cells by that count.
  */
-function commandOf({ replica }: Context, cell: Cell): HistoryCommand | undefined {
-  if (!MAY_BE_COMMAND.test(cell.submit.content) || replica.log().meta?.language !== 'python')
+function commandOf(
+  { replica }: SupervisorContext,
+  cell: SupervisedCell,
+): HistoryCommand | undefined {
+  if (
+    !HISTORY_COMMAND_PRECHECK.test(cell.submit.content) ||
+    replica.log().meta?.language !== 'python'
+  )
     return undefined;
   const { code, silent, store_history } = contentOf(cell);
   return silent === true || store_history === false ? undefined : historyCommandOf(String(code));
 }
 
-function contentOf({ submit }: Cell): Record<string, unknown> {
-  return parseObject(bytesOf(submit.content)) ?? {};
+function contentOf({ submit }: SupervisedCell): Record<string, unknown> {
+  return parseObject(encodeUtf8(submit.content)) ?? {};
 }

@@ -1,11 +1,11 @@
 import { backoffMs } from '../../../core/backoff.ts';
-import { lagOf } from '../../log/pins.ts';
-import { loseProcess } from './cell.ts';
-import { type Context, note } from './context.ts';
+import { unsavedCellsText } from '../../log/process-pins.ts';
+import { handleProcessLoss } from './cell.ts';
+import { addUserNote, type SupervisorContext } from './context.ts';
 import { isCellInProcess } from './state.ts';
 
 /** Why a process is replaced by one that loads the saved variables. */
-export type Reason =
+export type ProcessReplaceReason =
   /**
    * The process is replaced to free its GPUs for another kernel, or to give its cell other GPUs.
    * This is refused if unsaved state would be lost.
@@ -24,7 +24,7 @@ export type Reason =
  * Ends the kernel's process and starts or schedules a new one. All replacements go through this
  * function. Returns false if the replacement is refused.
  */
-export function replaceProcess(context: Context, reason: Reason): boolean {
+export function replaceProcess(context: SupervisorContext, reason: ProcessReplaceReason): boolean {
   const { state, replica } = context;
   if (state.mode !== 'running') return false;
   switch (reason.is) {
@@ -39,9 +39,9 @@ export function replaceProcess(context: Context, reason: Reason): boolean {
       if (isCellInProcess(state)) return replaceProcess(context, { ...reason, is: 'died' });
       const held = replica.held();
       // Cells that were not saved yet get a note of their own.
-      const saved = lagOf(replica.log()) === '' ? ' All variables were saved.' : '';
+      const saved = unsavedCellsText(replica.log()) === '' ? ' All variables were saved.' : '';
       const lost = held === '' ? saved : ` Lost with it: ${held}.`;
-      note(context, `the kernel's process was replaced, because ${reason.why}.${lost}`);
+      addUserNote(context, `the kernel's process was replaced, because ${reason.why}.${lost}`);
       break;
     }
     default:
@@ -52,7 +52,7 @@ export function replaceProcess(context: Context, reason: Reason): boolean {
   return true;
 }
 
-function fail(context: Context, why: string, hasDied: boolean): void {
+function fail(context: SupervisorContext, why: string, hasDied: boolean): void {
   const { state, limits, now, effects } = context;
   if (state.process === undefined) return;
   const wasUp = state.process.is !== 'starting';
@@ -64,13 +64,13 @@ function fail(context: Context, why: string, hasDied: boolean): void {
     effects.push({ kind: 'report-failure', why, times: state.failures });
 }
 
-function restartDelayMs({ limits }: Context, failures: number): number {
+function restartDelayMs({ limits }: SupervisorContext, failures: number): number {
   if (failures === 0) return 0;
   return backoffMs(limits.restartMs, failures - 1, limits.mostRestartMs);
 }
 
 /** Starts a process at once, unless there is one. */
-export function wake(context: Context, mayUsePrewarmed: boolean): void {
+export function ensureProcessStarted(context: SupervisorContext, mayUsePrewarmed: boolean): void {
   const { state } = context;
   if (state.process !== undefined || state.mode === 'stopped') return;
   state.mode = 'running';
@@ -81,7 +81,7 @@ export function wake(context: Context, mayUsePrewarmed: boolean): void {
 /**
  * Shortens the wait before a failed process restarts to at most that after `maxStarts` failures.
  */
-export function hurry(context: Context): void {
+export function shortenRestartBackoff(context: SupervisorContext): void {
   const { failure } = context.state;
   if (failure === undefined) return;
   const soon = failure.at + restartDelayMs(context, context.limits.maxStarts);
@@ -89,24 +89,28 @@ export function hurry(context: Context): void {
 }
 
 /** Ends the process and starts no other. Only a graceful end runs the user's exit handlers. */
-export function retire(context: Context, mode: 'resting' | 'stopped', isGraceful: boolean): void {
+export function retireProcess(
+  context: SupervisorContext,
+  mode: 'resting' | 'stopped',
+  isGraceful: boolean,
+): void {
   const { state } = context;
   if (state.mode !== 'stopped') state.mode = mode;
   state.failure = undefined;
   endProcess(context, 'it was ended', isGraceful && state.process?.is !== 'paused');
 }
 
-function startProcess({ state, now, effects }: Context, mayUsePrewarmed: boolean): void {
+function startProcess({ state, now, effects }: SupervisorContext, mayUsePrewarmed: boolean): void {
   const generation = ++state.generations;
   state.process = { is: 'starting', generation, startedAt: now };
   effects.push({ kind: 'start-process', mayUsePrewarmed });
 }
 
-function endProcess(context: Context, why: string, isGraceful: boolean): void {
+function endProcess(context: SupervisorContext, why: string, isGraceful: boolean): void {
   const { state, ledger, effects } = context;
   if (state.process === undefined) return;
   effects.push({ kind: 'end-process', why, isGraceful });
-  loseProcess(context, why);
+  handleProcessLoss(context, why);
   state.process = undefined;
   state.stuckUntil = 0;
   // Cancel the process's task, except loading variables for a cell: the next process continues
@@ -117,7 +121,7 @@ function endProcess(context: Context, why: string, isGraceful: boolean): void {
 }
 
 /** Starts a process when its backoff is over, and pauses or resumes it to match its cell. */
-export function settleProcess(context: Context): void {
+export function reconcileProcess(context: SupervisorContext): void {
   const { state, now, effects } = context;
   const { process, cell, failure } = state;
   if (process === undefined) {

@@ -1,48 +1,52 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import { inBackground } from '../../async/background.ts';
-import { DEATH_LOGGED } from '../../exit-diagnosis.ts';
+import { runInBackground } from '../../async/background.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../exit-diagnosis.ts';
 import type { StartEntry } from '../../log/entries.ts';
-import { isReturn } from '../../wire/gpu-return.ts';
+import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { GpuLedger } from '../gpu/kernel-devices.ts';
-import type { RoomRequest } from '../kernel/room/request.ts';
-import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
-import { BetweenCells } from './between-cells.ts';
-import type { Context, ReplicaView } from './context.ts';
-import type { Outcome, SupervisorEffect, SupervisorEvent } from './events.ts';
-import { KernelProcess, messageOf, type ProcessDependencies } from './kernel-process.ts';
-import { SharedRun } from './shared-run.ts';
+import type { GpuMemoryRequest } from '../kernel/room/request.ts';
+import type { CellRunRequest, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
+import { BetweenCellGpuDemand } from './between-cells.ts';
+import type { SupervisorContext, SupervisorReplicaView } from './context.ts';
+import type { CellRunOutcome, SupervisorEffect, SupervisorEvent } from './events.ts';
+import { SharedGpuRun } from './shared-gpu-run.ts';
 import {
-  type Cell,
-  isOnDemand,
-  newSupervised,
-  type Supervised,
+  newSupervisorState,
+  type SupervisedCell,
+  type SupervisorState,
+  type SupervisorTask,
   type SuspensionRequest,
-  type Task,
+  takesGpusOnDemand,
 } from './state.ts';
-import { step } from './step.ts';
-import { performTask, type Saving, type TaskParts } from './tasks.ts';
+import { stepSupervisor } from './step.ts';
+import {
+  type ProcessDependencies,
+  processErrorMessage,
+  SupervisedProcess,
+} from './supervised-process.ts';
+import { performTask, type TaskDependencies, type VariableSaver } from './tasks.ts';
 
 /** What a Supervisor needs from its replica to create processes, save variables and end cells. */
 export interface SupervisorDependencies extends ProcessDependencies {
-  readonly replica: ReplicaView;
+  readonly replica: SupervisorReplicaView;
   /**
    * Returns the object that saves variables. It is fetched lazily because it needs the supervisor's
    * process, and so is created after the supervisor.
    */
-  saving(): Saving & {
-    forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters;
-    lossesFor(start: StartEntry): CellRun['losses'];
+  saving(): VariableSaver & {
+    forCell(gpus: readonly number[], notes: readonly string[]): CellGpuParameters;
+    lossesFor(start: StartEntry): CellRunRequest['losses'];
   };
   /** Creates a runtime without starting it. */
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
-  readonly runCommand: TaskParts['runCommand'];
-  readonly prepareUndo: TaskParts['prepareUndo'];
-  readonly catchUp: TaskParts['catchUp'];
-  conclude(start: StartEntry, outcome: Outcome): void;
+  readonly runCommand: TaskDependencies['runCommand'];
+  readonly prepareUndo: TaskDependencies['prepareUndo'];
+  readonly catchUp: TaskDependencies['catchUp'];
+  conclude(start: StartEntry, outcome: CellRunOutcome): void;
   /** Called after each step of the state machine. Tests use it to check the invariants. */
-  readonly afterStep?: ((context: Context) => void) | undefined;
+  readonly afterStep?: ((context: SupervisorContext) => void) | undefined;
 }
 
 /** The longest wait for GPU memory while variables load. It ends before the load times out. */
@@ -50,7 +54,7 @@ const MAX_LOAD_WAIT_MS = 300_000;
 /** A cell that takes longer to get onto its GPUs is told why. */
 const SLOW_HANDOVER_MS = 5_000;
 /** What a cell's user is told while the cell waits for one of these tasks of its own kernel. */
-const SLOW_TASKS: Partial<Record<Task['to'], string>> = {
+const SLOW_TASKS: Partial<Record<SupervisorTask['to'], string>> = {
   'prepare-undo': 'the variables are being saved or verified, so that it can be undone',
   restore: 'its GPU memory is coming back from RAM',
   park: 'its notebook was being parked for another one, and comes back afterwards',
@@ -58,22 +62,22 @@ const SLOW_TASKS: Partial<Record<Task['to'], string>> = {
   'finish-save': 'the variables on its GPU are being saved',
 };
 
-export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
+export type CellGpuParameters = Pick<CellRunRequest, 'devices' | 'cards' | 'budget'>;
 
 /**
  * Owns one kernel's processes and GPU lease on this host. It feeds events to the state machine in
  * `step.ts` and performs the effects. No other code starts, pauses, parks or ends those processes.
  */
 export class Supervisor {
-  readonly process: KernelProcess;
-  readonly betweenCells: BetweenCells;
-  readonly state: Readonly<Supervised> = newSupervised();
+  readonly process: SupervisedProcess;
+  readonly betweenCells: BetweenCellGpuDemand;
+  readonly state: Readonly<SupervisorState> = newSupervisorState();
   readonly #deps: SupervisorDependencies;
   readonly #ledger: GpuLedger;
   /** Queue of state machine events: the one being handled, then any sent while it is handled. */
   readonly #events: SupervisorEvent[] = [];
   readonly #askers = new Map<SuspensionRequest, (answer: never) => void>();
-  #lastSharedRun: SharedRun | undefined;
+  #lastSharedRun: SharedGpuRun | undefined;
   #runtime: KernelRuntime | undefined;
   /** Resolves when all earlier processes are gone. */
   #ended: Promise<unknown> = Promise.resolve();
@@ -88,8 +92,8 @@ export class Supervisor {
 
   constructor(deps: SupervisorDependencies) {
     this.#deps = deps;
-    this.process = new KernelProcess(deps, this.state, (event) => this.send(event));
-    this.betweenCells = new BetweenCells(deps, this.state, this.process);
+    this.process = new SupervisedProcess(deps, this.state, (event) => this.send(event));
+    this.betweenCells = new BetweenCellGpuDemand(deps, this.state, this.process);
     // Read `#ended` in a microtask: by then the current step's effects have added the exit of the
     // ending process, which the next lease of its GPUs must wait for.
     const unbind = (): void => deps.devices.unbind(Promise.resolve().then(() => this.#ended));
@@ -110,7 +114,7 @@ export class Supervisor {
 
   #step(event: SupervisorEvent): void {
     const { replica, limits, devices, now, afterStep } = this.#deps;
-    const context: Context = {
+    const context: SupervisorContext = {
       state: this.state,
       ledger: this.#ledger,
       replica,
@@ -120,7 +124,7 @@ export class Supervisor {
       now: now(),
       effects: [],
     };
-    step(context, event);
+    stepSupervisor(context, event);
     afterStep?.(context);
     for (const effect of context.effects) this.#apply(effect);
   }
@@ -142,7 +146,7 @@ export class Supervisor {
   }
 
   /** Set while the current cell runs on a shared GPU. */
-  get sharedRun(): SharedRun | undefined {
+  get sharedRun(): SharedGpuRun | undefined {
     return this.#lastSharedRun?.cell === this.state.cell ? this.#lastSharedRun : undefined;
   }
 
@@ -163,7 +167,7 @@ export class Supervisor {
   }
 
   /** Resolves true if a failed GPU allocation should be tried again. */
-  async makeRoom(request: RoomRequest): Promise<boolean> {
+  async makeRoom(request: GpuMemoryRequest): Promise<boolean> {
     const { devices, now } = this.#deps;
     const { cell } = this.state;
     const { sharedRun } = this;
@@ -232,7 +236,7 @@ export class Supervisor {
       case 'interrupt':
         if (this.#allocations > 0) this.#stoppedWaiting = this.state.cell;
         if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
-          inBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
+          runInBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
         break;
       case 'perform':
         this.#perform(effect.task);
@@ -249,7 +253,7 @@ export class Supervisor {
         const { diedRecording } = this.process;
         log.warn(
           { kernel, exit: effect.why, ...(diedRecording && { diedRecording }) },
-          DEATH_LOGGED,
+          KERNEL_DEATH_LOG_MESSAGE,
         );
         if (effect.wasUp) notify({ type: 'died', exit: effect.why });
         break;
@@ -288,7 +292,7 @@ export class Supervisor {
     this.process.attach(runtime);
     runtime.start().then(
       () => isCurrent() && this.process.started(),
-      (error: unknown) => isCurrent() && this.process.giveUp(error, messageOf(error)),
+      (error: unknown) => isCurrent() && this.process.giveUp(error, processErrorMessage(error)),
     );
   }
 
@@ -303,13 +307,17 @@ export class Supervisor {
     this.#ended = this.#ended.then(() => ended);
   }
 
-  #perform(task: Task): void {
+  #perform(task: SupervisorTask): void {
     const { kernel, log, devices, limits, saving, runCommand, prepareUndo, catchUp } = this.#deps;
     const parts = { process: this.process, devices, limits, runCommand, prepareUndo, catchUp };
     const failed = (err: unknown): void => {
       if (task !== this.state.task) return;
       log.warn({ kernel, task: task.to, err }, 'an operation on a kernel process failed');
-      this.send({ kind: 'task-ended', task, result: { is: 'failed', message: messageOf(err) } });
+      this.send({
+        kind: 'task-ended',
+        task,
+        result: { is: 'failed', message: processErrorMessage(err) },
+      });
     };
     const work =
       task.to === 'run'
@@ -318,10 +326,10 @@ export class Supervisor {
             (result) => this.send({ kind: 'task-ended', task, result }),
             failed,
           );
-    inBackground(log, "a task's result was not handled", work, { kernel });
+    runInBackground(log, "a task's result was not handled", work, { kernel });
   }
 
-  async #run(runtime: KernelRuntime, task: Task, cell: Cell): Promise<void> {
+  async #run(runtime: KernelRuntime, task: SupervisorTask, cell: SupervisedCell): Promise<void> {
     this.send({ kind: 'task-ended', task, result: { is: 'done' } });
     if (cell.phase.is !== 'running') return;
     if (cell.fault === 'fail')
@@ -330,7 +338,7 @@ export class Supervisor {
       const { cell: number, attempt, count } = cell.start;
       const gpus = this.#deps.saving().forCell(this.state.lease!.gpus, cell.run!.notes);
       const shared = this.#deps.devices.isShared()
-        ? new SharedRun(this.#deps, this.process, cell)
+        ? new SharedGpuRun(this.#deps, this.process, cell)
         : undefined;
       this.#lastSharedRun = shared;
       this.betweenCells.cellBegins(cell, gpus.devices);
@@ -342,13 +350,13 @@ export class Supervisor {
         maxStallMs: cell.fence.pauseAfterMs,
         ...gpus,
         losses: this.#deps.saving().lossesFor(cell.start),
-        ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
-        ...(isReturn(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),
+        ...(takesGpusOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
+        ...(isBetweenCellGpuRequest(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),
       });
       if (shared !== undefined) await shared.finish(result.reply, result.captureMs);
       this.send({ kind: 'cell-ran', cell, result });
     } catch (error) {
-      if (runtime === this.#runtime) this.process.died(messageOf(error));
+      if (runtime === this.#runtime) this.process.died(processErrorMessage(error));
     }
   }
 }

@@ -1,22 +1,22 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuWork } from '../../../core/state/kept.ts';
+import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';
 import type { CellResult } from '../kernel/runtime.ts';
-import type { Fence } from './fence.ts';
+import type { IsolationFence } from './fence.ts';
 
 /**
  * The supervisor's state for one kernel on this host. Only `step` writes it. Whether the kernel's
- * GPU state is on the GPUs or in host memory is kept in HostGpus, which all kernels share.
+ * GPU state is on the GPUs or in host memory is kept in HostGpuLedger, which all kernels share.
  */
-export interface Supervised {
+export interface SupervisorState {
   /**
    * Whether the kernel should have a process: now (`running`), only once one is needed (`resting`),
    * or never again (`stopped`).
    */
   mode: 'running' | 'resting' | 'stopped';
-  process: Process | undefined;
+  process: SupervisedProcessState | undefined;
   /** How many processes have been started. */
   generations: number;
   /** Number of consecutive processes that failed to start or to load variables, or died early. */
@@ -25,10 +25,10 @@ export interface Supervised {
    * Why and when the last process failed, and when to restart. Cleared once a new process is up.
    */
   failure: { readonly why: string; readonly at: number; restartAt: number } | undefined;
-  cell: Cell | undefined;
-  lease: Lease | undefined;
+  cell: SupervisedCell | undefined;
+  lease: CellLease | undefined;
   /** The one operation in progress. The result of any other task is dropped. */
-  task: Task | undefined;
+  task: SupervisorTask | undefined;
   idleSince: number;
   /** After a failed save, the process counts as unable to free its GPUs until this time. */
   stuckUntil: number;
@@ -37,7 +37,7 @@ export interface Supervised {
 }
 
 /** The kernel's process and all its descendants. */
-export interface Process {
+export interface SupervisedProcessState {
   is: 'starting' | 'up' | 'paused';
   readonly generation: number;
   readonly startedAt: number;
@@ -51,8 +51,8 @@ export interface Process {
 }
 
 /** The GPUs leased to a cell. The lease stays in place if the kernel's process is replaced. */
-export interface Lease {
-  readonly cell: Cell;
+export interface CellLease {
+  readonly cell: SupervisedCell;
   readonly gpus: readonly number[];
   /**
    * Whether variables may be loaded onto the GPUs: from getting access to them until the cell runs.
@@ -64,16 +64,16 @@ export interface Lease {
  * One attempt to run a cell, from its start in the log until the log records it as finished,
  * aborted or given back to the scheduler.
  */
-export interface Cell {
+export interface SupervisedCell {
   readonly start: StartEntry;
   readonly submit: SubmitEntry;
   /** An injected fault: `yield` gives the cell back to the scheduler, `fail` kills its process. */
   readonly fault: 'yield' | 'fail' | undefined;
-  readonly fence: Fence;
+  readonly fence: IsolationFence;
   readonly acceptedAt: number;
-  phase: Phase;
+  phase: SupervisedCellPhase;
   /** When and in which process the cell began to run. Undefined until its code is sent there. */
-  run?: Run;
+  run?: CellRunState;
   /**
    * The cell's result, once its code has finished. It goes to the log after any suspension ends.
    */
@@ -94,22 +94,22 @@ export interface Cell {
   lateGpus?: readonly number[];
 }
 
-export interface Run {
+export interface CellRunState {
   readonly generation: number;
   readonly at: number;
   readonly notes: readonly string[];
-  readonly work: GpuWork | undefined;
+  readonly work: GpuHandoverWork | undefined;
 }
 
 /** The phases of a cell. In `over`, the cell waits for the log to record its outcome. */
-export type Phase =
-  | Preparing
+export type SupervisedCellPhase =
+  | PreparingPhase
   | { readonly is: 'running' }
-  | Suspended
+  | SuspendedPhase
   | { readonly is: 'over'; readonly wasSuspended: boolean };
 
 /** The phase in which a cell's variables are loaded and its GPUs leased, before its code runs. */
-export interface Preparing {
+export interface PreparingPhase {
   readonly is: 'preparing';
   /**
    * The next step in preparing the cell. Steps run in the order listed, and begin again at `load`
@@ -130,7 +130,7 @@ export interface Preparing {
 }
 
 /** The phase in which a cell's processes are paused and its GPUs are free for other cells. */
-export interface Suspended {
+export interface SuspendedPhase {
   readonly is: 'suspended';
   readonly answer: SuspendAnswer;
   retryAt: number;
@@ -154,7 +154,7 @@ export type SuspensionRequest =
  * An asynchronous operation that the Supervisor performs for the state machine. `cell` is undefined
  * for work between cells.
  */
-export type Task = { readonly cell?: Cell | undefined } & (
+export type SupervisorTask = { readonly cell?: SupervisedCell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }
   /**
@@ -164,7 +164,7 @@ export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'prepare-undo' }
   /** Learns from the other replicas whether the cell has been given up meanwhile. */
   | { readonly to: 'catch-up' }
-  /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
+  /** Asks how many GPUs this code needs; see `CudaControl.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
   /** Asks whether a cell without GPUs is blocked in a CUDA call of its parked process. */
   | { readonly to: 'watch' }
@@ -192,7 +192,7 @@ export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'run' }
 );
 
-export function newSupervised(): Supervised {
+export function newSupervisorState(): SupervisorState {
   return {
     mode: 'resting',
     process: undefined,
@@ -209,17 +209,17 @@ export function newSupervised(): Supervised {
 }
 
 /** Whether the cell has no GPUs only because it is expected to need none. */
-export function isOnDemand({ submit, start }: Cell): boolean {
+export function takesGpusOnDemand({ submit, start }: SupervisedCell): boolean {
   return submit.onDemand === true && start.devices.length === 0;
 }
 
 /** Whether the code of a cell without GPUs is running. */
-export function runsWithoutGpus({ cell, lease, process }: Supervised): boolean {
+export function runsWithoutGpus({ cell, lease, process }: SupervisorState): boolean {
   const runs = cell?.phase.is === 'running' && cell.result === undefined && process?.is === 'up';
   return runs && lease?.gpus.length === 0;
 }
 
 /** Whether the current process has run at least part of the current cell. */
-export function isCellInProcess({ cell, process }: Supervised): boolean {
+export function isCellInProcess({ cell, process }: SupervisorState): boolean {
   return process !== undefined && cell?.run?.generation === process.generation;
 }

@@ -1,54 +1,65 @@
-import { pinReason } from '../../log/pins.ts';
-import { STOP_CAUSE } from '../../log/server-stop.ts';
-import { isReturn } from '../../wire/gpu-return.ts';
-import { accept, conclude, drop, refuse } from './cell.ts';
-import { type Context, perform } from './context.ts';
+import { pinReason } from '../../log/process-pins.ts';
+import { SERVER_STOP_CAUSE } from '../../log/server-stop.ts';
+import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
+import { acceptCell, dropCell, proposeOutcome, refuseSuspensionRequest } from './cell.ts';
+import { type SupervisorContext, startTask } from './context.ts';
 import type { SupervisorEvent, TaskResult } from './events.ts';
-import { claimed, describe, idleTaskEnded, tickIdle } from './idle.ts';
-import { presumeOccupied, settleLease } from './lease.ts';
-import { checkpointed } from './park.ts';
-import { prepare, prepared } from './prepare.ts';
-import { hurry, replaceProcess, retire, settleProcess, wake } from './process.ts';
-import { runningTaskEnded, settleRunning, tickRunning } from './running.ts';
-import { isCellInProcess, type SuspensionRequest, type Task } from './state.ts';
+import {
+  handleIdleTaskResult,
+  handleUnleasedGpuUse,
+  tickBetweenCells,
+  updateGpuLedger,
+} from './idle.ts';
+import { presumeGpusOccupied, releaseFinishedLease } from './lease.ts';
+import { handleCheckpointResult } from './park.ts';
+import { handlePrepareResult, prepareCell } from './prepare.ts';
+import {
+  ensureProcessStarted,
+  reconcileProcess,
+  replaceProcess,
+  retireProcess,
+  shortenRestartBackoff,
+} from './process.ts';
+import { handleRunningTaskResult, reconcileRunningCell, tickRunningCell } from './running-cell.ts';
+import { isCellInProcess, type SupervisorTask, type SuspensionRequest } from './state.ts';
 
 /**
  * The supervisor's only entry point: records an event, then advances the lease, cell and process.
  */
-export function step(context: Context, event: SupervisorEvent): void {
+export function stepSupervisor(context: SupervisorContext, event: SupervisorEvent): void {
   record(context, event);
-  settleLease(context);
+  releaseFinishedLease(context);
   const { cell } = context.state;
-  if (cell?.phase.is === 'preparing') prepare(context, cell, cell.phase);
-  else if (cell !== undefined && cell.phase.is !== 'over') settleRunning(context, cell);
-  settleProcess(context);
+  if (cell?.phase.is === 'preparing') prepareCell(context, cell, cell.phase);
+  else if (cell !== undefined && cell.phase.is !== 'over') reconcileRunningCell(context, cell);
+  reconcileProcess(context);
 }
 
-function record(context: Context, event: SupervisorEvent): void {
+function record(context: SupervisorContext, event: SupervisorEvent): void {
   const { state, limits } = context;
   switch (event.kind) {
     case 'tick':
-      if (event.claim !== undefined) claimed(context, event.claim);
-      tickIdle(context);
-      if (state.cell !== undefined) tickRunning(context, state.cell);
+      if (event.claim !== undefined) handleUnleasedGpuUse(context, event.claim);
+      tickBetweenCells(context);
+      if (state.cell !== undefined) tickRunningCell(context, state.cell);
       break;
     case 'wake':
-      wake(context, true);
+      ensureProcessStarted(context, true);
       break;
     case 'needed':
-      if (state.mode === 'resting') wake(context, true);
-      else if (state.failures > limits.maxStarts) wake(context, false);
+      if (state.mode === 'resting') ensureProcessStarted(context, true);
+      else if (state.failures > limits.maxStarts) ensureProcessStarted(context, false);
       break;
     case 'hurry':
-      hurry(context);
+      shortenRestartBackoff(context);
       break;
     case 'rest':
-      retire(context, 'resting', event.isGraceful);
+      retireProcess(context, 'resting', event.isGraceful);
       break;
     case 'stop': {
       const isGraceful = event.isGraceful && state.cell?.suspendedAt === undefined;
-      drop(context);
-      retire(context, 'stopped', isGraceful);
+      dropCell(context);
+      retireProcess(context, 'stopped', isGraceful);
       break;
     }
     case 'started':
@@ -67,7 +78,7 @@ function record(context: Context, event: SupervisorEvent): void {
       break;
     case 'reset':
       context.ledger.forgetMemory();
-      drop(context);
+      dropCell(context);
       replaceProcess(context, { is: 'outdated' });
       break;
     case 'outdated':
@@ -75,13 +86,13 @@ function record(context: Context, event: SupervisorEvent): void {
       break;
     case 'cell-started':
       decided(context, false);
-      accept(context, event);
+      acceptCell(context, event);
       break;
     case 'cell-ran':
       event.cell.result = event.result;
       break;
     case 'cell-failed':
-      conclude(context, { type: 'abort', reason: 'executor-died', message: event.message });
+      proposeOutcome(context, { type: 'abort', reason: 'executor-died', message: event.message });
       break;
     case 'cell-decided':
       decided(context, event.isCommitted);
@@ -98,10 +109,10 @@ function record(context: Context, event: SupervisorEvent): void {
   }
 }
 
-function decided(context: Context, isCommitted: boolean): void {
+function decided(context: SupervisorContext, isCommitted: boolean): void {
   const { state, facts, replica, now } = context;
   const hasRun = isCellInProcess(state);
-  drop(context);
+  dropCell(context);
   if (!hasRun) return;
   state.idleSince = now;
   // Replace a process whose cell was not committed, or that had a fatal CUDA error. The user needs
@@ -110,42 +121,43 @@ function decided(context: Context, isCommitted: boolean): void {
     replaceProcess(context, { is: 'outdated' });
     return;
   }
-  if (pinReason(replica.log(), 'activity') !== '') presumeOccupied(context);
-  describe(context);
+  if (pinReason(replica.log(), 'activity') !== '') presumeGpusOccupied(context);
+  updateGpuLedger(context);
   if (facts.cuda.unsaved === 'partly-copied' && state.task === undefined)
-    perform(context, { to: 'finish-save' });
+    startTask(context, { to: 'finish-save' });
 }
 
-function interrupt(context: Context): void {
+function interrupt(context: SupervisorContext): void {
   const { cell } = context.state;
   if (cell?.phase.is === 'preparing') {
-    const why = context.replica.isStopping() ? `, because ${STOP_CAUSE}` : '';
+    const why = context.replica.isStopping() ? `, because ${SERVER_STOP_CAUSE}` : '';
     const message = `interrupted while it waited${why}; nothing of it ran`;
-    conclude(context, { type: 'abort', reason: 'interrupted', message });
+    proposeOutcome(context, { type: 'abort', reason: 'interrupted', message });
     // This empty cell only gets a lease for a widget's callback, so interrupt the callback too.
-    if (isReturn(cell.submit)) context.effects.push({ kind: 'interrupt' });
+    if (isBetweenCellGpuRequest(cell.submit)) context.effects.push({ kind: 'interrupt' });
   } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
   else context.effects.push({ kind: 'interrupt' });
 }
 
-function asked(context: Context, attempt: number, request: SuspensionRequest): void {
+function asked(context: SupervisorContext, attempt: number, request: SuspensionRequest): void {
   const { cell } = context.state;
-  if (cell?.start.attempt !== attempt) refuse(context, request, false);
+  if (cell?.start.attempt !== attempt) refuseSuspensionRequest(context, request, false);
   else if (cell.phase.is === 'preparing') {
     if (request.to !== 'suspend') context.ledger.endWait(request.claim);
-    refuse(context, request, true);
-  } else if (cell.phase.is === 'over') refuse(context, request, !cell.phase.wasSuspended);
+    refuseSuspensionRequest(context, request, true);
+  } else if (cell.phase.is === 'over')
+    refuseSuspensionRequest(context, request, !cell.phase.wasSuspended);
   else cell.requests.push(request);
 }
 
-function taskEnded(context: Context, task: Task, result: TaskResult): void {
+function taskEnded(context: SupervisorContext, task: SupervisorTask, result: TaskResult): void {
   const { state } = context;
   const { process } = state;
   state.task = undefined;
-  if ('answer' in result) checkpointed(context, result.is, result.answer);
+  if ('answer' in result) handleCheckpointResult(context, result.is, result.answer);
   if (state.process !== process) return;
   const phase = task.cell?.phase;
-  if (phase === undefined) idleTaskEnded(context, task, result);
-  else if (phase.is === 'preparing') prepared(context, task, phase, result);
-  else if (phase.is !== 'over') runningTaskEnded(context, task, result);
+  if (phase === undefined) handleIdleTaskResult(context, task, result);
+  else if (phase.is === 'preparing') handlePrepareResult(context, task, phase, result);
+  else if (phase.is !== 'over') handleRunningTaskResult(context, task, result);
 }

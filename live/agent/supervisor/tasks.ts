@@ -1,14 +1,19 @@
-import { isOverWithin } from '../../async/within.ts';
+import { finishesWithin } from '../../async/with-timeout.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
-import { type KernelCuda, NO_NEED, type ParkAnswer, UNCHECKED } from '../kernel/cuda.ts';
-import type { CommandResult, Size, TaskResult } from './events.ts';
-import type { KernelProcess } from './kernel-process.ts';
+import {
+  type CudaControl,
+  NO_GPU_NEED,
+  type ParkResult,
+  UNCHECKED_CODE_GPU_NEED,
+} from '../kernel/cuda.ts';
+import type { GpuStateSize, TaskResult, UndoCommandResult } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
-import type { Cell, Task } from './state.ts';
+import type { SupervisedCell, SupervisorTask } from './state.ts';
+import type { SupervisedProcess } from './supervised-process.ts';
 
 /** How the replica saves the variables of its process. Each rejects on failure. */
-export interface Saving {
+export interface VariableSaver {
   flush(): Promise<void>;
   copyOff(): Promise<void>;
   readonly written: Promise<unknown>;
@@ -16,14 +21,14 @@ export interface Saving {
   finishSave(): Promise<void>;
 }
 
-export interface TaskParts {
-  readonly process: KernelProcess;
+export interface TaskDependencies {
+  readonly process: SupervisedProcess;
   readonly devices: KernelDevices;
-  readonly saving: Saving;
+  readonly saving: VariableSaver;
   readonly limits: SupervisorLimits;
-  runCommand(command: HistoryCommand): Promise<CommandResult>;
+  runCommand(command: HistoryCommand): Promise<UndoCommandResult>;
   prepareUndo(): Promise<void>;
-  catchUp(cell: Cell): Promise<void>;
+  catchUp(cell: SupervisedCell): Promise<void>;
 }
 
 /**
@@ -37,7 +42,10 @@ const NO_HELPER = 'it has no helper';
  * Performs the I/O of one task of the supervisor's state machine, and returns the result. The `run`
  * task is the exception: the Supervisor class runs cells itself.
  */
-export async function performTask(parts: TaskParts, task: Task): Promise<TaskResult> {
+export async function performTask(
+  parts: TaskDependencies,
+  task: SupervisorTask,
+): Promise<TaskResult> {
   const { process, devices, saving } = parts;
   switch (task.to) {
     case 'load':
@@ -53,7 +61,10 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       break;
     case 'count': {
       const need = await process.use(async ({ cards }) => cards?.needs(task.code, task.onDemand));
-      return { is: 'counted', ...(need ?? (task.onDemand ? UNCHECKED : NO_NEED)) };
+      return {
+        is: 'counted',
+        ...(need ?? (task.onDemand ? UNCHECKED_CODE_GPU_NEED : NO_GPU_NEED)),
+      };
     }
     case 'watch':
       return { is: 'watched', isBlocked: (await process.cards?.isBlocked(process.pid)) === true };
@@ -94,7 +105,8 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
         isBeside ? cuda.park(limitMs, task.isBesideCell) : process.use(() => cuda.park(limitMs)),
       );
       // A damaged process is replaced, but can still write its copies first.
-      if (answer.state === 'failed') await isOverWithin(saving.written, parts.limits.gpuGiveWayMs);
+      if (answer.state === 'failed')
+        await finishesWithin(saving.written, parts.limits.gpuGiveWayMs);
       return { is: 'parked', answer };
     }
     case 'restore': {
@@ -112,7 +124,10 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
  * Measures a kernel's GPU memory as the larger of two figures: the Python helper's, which covers
  * PyTorch, and the driver's, which covers all of the kernel's processes.
  */
-async function measure({ process: { cards }, devices }: TaskParts): Promise<Size | undefined> {
+async function measure({
+  process: { cards },
+  devices,
+}: TaskDependencies): Promise<GpuStateSize | undefined> {
   if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
   const driverMb = await devices.measureMb();
   const size = await cards.measure(driverMb, devices.parksExportable()).catch(() => undefined);
@@ -124,9 +139,9 @@ async function measure({ process: { cards }, devices }: TaskParts): Promise<Size
  * granted, in which case the driver was not called.
  */
 async function checkpoint(
-  { process: { cards, pid }, devices, limits }: TaskParts,
-  call: (cuda: KernelCuda, limitMs: number) => Promise<ParkAnswer>,
-): Promise<ParkAnswer> {
+  { process: { cards, pid }, devices, limits }: TaskDependencies,
+  call: (cuda: CudaControl, limitMs: number) => Promise<ParkResult>,
+): Promise<ParkResult> {
   if (cards === undefined) return { state: 'refused', reason: NO_HELPER };
   const mb = Math.max(cards.facts.usedMb, devices.kept()?.keptMb ?? 0);
   const limitMs = Math.round(limits.gpuParkMs + mb / SLOW_MB_PER_MS);

@@ -4,16 +4,16 @@ import { parseObject } from '../../jupyter/fields.ts';
 import { newHeader } from '../../jupyter/headers.ts';
 import { type KernelMeta, POOLED_HASH_SEED } from '../../log/entries.ts';
 import { KERNEL_ARGV } from '../container/names.ts';
-import { helperSource } from '../kernel/injection.ts';
+import { helperSource } from '../kernel/helper-injection.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
-import { OPERATOR } from '../kernel/user-place.ts';
+import { DEFAULT_KERNEL_USER } from '../kernel/user-folders.ts';
 
 const NO_NEED = { gpuMillis: 0, cpuMillis: 0, memoryMb: 0, vramMb: 0 };
 
 /** Describes a kernel of the host's own Python or image, which belongs to no notebook. */
-export function throwawayMeta(): KernelMeta {
+export function throwawayKernelMeta(): KernelMeta {
   return {
-    ...OPERATOR,
+    ...DEFAULT_KERNEL_USER,
     kernel: randomUUID(),
     spec: '',
     language: 'python',
@@ -54,7 +54,7 @@ export async function runTrialCell(
     cell: 0,
     session: 'trial',
     msgId: header.msg_id,
-    userId: OPERATOR.userId,
+    userId: DEFAULT_KERNEL_USER.userId,
     submittedAt: Date.now(),
     need: NO_NEED,
     header: JSON.stringify(header),

@@ -1,51 +1,62 @@
 import { createHash } from 'node:crypto';
 import pLimit from 'p-limit';
 import type { NbosError } from '../../../core/errors.ts';
-import type { GpuUser } from '../gpu/access.ts';
-import { parkingDriver } from '../gpu/nvidia.ts';
-import { type ParkingTrials, type Subject, TRIAL_MB, type Verdict } from '../gpu/parking-proof.ts';
-import type { KernelCuda } from '../kernel/cuda.ts';
-import { roomLibrary } from '../kernel/room/library.ts';
-import type { Logger } from '../raft/options.ts';
-import { Attempt, type AttemptParts, failure, MAX_STEP_MS, throwIfAny } from './attempt.ts';
-import { tryStandIn } from './stand-in.ts';
+import type { GpuConsumer } from '../gpu/access.ts';
 import {
-  isFor,
-  NEVER_ENDED,
+  type ParkingTrials,
+  TRIAL_GPU_MEMORY_MB,
+  type TrialFeature,
+  type TrialVerdict,
+} from '../gpu/gpu-feature-gate.ts';
+import { minParkingDriver } from '../gpu/nvidia.ts';
+import type { CudaControl } from '../kernel/cuda.ts';
+import { loadLibcudaStandIn } from '../kernel/room/libcuda-stand-in.ts';
+import type { Logger } from '../raft/options.ts';
+import { testLibcudaStandIn } from './stand-in-trial.ts';
+import {
+  MAX_STEP_MS,
+  TrialKernel,
+  type TrialKernelDependencies,
+  throwIfTrialFailed,
+  trialFailedError,
+} from './trial-kernel.ts';
+import {
   readVerdicts,
   type StoredVerdict,
+  type TrialConditions,
   type TrialKind,
-  type TrialSetting,
+  UNFINISHED_TRIAL_REASON,
+  verdictAppliesTo,
   writeVerdict,
 } from './verdicts.ts';
 
-export interface TrialParts extends AttemptParts {
+export interface HostTrialsDependencies extends TrialKernelDependencies {
   readonly models: readonly string[];
   /** The host's directory. */
   readonly folder: string;
   readonly log: Logger;
 }
 
-const PASSED: Verdict = { is: 'passed' };
+const PASSED: TrialVerdict = { is: 'passed' };
 
 /** Tests parking and the libcuda.so.1 stand-in in a throwaway kernel that starts like a user's. */
-export class HostTrials implements ParkingTrials {
+export class GpuFeatureTrials implements ParkingTrials {
   readonly models: readonly string[];
-  readonly #parts: TrialParts;
+  readonly #parts: HostTrialsDependencies;
   readonly #writes = pLimit(1);
-  #attempt: Attempt | undefined;
+  #attempt: TrialKernel | undefined;
 
-  constructor(parts: TrialParts) {
+  constructor(parts: HostTrialsDependencies) {
     this.#parts = parts;
     this.models = parts.models;
   }
 
-  users(): GpuUser[] {
+  users(): GpuConsumer[] {
     const user = this.#attempt?.user;
     return user?.pid ? [user] : [];
   }
 
-  async recall(subject: Subject, model: string): Promise<Verdict | undefined> {
+  async recall(subject: TrialFeature, model: string): Promise<TrialVerdict | undefined> {
     try {
       return await (subject === 'parking'
         ? this.#recallParking(model)
@@ -55,28 +66,28 @@ export class HostTrials implements ParkingTrials {
     }
   }
 
-  async #recallStandIn(model: string): Promise<Verdict | undefined> {
-    const library = await roomLibrary();
+  async #recallStandIn(model: string): Promise<TrialVerdict | undefined> {
+    const library = await loadLibcudaStandIn();
     if ('failure' in library) return { is: 'impossible', reason: library.failure };
     return this.#stored('stand-in', model);
   }
 
-  async #recallParking(model: string): Promise<Verdict | undefined> {
+  async #recallParking(model: string): Promise<TrialVerdict | undefined> {
     const { driver } = await this.#settingOf('parking', model);
-    const reason = `it needs driver ${parkingDriver()}, and this is ${driver}`;
-    if (Number.parseInt(driver, 10) < parkingDriver()) return { is: 'impossible', reason };
+    const reason = `it needs driver ${minParkingDriver()}, and this is ${driver}`;
+    if (Number.parseInt(driver, 10) < minParkingDriver()) return { is: 'impossible', reason };
     const parking = await this.#stored('parking', model);
     if (parking?.is !== 'passed') return parking;
     const exportable = await this.#stored('exportable', model);
     return exportable && withExportable(exportable);
   }
 
-  async #stored(kind: TrialKind, model: string): Promise<Verdict | undefined> {
+  async #stored(kind: TrialKind, model: string): Promise<TrialVerdict | undefined> {
     const setting = await this.#settingOf(kind, model);
     const stored = (await readVerdicts(this.#parts.folder, kind)).find(
-      (each) => isFor(each, setting) && each.library === setting.library,
+      (each) => verdictAppliesTo(each, setting) && each.library === setting.library,
     );
-    if (stored?.state === 'trying') return { is: 'impossible', reason: NEVER_ENDED };
+    if (stored?.state === 'trying') return { is: 'impossible', reason: UNFINISHED_TRIAL_REASON };
     if (stored?.state === 'failed') return { is: 'failed', reason: String(stored.reason) };
     return stored?.state === 'passed' ? PASSED : undefined;
   }
@@ -86,16 +97,16 @@ export class HostTrials implements ParkingTrials {
   }
 
   async run(
-    subject: Subject,
+    subject: TrialFeature,
     gpu: number,
     signal: AbortSignal,
     isStandInProven = false,
-  ): Promise<Verdict> {
+  ): Promise<TrialVerdict> {
     const model = this.models[gpu]!;
     // The driver may not have answered when the agent started.
     const known = await this.#writes(() => this.recall(subject, model));
     if (known !== undefined && known.is !== 'failed') return known;
-    const attempt = new Attempt(
+    const attempt = new TrialKernel(
       this.#parts,
       gpu,
       signal,
@@ -112,18 +123,22 @@ export class HostTrials implements ParkingTrials {
     return verdict;
   }
 
-  async #tryStandIn(attempt: Attempt, model: string): Promise<Verdict> {
-    const error = await tryStandIn(attempt);
+  async #tryStandIn(attempt: TrialKernel, model: string): Promise<TrialVerdict> {
+    const error = await testLibcudaStandIn(attempt);
     const verdict = error === '' ? PASSED : failed(error);
     await this.#store('stand-in', model, outcomeOf(verdict)).catch((err) => this.#warn(err));
     return verdict;
   }
 
-  async #tryParking(attempt: Attempt, model: string, signal: AbortSignal): Promise<Verdict> {
+  async #tryParking(
+    attempt: TrialKernel,
+    model: string,
+    signal: AbortSignal,
+  ): Promise<TrialVerdict> {
     const cuda = await attempt.start();
-    throwIfAny(await attempt.cell(`variables['block'] = fill(${TRIAL_MB})`));
+    throwIfTrialFailed(await attempt.cell(`variables['block'] = fill(${TRIAL_GPU_MEMORY_MB})`));
     const heldMb = await attempt.heldMb();
-    throwIfAny((await attempt.step(cuda.measure(heldMb))).reason);
+    throwIfTrialFailed((await attempt.step(cuda.measure(heldMb))).reason);
     const roundTrip = (check: string) => parkAndRestore(attempt, cuda, heldMb, check);
     const parking = await this.#risk('parking', model, signal, () =>
       roundTrip("verify(variables['block']); require_threads()"),
@@ -134,7 +149,9 @@ export class HostTrials implements ParkingTrials {
     const earlier = await this.#stored('exportable', model);
     if (earlier?.is === 'impossible') return withExportable(earlier);
     const exportable = await this.#risk('exportable', model, signal, async () => {
-      throwIfAny(await attempt.cell(`variables['block'] = fill_exportable(${TRIAL_MB})`));
+      throwIfTrialFailed(
+        await attempt.cell(`variables['block'] = fill_exportable(${TRIAL_GPU_MEMORY_MB})`),
+      );
       return roundTrip("verify(variables['block'])");
     });
     return exportable.is === 'untried' ? exportable : withExportable(exportable);
@@ -148,13 +165,14 @@ export class HostTrials implements ParkingTrials {
     kind: TrialKind,
     model: string,
     signal: AbortSignal,
-    part: () => Promise<Verdict>,
-  ): Promise<Verdict> {
+    part: () => Promise<TrialVerdict>,
+  ): Promise<TrialVerdict> {
     await this.#store(kind, model, { state: 'trying' });
     const begun = signal.aborted ? Promise.reject(signal.reason) : part();
-    const verdict = await begun.catch((error: NbosError): Verdict => {
+    const verdict = await begun.catch((error: NbosError): TrialVerdict => {
       if (signal.aborted) return untried(error);
-      if (error.code === 'kernel-timeout') return { is: 'impossible', reason: NEVER_ENDED };
+      if (error.code === 'kernel-timeout')
+        return { is: 'impossible', reason: UNFINISHED_TRIAL_REASON };
       return failed(error.message);
     });
     if (verdict.is !== 'impossible')
@@ -162,11 +180,11 @@ export class HostTrials implements ParkingTrials {
     return verdict;
   }
 
-  async #settingOf(kind: TrialKind, model: string): Promise<TrialSetting> {
+  async #settingOf(kind: TrialKind, model: string): Promise<TrialConditions> {
     const { access } = this.#parts;
     const driver = (await access.driverVersion?.()) ?? '';
     const kernels = access.isContained ? 'containers' : 'processes';
-    const built = kind === 'stand-in' ? await roomLibrary() : undefined;
+    const built = kind === 'stand-in' ? await loadLibcudaStandIn() : undefined;
     const hash =
       built && 'bytes' in built && createHash('sha256').update(built.bytes).digest('hex');
     return { driver, model, kernels, ...(hash && { library: hash }) };
@@ -189,41 +207,41 @@ export class HostTrials implements ParkingTrials {
 
 /** Parks and restores the trial's kernel, then runs the statement `check` to verify its memory. */
 async function parkAndRestore(
-  attempt: Attempt,
-  cuda: KernelCuda,
+  attempt: TrialKernel,
+  cuda: CudaControl,
   heldMb: number,
   check: string,
-): Promise<Verdict> {
+): Promise<TrialVerdict> {
   // Give park and restore a longer timeout than `step`, so that a hang is reported as a timeout and
   // not as an ordinary failure.
   const parked = await attempt.step(cuda.park(2 * MAX_STEP_MS));
   if (parked.state !== 'done' || parked.isEmpty)
-    throw failure(parked.reason || 'the process was not found');
+    throw trialFailedError(parked.reason || 'the process was not found');
   if (!(await attempt.step(attempt.isFreed())))
-    throw failure('the parked memory stayed on the GPU');
+    throw trialFailedError('the parked memory stayed on the GPU');
   const restored = await attempt.step(cuda.restore(attempt.shown, [], 2 * MAX_STEP_MS));
   if (restored.state !== 'done') {
-    const isFull = ((await attempt.freeMb()) ?? Infinity) < heldMb + TRIAL_MB;
-    if (isFull) return untried(failure('another process filled the GPU'));
-    throw failure(restored.reason);
+    const isFull = ((await attempt.freeMb()) ?? Infinity) < heldMb + TRIAL_GPU_MEMORY_MB;
+    if (isFull) return untried(trialFailedError('another process filled the GPU'));
+    throw trialFailedError(restored.reason);
   }
-  throwIfAny(await attempt.cell(check));
+  throwIfTrialFailed(await attempt.cell(check));
   return PASSED;
 }
 
-function withExportable(exportable: Verdict): Verdict {
+function withExportable(exportable: TrialVerdict): TrialVerdict {
   return exportable.is === 'passed' ? PASSED : { is: 'passed', whyNoExportable: exportable.reason };
 }
 
-function outcomeOf(verdict: Verdict): Pick<StoredVerdict, 'state' | 'reason'> | undefined {
+function outcomeOf(verdict: TrialVerdict): Pick<StoredVerdict, 'state' | 'reason'> | undefined {
   if (verdict.is === 'failed') return { state: 'failed', reason: verdict.reason };
   return verdict.is === 'passed' ? { state: 'passed' } : undefined;
 }
 
-function failed(error: string): Verdict {
+function failed(error: string): TrialVerdict {
   return { is: 'failed', reason: `its trial failed: ${error}` };
 }
 
-function untried(error: unknown): Verdict {
+function untried(error: unknown): TrialVerdict {
   return { is: 'untried', reason: `its trial will be repeated (${(error as Error).message})` };
 }

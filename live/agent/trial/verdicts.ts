@@ -1,7 +1,7 @@
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parseStored } from '../../files/format-version.ts';
-import { writeWhole } from '../../files/write-whole.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { parseVersionedJson } from '../../files/format-version.ts';
 
 export const VERDICTS_FORMAT = 1;
 const FILE = 'parking-trials.json';
@@ -14,7 +14,7 @@ const LISTS = { parking: 'verdicts', exportable: 'exportable', 'stand-in': 'stan
 export type TrialKind = keyof typeof LISTS;
 
 /** What a verdict holds for. A change of any of these needs a new trial. */
-export interface TrialSetting {
+export interface TrialConditions {
   readonly driver: string;
   readonly model: string;
   readonly kernels: 'processes' | 'containers';
@@ -23,14 +23,14 @@ export interface TrialSetting {
 }
 
 /** `trying` is written before the driver is asked to park, and stays if the host hangs then. */
-export interface StoredVerdict extends TrialSetting {
+export interface StoredVerdict extends TrialConditions {
   readonly state: 'trying' | 'passed' | 'failed';
   readonly reason?: string;
   /** When the state was written, in ms since the epoch. */
   readonly at: number;
 }
 
-export const NEVER_ENDED = 'its trial never ended, so the driver may hang';
+export const UNFINISHED_TRIAL_REASON = 'its trial never ended, so the driver may hang';
 /** A trial that was begun more recently may still be under way. */
 const RUNNING_MS = 30_000;
 
@@ -49,29 +49,34 @@ export async function readVerdicts(
 ): Promise<StoredVerdict[]> {
   const path = join(folder, FILE);
   const text = await readFile(path, 'utf8').catch(() => '');
-  const stored = parseStored(path, text, VERDICTS_FORMAT) as Record<string, unknown> | undefined;
+  const stored = parseVersionedJson(path, text, VERDICTS_FORMAT) as
+    | Record<string, unknown>
+    | undefined;
   const list = stored?.[LISTS[kind]];
   return Array.isArray(list) ? list.filter((each) => each?.state) : [];
 }
 
-export function isFor(verdict: StoredVerdict, { driver, model, kernels }: TrialSetting): boolean {
+export function verdictAppliesTo(
+  verdict: StoredVerdict,
+  { driver, model, kernels }: TrialConditions,
+): boolean {
   return verdict.driver === driver && verdict.model === model && verdict.kernels === kernels;
 }
 
 /** Replaces the verdict for a setting, or without `outcome` deletes it. */
 export async function writeVerdict(
   folder: string,
-  setting: TrialSetting,
+  setting: TrialConditions,
   outcome?: Pick<StoredVerdict, 'state' | 'reason'>,
   kind: TrialKind = 'parking',
 ): Promise<void> {
   const stored: Record<string, StoredVerdict[]> = {};
   for (const [each, name] of Object.entries(LISTS))
     stored[name] = await readVerdicts(folder, each as TrialKind);
-  const verdicts = stored[LISTS[kind]]!.filter((each) => !isFor(each, setting));
+  const verdicts = stored[LISTS[kind]]!.filter((each) => !verdictAppliesTo(each, setting));
   if (outcome !== undefined) verdicts.push({ ...setting, ...outcome, at: Date.now() });
   const content = { v: VERDICTS_FORMAT, ...stored, [LISTS[kind]]: verdicts };
-  await writeWhole(join(folder, FILE), `${JSON.stringify(content)}\n`);
+  await writeFileAtomically(join(folder, FILE), `${JSON.stringify(content)}\n`);
 }
 
 /** The verdicts of all hosts of a data directory. */

@@ -1,8 +1,8 @@
-import { Room } from '../../log/history-room.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { pinsOf } from '../../log/pins.ts';
+import { HistoryBudget } from '../../log/history-budget.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { pinsOf } from '../../log/process-pins.ts';
 import type { CommandDependencies } from './commands.ts';
-import { gapsOf, listText, sizeText } from './target.ts';
+import { describeStateGaps, listText, sizeText } from './target.ts';
 
 /**
  * Saves the changes of earlier cells that are still unsaved, so that the next cell can be undone.
@@ -21,7 +21,7 @@ export async function prepareUndo(
   }
   const { history, units, stateBytes } = table.log;
   const named = history.named.map((state) => history.tableOf(state));
-  if (new Room(limits, named).admits(units)) return '';
+  if (new HistoryBudget(limits, named).admits(units)) return '';
   return `the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.`;
 }
 
@@ -29,8 +29,12 @@ export async function prepareUndo(
  * Returns a warning if the verification after `%keep` found a faulty variable, or could not finish
  * because of `problem`. Otherwise returns ''.
  */
-export function keptWarning(log: KernelLog, name: string, problem: string): string {
+export function keepVerificationWarning(
+  log: KernelLogStateMachine,
+  name: string,
+  problem: string,
+): string {
   if (problem !== '') return `"${name}" is kept, but ${problem}.`;
   if (!pinsOf(log).some(({ kind }) => kind === 'unverified')) return '';
-  return `the state "${name}" is not saved whole: ${listText(gapsOf(log), '; ')}.`;
+  return `the state "${name}" is not saved whole: ${listText(describeStateGaps(log), '; ')}.`;
 }

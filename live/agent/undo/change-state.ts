@@ -1,12 +1,12 @@
-import type { Delta, HistoryLimits, Unit } from '../../log/entries.ts';
+import type { Delta, HistoryLimits, StateUnit } from '../../log/entries.ts';
+import { HistoryBudget } from '../../log/history-budget.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
-import { Room } from '../../log/history-room.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { lagOf } from '../../log/pins.ts';
-import type { CommandResult } from '../supervisor/events.ts';
-import type { Saving } from '../supervisor/tasks.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { unsavedCellsText } from '../../log/process-pins.ts';
+import type { UndoCommandResult } from '../supervisor/events.ts';
+import type { VariableSaver } from '../supervisor/tasks.ts';
 import { planUndo, type UndoPlan } from './plan.ts';
-import { lastCellIn, listText, sizeText, type Target, wholeStateBefore } from './target.ts';
+import { lastCellIn, listText, sizeText, type TargetState, wholeStateBefore } from './target.ts';
 import { undoneText } from './texts.ts';
 
 /** The parts of a replica that take a kernel to another state. */
@@ -15,14 +15,14 @@ export interface StateChangeDependencies {
    * The kernel's log, and the limits of the undo history that will apply once the command is
    * committed. The log itself may still have older limits.
    */
-  readonly table: { readonly log: KernelLog; readonly historyLimits: HistoryLimits };
-  readonly saving: Saving;
+  readonly table: { readonly log: KernelLogStateMachine; readonly historyLimits: HistoryLimits };
+  readonly saving: VariableSaver;
   /** Why this kernel keeps no undo history, or '' if it keeps one. */
   readonly whyOff: string;
   /** Whether the kernel's process has GPU state, even if that was moved to host memory. */
   usesGpus(): boolean;
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
-  ensure(units: readonly Unit[]): Promise<void>;
+  ensure(units: readonly StateUnit[]): Promise<void>;
   /** Loads the result of an undo into the process that is to replace the present one. */
   loadSuccessor?: ((delta: Delta) => Promise<SuccessorResult>) | undefined;
 }
@@ -38,7 +38,7 @@ export type SuccessorResult =
 
 /** A plan, with the revision of the log for which it was made. */
 interface Attempt {
-  readonly target: Target;
+  readonly target: TargetState;
   readonly plan: UndoPlan;
   readonly revision: number;
 }
@@ -50,8 +50,8 @@ interface Attempt {
 export async function changeState(
   parts: StateChangeDependencies,
   command: HistoryCommand,
-  targetNow: () => Promise<Target>,
-): Promise<CommandResult> {
+  targetNow: () => Promise<TargetState>,
+): Promise<UndoCommandResult> {
   const { table, saving } = parts;
   const isForced = command.words.includes('--force');
   const unsaved: string[] = [];
@@ -100,12 +100,12 @@ export async function changeState(
  * Refuses an earlier state that lacks whole cells. Call this before `changeState`, whose save of
  * the present state can take long and would not complete the earlier one.
  */
-export function refusalOfLagging(
-  log: KernelLog,
+export function incompleteStateRefusal(
+  log: KernelLogStateMachine,
   command: HistoryCommand,
-  target: Target,
-): CommandResult | undefined {
-  const lag = lagOf(target.condition);
+  target: TargetState,
+): UndoCommandResult | undefined {
+  const lag = unsavedCellsText(target.condition);
   if (lag === '' || command.words.includes('--force')) return undefined;
   if (!target.isBeforeRestart && target.count >= log.history.head.count) return undefined;
   const why = `The state ${target.when} was not saved whole: the changes of ${lag} were not saved yet.`;
@@ -113,11 +113,11 @@ export function refusalOfLagging(
 }
 
 function needingForce(
-  log: KernelLog,
+  log: KernelLogStateMachine,
   { name, words }: HistoryCommand,
-  target: Target,
+  target: TargetState,
   reasons: readonly string[],
-): CommandResult {
+): UndoCommandResult {
   const needsForce = [`Nothing was ${name === 'undo' ? 'undone' : 'restored'}.`, ...reasons].join(
     '\n',
   );
@@ -128,10 +128,12 @@ function needingForce(
 }
 
 /** Whether the history has no room for the present state, so that the user could not return. */
-function isFinal({ table, whyOff }: StateChangeDependencies, target: Target): boolean {
+function isFinal({ table, whyOff }: StateChangeDependencies, target: TargetState): boolean {
   const { history, units } = table.log;
   const named = history.named.map((state) => history.tableOf(state));
-  return whyOff !== '' || !new Room(table.historyLimits, [target.units, ...named]).admits(units);
+  return (
+    whyOff !== '' || !new HistoryBudget(table.historyLimits, [target.units, ...named]).admits(units)
+  );
 }
 
 /** The sentences that say why the change needs `--force`. */

@@ -1,22 +1,33 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Unit } from '../../log/entries.ts';
+import type { StateUnit } from '../../log/entries.ts';
+import { HistoryBudget } from '../../log/history-budget.ts';
 import { type HistoryCommand, restoreArgumentsOf } from '../../log/history-command.ts';
-import { Room } from '../../log/history-room.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import type { LentState } from '../../wire/messages.ts';
-import type { CommandResult } from '../supervisor/events.ts';
-import { changeState, refusalOfLagging, type StateChangeDependencies } from './change-state.ts';
-import { refuseOthersCell, refuseReplay } from './intent.ts';
-import { checkNames, mixedTarget, UNIT_SELECTION } from './restore.ts';
-import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } from './target.ts';
-import { statesText, USAGE } from './texts.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import type { BorrowedVariables } from '../../wire/messages.ts';
+import type { UndoCommandResult } from '../supervisor/events.ts';
+import { refuseOtherClientsCell, refuseReplayedUndo } from './accidental-undo.ts';
+import {
+  changeState,
+  incompleteStateRefusal,
+  type StateChangeDependencies,
+} from './change-state.ts';
+import { assertVariablesSaved, partialRestoreTarget, UNIT_SELECTION_SCHEMA } from './restore.ts';
+import {
+  describeStateGaps,
+  findTarget,
+  listText,
+  sizeText,
+  type TargetState,
+  targetBefore,
+} from './target.ts';
+import { statesText, UNDO_USAGE_TEXT } from './texts.ts';
 
 /** The parts of a replica that the `%undo`, `%restore`, `%keep` and `%states` commands need. */
 export interface CommandDependencies extends StateChangeDependencies {
   /** See `KernelRuntime.select`. */
-  select(names: readonly string[], units: readonly Unit[]): Promise<unknown>;
+  select(names: readonly string[], units: readonly StateUnit[]): Promise<unknown>;
   /** The variables of the notebook that the running `%restore` names, if it names one. */
-  readonly lent?: LentState | undefined;
+  readonly lent?: BorrowedVariables | undefined;
 }
 
 const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
@@ -25,13 +36,13 @@ const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
  * Works out the output and the changes of a command such as `%undo`. The changes take effect
  * only when the caller commits the result to the log.
  */
-export async function runCommand(
+export async function runUndoCommand(
   parts: CommandDependencies,
   command: HistoryCommand,
-): Promise<CommandResult> {
+): Promise<UndoCommandResult> {
   const { name, words } = command;
   try {
-    if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(USAGE);
+    if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(UNDO_USAGE_TEXT);
     const hasShutdownState = name !== 'keep' && parts.table.log.history.ofShutdowns.length > 0;
     if (parts.whyOff !== '' && !hasShutdownState) throw refusal(parts.whyOff);
     if (name === 'states') return states(parts.table.log, words);
@@ -43,7 +54,7 @@ export async function runCommand(
   }
 }
 
-function answer(text: string): CommandResult {
+function answer(text: string): UndoCommandResult {
   return { text, change: { is: 'none' } };
 }
 
@@ -51,18 +62,21 @@ function refusal(message: string, hint?: string): NbosError {
   return new NbosError('request-refused', message, hint);
 }
 
-function states(log: KernelLog, words: readonly string[]): CommandResult {
+function states(log: KernelLogStateMachine, words: readonly string[]): UndoCommandResult {
   const [verb, name = ''] = words;
   if (verb === undefined) return answer(statesText(log));
   if (verb === 'clear' && words.length === 1)
     return { text: 'All earlier states are dropped.', change: { is: 'drop' } };
   if (verb !== 'drop' || words.length !== 2 || !NAME.test(name))
-    throw refusal('Expected one of these:', USAGE);
+    throw refusal('Expected one of these:', UNDO_USAGE_TEXT);
   findTarget(log, name);
   return { text: `"${name}" is dropped.`, change: { is: 'drop', name } };
 }
 
-async function keep(parts: CommandDependencies, words: readonly string[]): Promise<CommandResult> {
+async function keep(
+  parts: CommandDependencies,
+  words: readonly string[],
+): Promise<UndoCommandResult> {
   const [name = ''] = words;
   if (words.length !== 1 || !NAME.test(name))
     throw refusal('Expected one name that begins with a letter, as in "%keep baseline".');
@@ -72,7 +86,7 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
   const { named } = log.history;
   const isTaken = named.some(({ label }) => label.name === name);
   const others = named.filter(({ label }) => label.name !== name && label.until === undefined);
-  const room = new Room(limits, [log.units]);
+  const room = new HistoryBudget(limits, [log.units]);
   if (
     others.length >= limits.states ||
     !others.every((state) => room.admits(log.history.tableOf(state)))
@@ -81,31 +95,34 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
       `Named states fill the history, which has room for ${limits.states} states (undoStates) and ${sizeText(limits.bytes)} (undoMb).`,
       `Drop one first, as with "%states drop ${others[0]!.label.name}".`,
     );
-  const gaps = gapsOf(log);
+  const gaps = describeStateGaps(log);
   const instead = isTaken ? ', in place of the state that had this name' : '';
   const lacks = gaps.length === 0 ? '' : `\nIt is not saved whole: ${listText(gaps, '; ')}.`;
   const text = `Kept${instead}. "%undo ${name}" returns to this state.${lacks}`;
   return { text, change: { is: 'keep', name } };
 }
 
-async function undo(parts: CommandDependencies, command: HistoryCommand): Promise<CommandResult> {
+async function undo(
+  parts: CommandDependencies,
+  command: HistoryCommand,
+): Promise<UndoCommandResult> {
   const words = command.words.filter((word) => word !== '--force');
   const [word, cellId] = words;
   const isBefore = word === '--before' && words.length === 2;
   if (!isBefore && (words.length > 1 || word?.startsWith('-')))
-    throw refusal('Expected one of these:', USAGE);
+    throw refusal('Expected one of these:', UNDO_USAGE_TEXT);
   const { log } = parts.table;
-  refuseReplay(log, command.name);
+  refuseReplayedUndo(log, command.name);
   if (word === undefined && log.history.head.count === 0)
     throw refusal('There is no cell to undo.');
-  if (word === undefined) refuseOthersCell(log);
+  if (word === undefined) refuseOtherClientsCell(log);
   // JupyterLab's cell menu uses `--before CELL_ID`.
-  const targetIn = (now: KernelLog): Target =>
+  const targetIn = (now: KernelLogStateMachine): TargetState =>
     isBefore
       ? targetBefore(now, cellId!)
       : findTarget(now, word ?? `${now.history.head.count - 1}`);
   return (
-    refusalOfLagging(log, command, targetIn(log)) ??
+    incompleteStateRefusal(log, command, targetIn(log)) ??
     changeState(parts, command, async () => targetIn(parts.table.log))
   );
 }
@@ -113,12 +130,12 @@ async function undo(parts: CommandDependencies, command: HistoryCommand): Promis
 async function restore(
   parts: CommandDependencies,
   command: HistoryCommand,
-): Promise<CommandResult> {
+): Promise<UndoCommandResult> {
   const given = restoreArgumentsOf(command);
-  if (given === undefined) throw refusal('Expected names and a source:', USAGE);
+  if (given === undefined) throw refusal('Expected names and a source:', UNDO_USAGE_TEXT);
   const { table, lent, ensure, select } = parts;
   const { names, source: word, isNotebook } = given;
-  refuseReplay(table.log, command.name);
+  refuseReplayedUndo(table.log, command.name);
   if (isNotebook && lent === undefined)
     throw refusal(`The variables of ${word} have not arrived.`, 'Run the cell again.');
   if (lent?.runningCell !== undefined && !command.words.includes('--force'))
@@ -126,19 +143,24 @@ async function restore(
       `Nothing was restored, because ${word} is still running cell [${lent.runningCell}].`,
       'Wait for that cell, or add --force to get what was saved before it.',
     );
-  const sourceNow = (): Target => (lent ? lentTarget(lent) : findTarget(table.log, word));
-  const lagging = lent ? undefined : refusalOfLagging(table.log, command, sourceNow());
+  const sourceNow = (): TargetState => (lent ? lentTarget(lent) : findTarget(table.log, word));
+  const lagging = lent ? undefined : incompleteStateRefusal(table.log, command, sourceNow());
   if (lagging !== undefined) return lagging;
   return changeState(parts, command, async () => {
     const source = sourceNow();
-    checkNames(source, names);
+    assertVariablesSaved(source, names);
     const units = [...source.units.values()].filter(({ kind }) => kind !== 'ambient');
     await ensure(units);
-    return mixedTarget(table.log, source, names, UNIT_SELECTION.parse(await select(names, units)));
+    return partialRestoreTarget(
+      table.log,
+      source,
+      names,
+      UNIT_SELECTION_SCHEMA.parse(await select(names, units)),
+    );
   });
 }
 
-function lentTarget({ when, units, condition }: LentState): Target {
+function lentTarget({ when, units, condition }: BorrowedVariables): TargetState {
   const byId = new Map(units.map((unit) => [unit.id, unit]));
   return { when, count: 0, isLent: true, units: byId, condition };
 }

@@ -1,31 +1,31 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { lagOf, pinsOf } from '../../log/pins.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { pinsOf, unsavedCellsText } from '../../log/process-pins.ts';
 import type { ForkedState, ForkSource } from '../../wire/messages.ts';
 import {
+  conditionAfterLoad,
   currentTarget,
+  describeStateGaps,
   findTarget,
-  gapsOf,
-  hiddenDifferences,
   lastCellIn,
   listText,
-  loadedCondition,
+  undetectableCaveats,
   writtenFiles,
 } from './target.ts';
 
 const WAIT_FOR_SAVE = 'Variables are saved between cells, so try again when no cell runs';
 
 /** The state with which a fork begins. @throws NbosError request-refused, change-refused */
-export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedState {
+export function forkedState(log: KernelLogStateMachine, { at, force }: ForkSource): ForkedState {
   const target = at === undefined ? currentTarget(log) : findTarget(log, at);
   const units = [...target.units.values()];
-  const gaps = gapsOf(target.condition);
+  const gaps = describeStateGaps(target.condition);
   const files = writtenFiles(units);
   const problems = [
     gaps.length > 0 && `Not saved, and so not in the fork: ${listText(gaps, '; ')}.`,
     files.length > 0 && `Open for writing in both kernels: ${listText(files)}.`,
   ].filter((problem) => problem !== false);
-  const isLagging = at === undefined && lagOf(target.condition) !== '';
+  const isLagging = at === undefined && unsavedCellsText(target.condition) !== '';
   if (problems.length > 0 && !force)
     throw new NbosError(
       'change-refused',
@@ -36,14 +36,14 @@ export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedSt
   const notes = [
     ...problems,
     ...active.map(({ reason }) => `Only in the original: ${reason}.`),
-    ...hiddenDifferences(target.condition).map(
+    ...undetectableCaveats(target.condition).map(
       ({ reason }) => `May differ in the fork: ${reason}.`,
     ),
     ...(at === undefined && log.running !== undefined
       ? [`Of the running cell [${log.count}], the fork has only what nbos.save() has saved.`]
       : []),
   ];
-  const delta = { units, dropped: [], ...loadedCondition(target.condition) };
+  const delta = { units, dropped: [], ...conditionAfterLoad(target.condition) };
   const count = Math.max(log.count, target.count);
   const { when, condition } = target;
   const runningCell = log.runsCountedCell ? log.count : undefined;

@@ -1,10 +1,15 @@
-import { IMPORT_FOLDERS, isUnnamed, isVariable } from '../../log/delta.ts';
-import type { Delta, Unit } from '../../log/entries.ts';
+import { IMPORT_FOLDERS_UNIT_ID, isIPythonResultName, isVariable } from '../../log/delta.ts';
+import type { Delta, StateUnit } from '../../log/entries.ts';
 import { changedNames } from '../../log/history.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { isExcluded, pinFieldsOf, pinsCosting, pinsOf } from '../../log/pins.ts';
-import { IMPORTS } from '../supervisor/spare.ts';
-import { gapsOf, loadedCondition, type Target, unsavedValues } from './target.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../log/process-pins.ts';
+import { IMPORTS_UNIT_ID } from '../supervisor/spare-standby.ts';
+import {
+  conditionAfterLoad,
+  describeStateGaps,
+  type TargetState,
+  unsavedValues,
+} from './target.ts';
 
 /** How to take a kernel back to an earlier state, and what that would cost. */
 export interface UndoPlan {
@@ -43,17 +48,21 @@ const OVERWRITTEN =
 /** Taken from a state before a restart, so that a note can name the code that has changed since. */
 const CODE_VERSIONS = ['ambient:versions', 'ambient:own-modules'];
 /** A process that is not replaced keeps its modules, and its way of saving `_`. */
-const STAYING = [IMPORTS, IMPORT_FOLDERS, 'ambient:last-outputs'];
+const STAYING = [IMPORTS_UNIT_ID, IMPORT_FOLDERS_UNIT_ID, 'ambient:last-outputs'];
 
 /**
  * Plans an undo to `target`. `isReusable` is true if the process has nothing on a GPU, and the log
  * has all of its changes.
  */
-export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): UndoPlan {
+export function planUndo(
+  log: KernelLogStateMachine,
+  saved: TargetState,
+  isReusable: boolean,
+): UndoPlan {
   const target = { ...saved, units: withUnchangedKept(log, saved.units) };
   const isNeeded = (id: string): boolean =>
     target.isBeforeRestart === true && CODE_VERSIONS.includes(id) && target.units.has(id);
-  const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id) || isNeeded(id);
+  const isUndone = ({ id }: StateUnit): boolean => !NEVER_UNDONE.test(id) || isNeeded(id);
   const current = [...log.units.values()].filter(isUndone);
   const wanted = [...target.units.values()].filter(isUndone);
   const changed = wanted.filter((unit) => !isSameUnit(unit, log.units.get(unit.id)));
@@ -71,7 +80,7 @@ export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): Un
   const reloaded = namesOf(replaced);
   const stays = (name: string): boolean => !replacesProcesses && !reloaded.has(name);
   const untouched = unsaved.map(({ name }) => name).filter(stays);
-  const loaded = loadedCondition(target.condition);
+  const loaded = conditionAfterLoad(target.condition);
   const staying = log.unreplicated.filter(({ name }) => tracked.has(name) && stays(name));
   const version = unusedVersion(log);
   const { gone, written } = changedNames(replaced, changed);
@@ -105,7 +114,7 @@ export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): Un
       unreplicated: [
         ...new Map([...loaded.unreplicated, ...staying].map((each) => [each.name, each])).values(),
       ],
-      ...pinFieldsOf(pinsOf(log).filter(({ variable }) => stays(variable))),
+      ...pinsToFields(pinsOf(log).filter(({ variable }) => stays(variable))),
       stateBytes: loaded.stateBytes,
     },
     replacesProcesses,
@@ -113,12 +122,12 @@ export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): Un
     removed: gone,
     untouched,
     running: replacesProcesses ? [] : running,
-    losses: [...ended, ...gapsOf(log, untouched)],
+    losses: [...ended, ...describeStateGaps(log, untouched)],
     worse,
-    gaps: gapsOf(target.condition, untouched),
+    gaps: describeStateGaps(target.condition, untouched),
     obstacles: {
-      losses: [...ended, ...gapsOf(log, [...untouched, ...later])],
-      gaps: gapsOf(target.condition, inTarget),
+      losses: [...ended, ...describeStateGaps(log, [...untouched, ...later])],
+      gaps: describeStateGaps(target.condition, inTarget),
     },
   };
 }
@@ -127,12 +136,15 @@ export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): Un
  * The target's units, except where a variable with a caveat differs only in what cells have
  * displayed. Its present unit then stays, and with it the original object.
  */
-function withUnchangedKept(log: KernelLog, target: ReadonlyMap<string, Unit>): Map<string, Unit> {
-  const caveats = new Set(pinsCosting(log, 'caveat').map(({ variable }) => variable));
+function withUnchangedKept(
+  log: KernelLogStateMachine,
+  target: ReadonlyMap<string, StateUnit>,
+): Map<string, StateUnit> {
+  const caveats = new Set(pinsWithCost(log, 'caveat').map(({ variable }) => variable));
   const taken = namesOf([...target.values()]);
-  const isOnlyShown = (unit: Unit, present: Unit): boolean => {
-    const [name, ...others] = unit.names.filter((each) => !isUnnamed(each));
-    const valueIn = ({ names, values }: Unit) => values?.[names.indexOf(name!)] || undefined;
+  const isOnlyShown = (unit: StateUnit, present: StateUnit): boolean => {
+    const [name, ...others] = unit.names.filter((each) => !isIPythonResultName(each));
+    const valueIn = ({ names, values }: StateUnit) => values?.[names.indexOf(name!)] || undefined;
     const added = present.names.filter((each) => !unit.names.includes(each));
     if (name === undefined || others.length > 0 || !caveats.has(name)) return false;
     const missing = unit.names.filter((each) => !present.names.includes(each));
@@ -157,13 +169,13 @@ function withUnchangedKept(log: KernelLog, target: ReadonlyMap<string, Unit>): M
  * that only later cells have caused ends with them, unless it is about code that has changed.
  */
 function worseCopies(
-  log: KernelLog,
-  target: Target,
+  log: KernelLogStateMachine,
+  target: TargetState,
   isReloaded: (name: string) => boolean,
   replacesProcesses: boolean,
 ): string[] {
   const earlier = new Set(target.condition.pinned);
-  return pinsCosting(target.selection ? target.condition : log, 'caveat')
+  return pinsWithCost(target.selection ? target.condition : log, 'caveat')
     .filter(({ kind, reason }) => kind !== 'graph' && (kind === 'changed' || earlier.has(reason)))
     .filter(({ variable }) => replacesProcesses || (variable !== '' && isReloaded(variable)))
     .map(({ reason }) => reason);
@@ -173,10 +185,12 @@ function worseCopies(
  * Whether a unit of saved state can be undone without a new process. Hooks, handlers and patches
  * inside libraries cannot; they are recognized by names that are not variable names.
  */
-function loadsInPlace({ id, kind, names }: Unit): boolean {
+function loadsInPlace({ id, kind, names }: StateUnit): boolean {
   if (kind === 'ambient') return OVERWRITTEN.test(id);
   if (names.some(isSession)) return false;
-  return names.every((name) => isVariable(name) || isUnnamed(name) || name === 'last error');
+  return names.every(
+    (name) => isVariable(name) || isIPythonResultName(name) || name === 'last error',
+  );
 }
 
 /** A library's session, such as an active run, is named after the call that starts it. */
@@ -184,18 +198,18 @@ function isSession(name: string): boolean {
   return name.endsWith('()');
 }
 
-function isSetting(unit: Unit): boolean {
+function isSetting(unit: StateUnit): boolean {
   if (unit.kind !== 'ambient') return !loadsInPlace(unit);
   return !/:(imports|import-folders|last-outputs|verification)$/.test(unit.id);
 }
 
-function settingName({ names }: Unit): string {
+function settingName({ names }: StateUnit): string {
   return names.includes('values of own modules')
     ? 'variables of your modules'
     : 'seeds or settings';
 }
 
-export function isSameUnit(a: Unit, b: Unit | undefined): boolean {
+export function isSameUnit(a: StateUnit, b: StateUnit | undefined): boolean {
   return (
     a.skeleton.hash === b?.skeleton.hash &&
     a.buffers.length === b.buffers.length &&
@@ -203,7 +217,7 @@ export function isSameUnit(a: Unit, b: Unit | undefined): boolean {
   );
 }
 
-function namesOf(units: readonly Unit[]): Set<string> {
+function namesOf(units: readonly StateUnit[]): Set<string> {
   return new Set(units.flatMap(({ names }) => names));
 }
 
@@ -212,7 +226,7 @@ function namesOf(units: readonly Unit[]): Set<string> {
  * if its version differs. Adding the log index also skips the versions of evicted states, which a
  * slow standby may still have.
  */
-function unusedVersion({ units, history, applied }: KernelLog): number {
+function unusedVersion({ units, history, applied }: KernelLogStateMachine): number {
   const all = [...units.values(), ...history.pastUnits()];
   return all.reduce((max, { version }) => Math.max(max, version), 0) + applied;
 }

@@ -1,14 +1,14 @@
 import pLimit from 'p-limit';
-import { inBackground } from '../../async/background.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { runInBackground } from '../../async/background.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { ImportRequest, KernelRuntime } from '../kernel/runtime.ts';
-import { userOf } from '../kernel/user-place.ts';
+import { kernelUserOf } from '../kernel/user-folders.ts';
 import type { MemoryBudget } from '../memory/budget.ts';
 import type { Logger } from '../raft/options.ts';
 
 /** A kernel's request for a process with its libraries already imported, for an undo or a fork. */
-export interface PreloadWish {
+export interface PreloadRequest {
   readonly meta: KernelMeta;
   /** Equal for two requests with the same imports and the same settings that affect imports. */
   readonly signature: string;
@@ -21,7 +21,7 @@ export interface PreloadWish {
 /** A kernel and its forks. They share one preloaded process, which serves the latest request. */
 interface Family {
   /** The requests by kernel id, with the latest request last. */
-  readonly wishes: Map<string, PreloadWish>;
+  readonly wishes: Map<string, PreloadRequest>;
   wishedAt: number;
   runtime: KernelRuntime | undefined;
   /** The signature of the last request that was served, or that has failed. */
@@ -55,19 +55,19 @@ const MAX_PER_USER = 2;
  * Keeps processes that have imported a notebook's libraries and hold no variables, while this host
  * has memory to spare. An undo or a fork then only loads the variables.
  */
-export class Preloader {
+export class ImportPreloader {
   readonly #deps: PreloaderDependencies;
   readonly #families = new Map<string, Family>();
   /** Lets only one process import at a time. */
   readonly #queue = pLimit(1);
-  readonly #timer = new Periodic(POLL_MS, () => this.poll()).unref();
+  readonly #timer = new PeriodicTimer(POLL_MS, () => this.poll()).unref();
   #ended: Promise<unknown> = Promise.resolve();
 
   constructor(deps: PreloaderDependencies) {
     this.#deps = deps;
   }
 
-  want(wish: PreloadWish): void {
+  want(wish: PreloadRequest): void {
     const key = familyOf(wish.meta);
     this.#withdraw(wish.meta.kernel, key);
     const family: Family = this.#families.get(key) ?? {
@@ -124,7 +124,7 @@ export class Preloader {
         family.waitsUntil = now() + RETRY_MS;
       } else if (family.served !== wish.signature && now() >= family.waitsUntil)
         if (this.#queue.activeCount + this.#queue.pendingCount === 0)
-          inBackground(
+          runInBackground(
             log,
             'imports were not preloaded',
             this.#queue(() => this.#serve(family, wish)),
@@ -132,7 +132,7 @@ export class Preloader {
     }
   }
 
-  async #serve(family: Family, wish: PreloadWish): Promise<void> {
+  async #serve(family: Family, wish: PreloadRequest): Promise<void> {
     if (!family.wishes.has(wish.meta.kernel)) return;
     const isNew = family.runtime === undefined;
     const runtime = family.runtime ?? wish.make();
@@ -160,7 +160,7 @@ export class Preloader {
     family.runtime = undefined;
     family.served = '';
     if (stopped === undefined) return;
-    inBackground(this.#deps.log, 'a preloaded process did not end', stopped);
+    runInBackground(this.#deps.log, 'a preloaded process did not end', stopped);
     this.#ended = Promise.allSettled([this.#ended, stopped]).then(() => undefined);
   }
 
@@ -178,7 +178,7 @@ export class Preloader {
   }
 }
 
-function roomMb({ runtime }: Family, { mb }: PreloadWish): number {
+function roomMb({ runtime }: Family, { mb }: PreloadRequest): number {
   return runtime === undefined ? 2 * mb : mb;
 }
 
@@ -188,5 +188,5 @@ function roomMb({ runtime }: Family, { mb }: PreloadWish): number {
  */
 function familyOf(meta: KernelMeta): string {
   const { stateKey, spec, argv, env, cwd, hashSeed } = meta;
-  return JSON.stringify([stateKey, spec, argv, env, cwd, hashSeed, userOf(meta)]);
+  return JSON.stringify([stateKey, spec, argv, env, cwd, hashSeed, kernelUserOf(meta)]);
 }

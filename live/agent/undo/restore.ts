@@ -2,13 +2,13 @@ import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { isVariable } from '../../log/delta.ts';
-import type { Unit } from '../../log/entries.ts';
-import { CHANGED_NAMES } from '../../log/history.ts';
-import type { Condition } from '../../log/history-format.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { NO_PINS, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import type { StateUnit } from '../../log/entries.ts';
+import { MAX_CHANGED_NAMES } from '../../log/history.ts';
+import type { StateMetadata } from '../../log/history-format.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { NO_PINS, pinsOf, pinsToFields } from '../../log/process-pins.ts';
 import { isSameUnit } from './plan.ts';
-import { currentTarget, listText, type Target, unsavedValues } from './target.ts';
+import { currentTarget, listText, type TargetState, unsavedValues } from './target.ts';
 
 /** `%restore` is an undo to a state that mixes the present variables with some of another state. */
 
@@ -25,7 +25,7 @@ const UNIT_PART = z.object({
 });
 
 /** The answer of the helper's `selection.py`. User code could have forged it. */
-export const UNIT_SELECTION = z.object({
+export const UNIT_SELECTION_SCHEMA = z.object({
   /** The units that come from the source. */
   brought: z.array(UNIT_PART),
   /** Ids of the present units that have a name or a class which is brought. */
@@ -35,10 +35,10 @@ export const UNIT_SELECTION = z.object({
   detached: z.array(z.string()),
   needsGpu: z.boolean(),
 });
-export type UnitSelection = z.infer<typeof UNIT_SELECTION>;
+export type UnitSelection = z.infer<typeof UNIT_SELECTION_SCHEMA>;
 
 /** @throws NbosError request-refused unless the source has saved all of `names` */
-export function checkNames(source: Target, names: readonly string[]): void {
+export function assertVariablesSaved(source: TargetState, names: readonly string[]): void {
   const saved = [...source.units.values()].filter(({ kind }) => kind !== 'ambient');
   const known = saved.flatMap((unit) => unit.names).filter(isVariable);
   for (const name of names) {
@@ -59,16 +59,16 @@ export function checkNames(source: Target, names: readonly string[]): void {
 }
 
 /** The present state, with the selected units of `source` in place of its own. */
-export function mixedTarget(
-  log: KernelLog,
-  source: Target,
+export function partialRestoreTarget(
+  log: KernelLogStateMachine,
+  source: TargetState,
   names: readonly string[],
   { brought, replaced, staying, detached, needsGpu }: UnitSelection,
-): Target {
+): TargetState {
   const units = new Map(log.units);
   const stayingParts = new Map(staying.map((part) => [part.id, part]));
   const present = replaced.flatMap((id) => log.units.get(id) ?? []);
-  const arriving: Unit[] = [];
+  const arriving: StateUnit[] = [];
   for (const unit of present) {
     const part = stayingParts.get(unit.id);
     if (part === undefined) units.delete(unit.id);
@@ -98,24 +98,31 @@ export function mixedTarget(
  * The only cell that has changed the restored variables since the source state, if it has changed
  * no other variable of that state. The history lists only the first few changes of a cell.
  */
-function cellTakenBack(log: KernelLog, source: Target, restored: Set<string>): number | undefined {
+function cellTakenBack(
+  log: KernelLogStateMachine,
+  source: TargetState,
+  restored: Set<string>,
+): number | undefined {
   if (source.isLent || source.isBeforeRestart) return undefined;
   const { states, head } = log.history;
   const labels = states.map(({ label }) => label).filter(({ last }) => last >= 0);
   const writers = [...labels, head].filter(
     ({ count, changed }) =>
       count > source.count &&
-      (changed.length === CHANGED_NAMES || changed.some((name) => restored.has(name))),
+      (changed.length === MAX_CHANGED_NAMES || changed.some((name) => restored.has(name))),
   );
   const [cell] = writers;
-  if (cell === undefined || cell.changed.length === CHANGED_NAMES) return undefined;
+  if (cell === undefined || cell.changed.length === MAX_CHANGED_NAMES) return undefined;
   const existed = new Set([...source.units.values()].flatMap((unit) => unit.names));
   const isWhole = cell.changed.every((name) => restored.has(name) || !existed.has(name));
   return isWhole && writers.every(({ count }) => count === cell.count) ? cell.count : undefined;
 }
 
 /** The unit itself if the part has all its names, or else a remainder that wraps the unit. */
-function withOnly(unit: Unit, { names, skeleton }: UnitSelection['brought'][number]): Unit {
+function withOnly(
+  unit: StateUnit,
+  { names, skeleton }: UnitSelection['brought'][number],
+): StateUnit {
   if (names.length === unit.names.length) return unit;
   const { values: _values, ...rest } = unit;
   const kind = names.length === 0 ? 'definition' : unit.kind;
@@ -123,7 +130,11 @@ function withOnly(unit: Unit, { names, skeleton }: UnitSelection['brought'][numb
 }
 
 /** What is known of the arriving variables comes from the source, as do the cells that it lacks. */
-function mixedCondition(now: Condition, source: Condition, arrivals: Set<string>): Condition {
+function mixedCondition(
+  now: StateMetadata,
+  source: StateMetadata,
+  arrivals: Set<string>,
+): StateMetadata {
   const isIncomplete = (kind: string): boolean => kind === 'lag' || kind === 'unrecorded';
   const pins = [
     ...pinsOf(now).filter(({ variable }) => !arrivals.has(variable)),
@@ -133,10 +144,10 @@ function mixedCondition(now: Condition, source: Condition, arrivals: Set<string>
     ...now.unreplicated.filter(({ name }) => !arrivals.has(name)),
     ...source.unreplicated.filter(({ name }) => arrivals.has(name)),
   ];
-  return { ...now, ...NO_PINS, ...pinFieldsOf(pins), unreplicated };
+  return { ...now, ...NO_PINS, ...pinsToFields(pins), unreplicated };
 }
 
-function bytesOf(units: ReadonlyMap<string, Unit>): number {
+function bytesOf(units: ReadonlyMap<string, StateUnit>): number {
   const blobs = [...units.values()].flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);
   return blobs.reduce((sum, { bytes }) => sum + bytes, 0);
 }

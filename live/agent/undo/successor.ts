@@ -1,21 +1,21 @@
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../async/background.ts';
-import { within } from '../../async/within.ts';
+import { runInBackground } from '../../async/background.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { inLoadingOrder } from '../../log/delta.ts';
-import type { Delta, Unit } from '../../log/entries.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
+import type { Delta, StateUnit } from '../../log/entries.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
 import type { ApplyResult, KernelRuntime } from '../kernel/runtime.ts';
 import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
 import { secondProcessMb } from '../memory/load-size.ts';
 import type { Logger } from '../raft/options.ts';
-import type { KernelProcess } from '../supervisor/kernel-process.ts';
+import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { SuccessorResult } from './change-state.ts';
 
 export interface SuccessorDependencies {
   readonly kernel: string;
-  readonly table: { readonly log: KernelLog };
-  readonly process: Pick<KernelProcess, 'failed'>;
+  readonly table: { readonly log: KernelLogStateMachine };
+  readonly process: Pick<SupervisedProcess, 'failed'>;
   readonly memory: MemoryBudget;
   readonly limits: { readonly verifyMs: number };
   readonly log: Logger;
@@ -24,8 +24,8 @@ export interface SuccessorDependencies {
    */
   make(mayBePreloaded: boolean): KernelRuntime;
   /** Fetches the units' files and checks their hashes. */
-  ensure(units: readonly Unit[]): Promise<void>;
-  /** See `Verifier.verifyStaying`. */
+  ensure(units: readonly StateUnit[]): Promise<void>;
+  /** See `SavedStateVerifier.verifyStaying`. */
   verifyStaying(
     stays: (id: string) => boolean,
     describe: (ids: readonly string[]) => Promise<string | undefined>,
@@ -39,7 +39,7 @@ const UNPROVEN: SuccessorResult = { is: 'unproven' };
  * alive. The successor replaces the current process once the undo is committed, so no third process
  * is needed to verify the variables.
  */
-export class Successor {
+export class SuccessorProcess {
   readonly #deps: SuccessorDependencies;
   #runtime: KernelRuntime | undefined;
   #grant: MemoryGrant | undefined;
@@ -63,12 +63,15 @@ export class Successor {
       log.warn({ kernel, err }, 'the target of an undo was not loaded ahead');
       return UNPROVEN;
     });
-    const result = await within(loaded, limitMs, () => UNPROVEN);
+    const result = await withTimeout(loaded, limitMs, () => UNPROVEN);
     if (result.is !== 'loaded') this.discard();
     return result;
   }
 
-  async #load(units: readonly Unit[], stays: (id: string) => boolean): Promise<SuccessorResult> {
+  async #load(
+    units: readonly StateUnit[],
+    stays: (id: string) => boolean,
+  ): Promise<SuccessorResult> {
     const { table, process, make, ensure, verifyStaying } = this.#deps;
     const grant = this.#grant;
     const loadIn = async (mayBePreloaded: boolean): Promise<[KernelRuntime, ApplyResult]> => {
@@ -132,7 +135,7 @@ export class Successor {
     const stopped = this.#runtime?.stop(true);
     this.#runtime = undefined;
     if (stopped === undefined) return;
-    inBackground(log, "an undo's process did not end", stopped, { kernel });
+    runInBackground(log, "an undo's process did not end", stopped, { kernel });
     this.#ended = Promise.allSettled([this.#ended, stopped]).then(() => undefined);
   }
 }

@@ -1,28 +1,34 @@
 import { NbosError } from '../../../core/errors.ts';
-import { isUnnamed } from '../../log/delta.ts';
-import type { Unit, Unreplicated } from '../../log/entries.ts';
+import { isIPythonResultName } from '../../log/delta.ts';
+import type { StateUnit, UnreplicatedVariable } from '../../log/entries.ts';
 import type { PastState } from '../../log/history.ts';
-import type { Condition } from '../../log/history-format.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { firstLagging, graphHolders, lagOf, type Pin, pinsOf } from '../../log/pins.ts';
+import type { StateMetadata } from '../../log/history-format.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import {
+  firstUnsavedCell,
+  type ProcessPin,
+  pinsOf,
+  unsavedCellsText,
+  variablesWithAutograd,
+} from '../../log/process-pins.ts';
 
 /** A state of a kernel's variables that an undo restores, or that a fork starts from. */
-export interface Target {
+export interface TargetState {
   /** Completes "the variables as they were …", for example with "after [12]". */
   readonly when: string;
   readonly count: number;
   /** Whether this is a named state whose count is from before the kernel's last restart. */
   readonly isBeforeRestart?: boolean;
-  readonly units: ReadonlyMap<string, Unit>;
-  readonly condition: Condition;
+  readonly units: ReadonlyMap<string, StateUnit>;
+  readonly condition: StateMetadata;
   /** Whether the state is another notebook's, so that `count` means nothing here. */
   readonly isLent?: boolean;
   /** Set if only some variables come from the other state, as with `%restore`. */
-  readonly selection?: Selection;
+  readonly selection?: RestoreSelection;
 }
 
 /** The variables that a `%restore` concerns. */
-export interface Selection {
+export interface RestoreSelection {
   readonly names: readonly string[];
   /** The variables that come along with the named ones. */
   readonly companions: readonly string[];
@@ -37,7 +43,7 @@ export interface Selection {
 const LISTS = '%states lists the states that are kept.';
 
 /** The kernel's latest saved state, as the target of an undo or a fork. */
-export function currentTarget(log: KernelLog): Target {
+export function currentTarget(log: KernelLogStateMachine): TargetState {
   const { count } = log.history.limits.states > 0 ? log.history.head : log;
   return { when: after(count), count, units: new Map(log.units), condition: log.condition };
 }
@@ -46,7 +52,7 @@ function after(count: number): string {
   return count === 0 ? 'before the first cell' : `after [${count}]`;
 }
 
-function pastTarget({ history }: KernelLog, state: PastState): Target {
+function pastTarget({ history }: KernelLogStateMachine, state: PastState): TargetState {
   const { name, count, last, until } = state.label;
   const named = until === undefined ? `at "%keep ${name}"` : `before the shutdown (${name})`;
   const when = name === undefined ? after(count) : named;
@@ -58,13 +64,13 @@ function pastTarget({ history }: KernelLog, state: PastState): Target {
  * The execution count of the last cell whose changes the target state includes. 0 if the state is
  * from before the kernel's last restart.
  */
-export function lastCellIn({ count, condition, isBeforeRestart }: Target): number {
+export function lastCellIn({ count, condition, isBeforeRestart }: TargetState): number {
   if (isBeforeRestart) return 0;
-  return (firstLagging(condition) ?? count + 1) - 1;
+  return (firstUnsavedCell(condition) ?? count + 1) - 1;
 }
 
 /** Finds a state by a cell's number or by its name. @throws NbosError request-refused */
-export function findTarget(log: KernelLog, word: string): Target {
+export function findTarget(log: KernelLogStateMachine, word: string): TargetState {
   const { states, head, limits } = log.history;
   const digits = /^\[?(\d+)\]?$/.exec(word)?.[1];
   if (digits === undefined) {
@@ -82,7 +88,7 @@ export function findTarget(log: KernelLog, word: string): Target {
 }
 
 /** The state before the latest run of the notebook's cell with this id. */
-export function targetBefore(log: KernelLog, cellId: string): Target {
+export function targetBefore(log: KernelLogStateMachine, cellId: string): TargetState {
   const state = log.history.states.findLast(({ label }) => label.nextCellId === cellId);
   if (state !== undefined) return pastTarget(log, state);
   throw notKept(log, 'That cell has not run in this kernel, or the state before it');
@@ -92,17 +98,17 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
  * If the target state lacks the changes of unsaved cells, returns a sentence that names the nearest
  * earlier complete state. Returns '' otherwise, or if only the initial empty state is complete.
  */
-export function wholeStateBefore({ history }: KernelLog, target: Target): string {
-  if (lagOf(target.condition) === '') return '';
+export function wholeStateBefore({ history }: KernelLogStateMachine, target: TargetState): string {
+  if (unsavedCellsText(target.condition) === '') return '';
   const count = history.states.findLast(
     ({ label, condition }) =>
-      label.last >= 0 && label.count < target.count && lagOf(condition) === '',
+      label.last >= 0 && label.count < target.count && unsavedCellsText(condition) === '',
   )?.label.count;
   if (count === undefined || count === 0) return '';
   return `The last whole state before it is the one ${after(count)}: %undo ${count}`;
 }
 
-function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
+function notKept({ history: { limits } }: KernelLogStateMachine, what: string): NbosError {
   const why =
     limits.states === 0
       ? 'The history of this kernel begins with its next cell.'
@@ -111,16 +117,20 @@ function notKept({ history: { limits } }: KernelLog, what: string): NbosError {
 }
 
 /** The values that exist only in the process, apart from the autograd graphs of saved tensors. */
-export function unsavedValues(condition: Condition): Unreplicated[] {
-  const graphs = graphHolders(condition);
+export function unsavedValues(condition: StateMetadata): UnreplicatedVariable[] {
+  const graphs = variablesWithAutograd(condition);
   return condition.unreplicated.filter(
-    ({ name, isGone }) => !isGone && name !== '*' && !isUnnamed(name) && !graphs.includes(name),
+    ({ name, isGone }) =>
+      !isGone && name !== '*' && !isIPythonResultName(name) && !graphs.includes(name),
   );
 }
 
 /** Describes what is missing from a saved state, ignoring the variables named in `spared`. */
-export function gapsOf(condition: Condition, spared: readonly string[] = []): string[] {
-  const lag = lagOf(condition);
+export function describeStateGaps(
+  condition: StateMetadata,
+  spared: readonly string[] = [],
+): string[] {
+  const lag = unsavedCellsText(condition);
   return [
     ...(lag === '' ? [] : [`the changes of ${lag} were not saved yet`]),
     ...pinsOf(condition).flatMap(({ kind, reason }) => (kind === 'unrecorded' ? [reason] : [])),
@@ -131,7 +141,7 @@ export function gapsOf(condition: Condition, spared: readonly string[] = []): st
 }
 
 /** The caveats of a state that a process cannot find by itself once it has loaded that state. */
-export function hiddenDifferences(condition: Condition): Pin[] {
+export function undetectableCaveats(condition: StateMetadata): ProcessPin[] {
   return pinsOf(condition).filter(({ kind }) => kind === 'state');
 }
 
@@ -139,7 +149,7 @@ export function hiddenDifferences(condition: Condition): Pin[] {
  * A state's metadata once a new process has loaded it: unsaved variables are marked as gone, and no
  * reason to keep the process remains.
  */
-export function loadedCondition({ unreplicated, stateBytes }: Condition): Condition {
+export function conditionAfterLoad({ unreplicated, stateBytes }: StateMetadata): StateMetadata {
   const missing = unreplicated.filter(({ name }) => name !== '*');
   return {
     unreplicated: missing.map((each) => ({ ...each, isGone: true })),
@@ -148,7 +158,7 @@ export function loadedCondition({ unreplicated, stateBytes }: Condition): Condit
   };
 }
 
-export function writtenFiles(units: Iterable<Unit>): string[] {
+export function writtenFiles(units: Iterable<StateUnit>): string[] {
   return [...new Set([...units].flatMap(({ writes }) => writes ?? []))];
 }
 

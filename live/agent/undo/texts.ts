@@ -1,23 +1,23 @@
 import { textTable } from '../../../traces/files/text-table.ts';
-import { dayOf } from '../../log/entries.ts';
-import { CHANGED_NAMES } from '../../log/history.ts';
-import type { Condition, Origin } from '../../log/history-format.ts';
-import type { KernelLog } from '../../log/kernel-log.ts';
-import { graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
+import { formatUtcDay } from '../../log/entries.ts';
+import { MAX_CHANGED_NAMES } from '../../log/history.ts';
+import type { StateMetadata, StateOrigin } from '../../log/history-format.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { pinsOf, unsavedCellsText, variablesWithAutograd } from '../../log/process-pins.ts';
 import type { UndoPlan } from './plan.ts';
 import {
-  gapsOf,
-  hiddenDifferences,
+  describeStateGaps,
   listText,
-  type Selection,
+  type RestoreSelection,
   sizeText,
-  type Target,
+  type TargetState,
+  undetectableCaveats,
   writtenFiles,
 } from './target.ts';
 
 /** The texts that `%undo`, `%restore`, `%keep` and `%states` print under their cell. */
 
-export const USAGE = `%undo               restore the variables as they were before the last cell
+export const UNDO_USAGE_TEXT = `%undo               restore the variables as they were before the last cell
 %undo 12            as they were after cell [12]
 %undo NAME          as they were at "%keep NAME", or at a shutdown
 %restore x from 12  only x, as it was after cell [12], at "%keep NAME", or is in other.ipynb
@@ -32,14 +32,18 @@ const OWN_MODULES = 'ambient:own-modules';
 const TODAYS_CODE = 'Your own modules keep any edits that you have made since then.';
 
 /** The output of `%states`: a table of the states to which the kernel can return. */
-export function statesText({ history, condition }: KernelLog): string {
+export function statesText({ history, condition }: KernelLogStateMachine): string {
   const { states, head, limits, bytes } = history;
   if (limits.states === 0 && states.length === 0) return 'No earlier state is kept yet.';
   const notes: string[] = [];
-  const row = (state: string, { code, changed }: Origin, condition: Condition): string[] => {
-    const gaps = gapsOf(condition);
+  const row = (
+    state: string,
+    { code, changed }: StateOrigin,
+    condition: StateMetadata,
+  ): string[] => {
+    const gaps = describeStateGaps(condition);
     if (gaps.length > 0) notes.push(...gaps);
-    const names = changed.length < CHANGED_NAMES ? changed : [...changed.slice(0, -1), '…'];
+    const names = changed.length < MAX_CHANGED_NAMES ? changed : [...changed.slice(0, -1), '…'];
     return [
       `${state}${gaps.length > 0 ? ' *' : ''}`,
       sizeText(condition.stateBytes),
@@ -55,7 +59,7 @@ export function statesText({ history, condition }: KernelLog): string {
     textTable(['state', 'size', 'after the cell', 'which changed'], rows, { right: [1], width: 0 }),
     ...(notes.length > 0 ? [`* Not saved whole: ${listText([...new Set(notes)], '; ')}.`] : []),
     ...history.ofShutdowns.map(
-      ({ label }) => `${label.name} is kept until ${dayOf(label.until!)}.`,
+      ({ label }) => `${label.name} is kept until ${formatUtcDay(label.until!)}.`,
     ),
     `Earlier states take ${sizeText(bytes)} on disk beyond the current one. ` +
       `The limits are ${limits.states} states and ${sizeText(limits.bytes)}.`,
@@ -64,22 +68,22 @@ export function statesText({ history, condition }: KernelLog): string {
 
 /** The output of a successful `%undo`: what was restored, removed and lost. */
 export function undoneText(
-  log: KernelLog,
-  target: Target,
+  log: KernelLogStateMachine,
+  target: TargetState,
   plan: UndoPlan,
   isFinal: boolean,
 ): string {
   const { restored, removed, untouched, losses, gaps, replacesProcesses, delta } = plan;
-  const graphs = graphHolders(target.condition).filter(
-    (name) => !graphHolders(delta).includes(name),
+  const graphs = variablesWithAutograd(target.condition).filter(
+    (name) => !variablesWithAutograd(delta).includes(name),
   );
   // An id in an untouched variable is also wrong once its object has been loaded again.
-  const differences = hiddenDifferences(target.condition)
+  const differences = undetectableCaveats(target.condition)
     .filter(({ variable }) => replacesProcesses || (variable !== '' && restored.length > 0))
     .map(({ reason }) => reason);
   for (const { kind, variable, reason } of pinsOf(target.condition))
     if (kind === 'opaque' && restored.includes(variable)) differences.push(reason);
-  const lag = lagOf(target.condition);
+  const lag = unsavedCellsText(target.condition);
   const when = lag === '' ? target.when : `before ${lag}`;
   const line = (what: string, all: readonly string[], separator?: string): string[] =>
     all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
@@ -112,7 +116,7 @@ export function undoneText(
 }
 
 /** Lists every variable in full, because the user has not named the companions. */
-function selectionLines({ names, companions, detached }: Selection, when: string): string[] {
+function selectionLines({ names, companions, detached }: RestoreSelection, when: string): string[] {
   const line = (what: string, all: readonly string[]): string[] =>
     all.length === 0 ? [] : [`${what}: ${all.join(', ')}.`];
   return [
@@ -126,7 +130,7 @@ function selectionLines({ names, companions, detached }: Selection, when: string
  * The message for an undo that changed nothing. It suggests the last cell that did change
  * variables, because users often run a cell to inspect the damage before they undo.
  */
-function unchangedText({ history }: KernelLog, { count }: Target): string {
+function unchangedText({ history }: KernelLogStateMachine, { count }: TargetState): string {
   const earlier = history.states.findLast(
     ({ label }) => label.last >= 0 && label.count <= count && label.changed.length > 0,
   )?.label;

@@ -1,12 +1,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setAnswerTimeout } from '../../async/timeout.ts';
+import { setStallAwareTimeout } from '../../async/timeout.ts';
 import { descendantsOf } from '../kernel/tree/descendants.ts';
-import { pausing } from '../kernel/tree/reaper.ts';
-import type { ProcessAddress } from '../kernel/tree/tree.ts';
+import type { ProcessAddress } from '../kernel/tree/process-tree.ts';
+import { signalPauseControls } from '../kernel/tree/reaper.ts';
 
 /** Pause these processes and answer with `id`, unless another order comes within `ms`. 0: never. */
-export interface WatchdogOrder {
+export interface WatchdogCommand {
   readonly id: number;
   readonly ms: number;
   readonly address: ProcessAddress;
@@ -18,24 +18,24 @@ async function pause(address: ProcessAddress): Promise<void> {
   if ('container' in address) return askEngine(address, 'pause');
   const { pid, cgroup, reaper } = address;
   if (cgroup !== undefined) writeFileSync(join(cgroup, 'cgroup.freeze'), '1');
-  else pausing(() => [-pid, ...descendantsOf(reaper ?? pid)]).pause();
+  else signalPauseControls(() => [-pid, ...descendantsOf(reaper ?? pid)]).pause();
 }
 
 async function askEngine(
   { engine, container }: Extract<ProcessAddress, { container: string }>,
   action: 'pause' | 'kill',
 ): Promise<void> {
-  const { engineAt } = await import('../container/engine.ts');
-  await engineAt(engine, process.env).docker.getContainer(container)[action]();
+  const { createEngineClient } = await import('../container/engine.ts');
+  await createEngineClient(engine, process.env).docker.getContainer(container)[action]();
 }
 
-process.on('message', ({ id, ms, address }: WatchdogOrder) => {
+process.on('message', ({ id, ms, address }: WatchdogCommand) => {
   clearTimeout(watched.get(id)?.timer);
   watched.delete(id);
   if (ms === 0) return;
   // Answer after a failure too: the engine may carry out a request that has timed out.
   const answer = (): unknown => process.send!(id, () => undefined);
-  const timer = setAnswerTimeout(() => void pause(address).then(answer, answer), ms);
+  const timer = setStallAwareTimeout(() => void pause(address).then(answer, answer), ms);
   watched.set(id, { address, timer });
 });
 

@@ -1,9 +1,9 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Log } from '../kernel/place.ts';
-import type { StallWatchdog, Watched } from '../kernel/runtime.ts';
-import type { WatchdogOrder } from './watchdog-child.ts';
+import type { ProcessLogger } from '../kernel/launcher.ts';
+import type { StallWatchdog, WatchedProcess } from '../kernel/runtime.ts';
+import type { WatchdogCommand } from './watchdog-child.ts';
 
 /**
  * Runs the process that pauses cells while this agent is stalled, since their kernels may continue
@@ -11,17 +11,17 @@ import type { WatchdogOrder } from './watchdog-child.ts';
  */
 export class Watchdog implements StallWatchdog {
   readonly #hasPeers: () => boolean;
-  readonly #log: Log;
-  readonly #ids = new Map<Watched, number>();
+  readonly #log: ProcessLogger;
+  readonly #ids = new Map<WatchedProcess, number>();
   #lastId = 0;
   #child: ChildProcess | undefined;
 
-  constructor(hasPeers: () => boolean, log: Log) {
+  constructor(hasPeers: () => boolean, log: ProcessLogger) {
     this.#hasPeers = hasPeers;
     this.#log = log;
   }
 
-  pauseAfter(watched: Watched, wantedMs: number): void {
+  pauseAfter(watched: WatchedProcess, wantedMs: number): void {
     const ms = this.#hasPeers() ? wantedMs : 0;
     if (ms > 0) {
       if (!this.#ids.has(watched)) this.#ids.set(watched, ++this.#lastId);
@@ -29,10 +29,10 @@ export class Watchdog implements StallWatchdog {
     }
     const id = this.#ids.get(watched);
     if (id === undefined || !this.#child?.connected) return;
-    this.#child.send({ id, ms, address: watched.address } satisfies WatchdogOrder);
+    this.#child.send({ id, ms, address: watched.address } satisfies WatchdogCommand);
   }
 
-  forget(watched: Watched): void {
+  forget(watched: WatchedProcess): void {
     this.pauseAfter(watched, 0);
     this.#ids.delete(watched);
     if (this.#ids.size > 0) return;

@@ -3,7 +3,7 @@
 /** The longest single sleep of a replayed cell, and so the most work that a suspension skips. */
 const STEP_MS = 100;
 /** The variable in which a cell says why it has allocated nothing; '' if it has allocated. */
-export const WHY_NO_MEMORY = 'why_no_memory';
+export const NO_MEMORY_REASON_VARIABLE = 'why_no_memory';
 
 /**
  * A cell that takes `realMs`, with a tensor of `tensorMb` on each of its GPUs. The tensor on the
@@ -26,10 +26,10 @@ cells_run = ${index + 1}
     `torch.zeros(${tensorMb} << 20, dtype=torch.uint8, device=${device})`;
   const allocation = `try:
     import torch
-    ${WHY_NO_MEMORY} = '' if torch.cuda.is_available() else 'PyTorch finds no GPU'
+    ${NO_MEMORY_REASON_VARIABLE} = '' if torch.cuda.is_available() else 'PyTorch finds no GPU'
 except ImportError:
-    ${WHY_NO_MEMORY} = 'PyTorch cannot be imported'
-if not ${WHY_NO_MEMORY}:
+    ${NO_MEMORY_REASON_VARIABLE} = 'PyTorch cannot be imported'
+if not ${NO_MEMORY_REASON_VARIABLE}:
     try:
         model
     except NameError:

@@ -1,5 +1,5 @@
 /** Tracks the mean number of GPUs in use in each of a chart's equal time slices (columns). */
-export class Usage {
+export class GpuUsageSeries {
   /** GPU-milliseconds used in each time slice of the chart so far */
   #areas: number[] = [];
   #columnMs: number;
@@ -26,7 +26,7 @@ export class Usage {
 
   /** Doubles the time that each column spans, to make room for a longer run. */
   widen(): void {
-    this.#areas = merged(this.#areas, (a, b = 0) => a + b);
+    this.#areas = mergeAdjacentPairs(this.#areas, (a, b = 0) => a + b);
     this.#columnMs *= 2;
   }
 
@@ -44,7 +44,10 @@ export class Usage {
 }
 
 /** Merges adjacent pairs. `b` is undefined for an unpaired last element. */
-export function merged<T>(all: readonly T[], merge: (a: T, b: T | undefined) => T): T[] {
+export function mergeAdjacentPairs<T>(
+  all: readonly T[],
+  merge: (a: T, b: T | undefined) => T,
+): T[] {
   const firsts = all.filter((_, index) => index % 2 === 0);
   return firsts.map((first, index) => merge(first, all[2 * index + 1]));
 }

@@ -1,10 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import { type Trace, UNKNOWN_MB } from '../../../traces/native/trace.ts';
 import type { PlayedCell, PlayedSession } from './session-player.ts';
 
 /** The size that is assumed for a CUDA context, which a trace's `gpu_memory_mb` includes. */
-export const CONTEXT_MB = 500;
+export const ASSUMED_CUDA_CONTEXT_MB = 500;
 /** The most of a GPU that a replayed notebook fills, because a driver never hands out all of it. */
 const MAX_GPU_SHARE = 0.9;
 
@@ -21,21 +21,21 @@ export function planTensors(
   const wanted = sessions.ids.slice(0, max).map((_, at) => {
     if (shapes[sessions.shape[at]!]!.gpuMillis === 0) return 0;
     const tracedMb = sessions.gpuMemoryMb?.[at] ?? UNKNOWN_MB;
-    return modelMb ?? (tracedMb <= 0 ? tracedMb : Math.max(1, tracedMb - CONTEXT_MB));
+    return modelMb ?? (tracedMb <= 0 ? tracedMb : Math.max(1, tracedMb - ASSUMED_CUDA_CONTEXT_MB));
   });
-  const maxMb = Math.max(0, Math.floor(MAX_GPU_SHARE * gpuMb) - CONTEXT_MB);
+  const maxMb = Math.max(0, Math.floor(MAX_GPU_SHARE * gpuMb) - ASSUMED_CUDA_CONTEXT_MB);
   const unknown = wanted.filter((mb) => mb === UNKNOWN_MB).length;
   const tooLarge = wanted.filter((mb) => mb > maxMb).length;
   const warnings: string[] = [];
   if (gpuMb > 0 && unknown > 0)
     warnings.push(
-      `the trace gives no GPU memory for ${counted(unknown, 'session')}, so none is allocated. Give a model size in the form, or with nbos replay --model-gb`,
+      `the trace gives no GPU memory for ${pluralize(unknown, 'session')}, so none is allocated. Give a model size in the form, or with nbos replay --model-gb`,
     );
   if (tooLarge > 0)
     warnings.push(
       gpuMb === 0
         ? 'no host reports a real GPU, so cells allocate no GPU memory'
-        : `the GPU memory of ${counted(tooLarge, 'session')} is cut to ${maxMb} MB, to fit the largest GPU`,
+        : `the GPU memory of ${pluralize(tooLarge, 'session')} is cut to ${maxMb} MB, to fit the largest GPU`,
     );
   return { tensorsMb: wanted.map((mb) => Math.round(Math.max(0, Math.min(mb, maxMb)))), warnings };
 }

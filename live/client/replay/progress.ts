@@ -1,11 +1,11 @@
 import {
   type CellCounts,
   CHART_COLUMNS,
-  LETTERS,
+  SESSION_STATE_LETTERS,
   type SessionRow,
 } from '../../api/workload-types.ts';
 import type { WorkloadClock } from './clock.ts';
-import { merged, Usage } from './gpus-in-use.ts';
+import { GpuUsageSeries, mergeAdjacentPairs } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
 /** Maximum number of sessions whose timeline rows are reported to the gateway. */
@@ -20,7 +20,7 @@ const SPARE = 1.05;
  * The letters that stand for session states in the timeline chart, by rising precedence. A time
  * slice in which a session had several states shows the letter that comes last here.
  */
-const ORDER = Object.values(LETTERS).join('');
+const ORDER = Object.values(SESSION_STATE_LETTERS).join('');
 
 interface Row {
   readonly row: SessionRow;
@@ -33,14 +33,14 @@ interface Row {
 }
 
 /** Tracks a replayed workload's cell counts, GPU use and session timelines for the dashboard. */
-export class Progress {
+export class ReplayProgress {
   readonly cells: CellCounts & { total: number };
   readonly sessions: { total: number; open: number };
   /** busy GPUs in a simulation of the workload, for each time slice of the chart */
   simulated: readonly number[] = [];
   endMs: number;
   readonly #clock: Pick<WorkloadClock, 'at'>;
-  readonly #usage: Usage;
+  readonly #usage: GpuUsageSeries;
   readonly #rows = new Map<string, Row>();
   readonly #traceEndMs: number;
   readonly #notes = new Set<string>();
@@ -57,11 +57,17 @@ export class Progress {
     this.cells = { total, ok: 0, error: 0, lost: 0 };
     this.sessions = { total: sessions.length, open: 0 };
     this.endMs = SPARE * Math.max(1, traceEndMs);
-    this.#usage = new Usage(this.endMs, CHART_COLUMNS);
+    this.#usage = new GpuUsageSeries(this.endMs, CHART_COLUMNS);
     for (const { id, openAtMs, cells } of sessions) {
       const row = { letters: '', kernel: '', reason: '', host: '' };
       const nextEndMs = openAtMs + lengthOf(cells[0]);
-      this.#rows.set(id, { row, letter: LETTERS.away, gpus: 0, endedCells: 0, nextEndMs });
+      this.#rows.set(id, {
+        row,
+        letter: SESSION_STATE_LETTERS.away,
+        gpus: 0,
+        endedCells: 0,
+        nextEndMs,
+      });
     }
   }
 
@@ -98,7 +104,7 @@ export class Progress {
     const atMs = this.#now();
     const known = this.#rows.get(id)!;
     this.#draw(known, atMs);
-    known.letter = LETTERS[state];
+    known.letter = SESSION_STATE_LETTERS[state];
     this.#draw(known, atMs);
     if (reason !== '') known.row.reason = reason;
     if (state === 'away') this.sessions.open--;
@@ -114,7 +120,7 @@ export class Progress {
     if (known === undefined || known.row.host === host) return;
     if (known.row.host !== '') {
       const { letter } = known;
-      known.letter = LETTERS.moved;
+      known.letter = SESSION_STATE_LETTERS.moved;
       this.#draw(known, this.#now());
       known.letter = letter;
     }
@@ -143,9 +149,9 @@ export class Progress {
     while (atMs > this.endMs) {
       this.endMs *= 2;
       this.#usage.widen();
-      this.simulated = merged(this.simulated, (a, b = 0) => (a + b) / 2);
+      this.simulated = mergeAdjacentPairs(this.simulated, (a, b = 0) => (a + b) / 2);
       for (const { row } of this.#rows.values())
-        row.letters = merged([...row.letters], (a, b = a) => upper(a, b)).join('');
+        row.letters = mergeAdjacentPairs([...row.letters], (a, b = a) => upper(a, b)).join('');
     }
     return atMs;
   }

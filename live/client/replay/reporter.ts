@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { PlayerOrders, PlayerReport, SessionRow } from '../../api/workload-types.ts';
 import type { AdminClient } from '../admin-client.ts';
 import type { WorkloadClock } from './clock.ts';
-import type { Progress } from './progress.ts';
+import type { ReplayProgress } from './progress.ts';
 
 const EVERY_MS = 1_000;
 /** How long progress reports may fail, as during a gateway restart, before the replay stops. */
@@ -18,7 +18,7 @@ export interface ReporterOptions {
   /** name of the trace */
   trace: string;
   clock: WorkloadClock;
-  progress: Progress;
+  progress: ReplayProgress;
   /** Called when the workload must stop, with the reason. */
   onStop: (error: NbosError) => void;
 }
@@ -27,7 +27,7 @@ export interface ReporterOptions {
  * Reports a workload's progress to the gateway every second, and applies the speed, pause and stop
  * commands in the response.
  */
-export class Reporter {
+export class ProgressReporter {
   readonly #options: ReporterOptions;
   readonly #end = new AbortController();
   /** JSON of each session's timeline row as last sent to the gateway, by session id */

@@ -1,11 +1,11 @@
 import { EventEmitter, on } from 'node:events';
 import type { NbosError } from '../../../core/errors.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
-import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { displayedNote, noteKindOf } from '../../jupyter/notes.ts';
+import { displayedNote, noteKindOf } from '../../jupyter/user-notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
-import { cellCode, WHY_NO_MEMORY } from './cell-code.ts';
+import { cellCode, NO_MEMORY_REASON_VARIABLE } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';
 
 /** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
@@ -46,7 +46,7 @@ export interface PlayedKernel {
 export type UserState = 'away' | 'thinking' | 'waiting' | 'running';
 
 /** The clock, kernel factory and callbacks that `playSession` needs to replay a session. */
-export interface Player {
+export interface SessionPlayerContext {
   readonly clock: WorkloadClock;
   /** Creates a kernel for a replayed session, requesting the session's number of GPUs. */
   open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
@@ -63,7 +63,10 @@ export interface Player {
 }
 
 /** Plays one user's session: opens it, alternates think times and cells, and closes it. */
-export async function playSession(session: PlayedSession, player: Player): Promise<void> {
+export async function playSession(
+  session: PlayedSession,
+  player: SessionPlayerContext,
+): Promise<void> {
   const { signal, clock } = player;
   // Sessions that start at time 0 must not wait for the clock, which starts once they are open.
   if (session.openAtMs > 0 && !(await clock.until(session.openAtMs, signal))) return;
@@ -106,7 +109,7 @@ async function runCell(
   { kernel, heard }: { kernel: PlayedKernel; heard: EventEmitter },
   session: PlayedSession,
   cell: PlayedCell,
-  { signal, replyTimeoutMs, clock, onState, onWarning }: Player,
+  { signal, replyTimeoutMs, clock, onState, onWarning }: SessionPlayerContext,
 ): Promise<'ok' | 'error' | 'lost'> {
   const header = newHeader('execute_request', kernel.session);
   // The duration is fixed now: a later change of speed does not affect a running cell.
@@ -116,7 +119,7 @@ async function runCell(
     code: cellCode(cell, realMs, tensorMb),
     silent: false,
     store_history: true,
-    user_expressions: tensorMb > 0 ? { why: WHY_NO_MEMORY } : {},
+    user_expressions: tensorMb > 0 ? { why: NO_MEMORY_REASON_VARIABLE } : {},
     allow_stdin: false,
     stop_on_error: false,
   };
@@ -128,7 +131,7 @@ async function runCell(
   let hasStarted = false;
   try {
     const messages = on(heard, 'message', { signal: ended.signal }) as AsyncIterable<Heard>;
-    kernel.send('shell', messageOf({ header, metadata, content }));
+    kernel.send('shell', buildMessage({ header, metadata, content }));
     for await (const [channel, message, { msg_type }] of messages) {
       if (parseHeader(message.parent)?.msg_id !== header.msg_id) continue;
       late.refresh();
@@ -157,7 +160,7 @@ interface Reply {
   user_expressions?: { why?: { data?: Record<string, string> } };
 }
 
-function outcomeOf(reply: JupyterMessage, warn: Player['onWarning']): 'ok' | 'error' {
+function outcomeOf(reply: JupyterMessage, warn: SessionPlayerContext['onWarning']): 'ok' | 'error' {
   const { status, ename, user_expressions: values }: Reply = parseObject(reply.content) ?? {};
   // The kernel sends a string in quotes.
   const why = values?.why?.data?.['text/plain']?.slice(1, -1);

@@ -2,15 +2,21 @@ import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import {
-  isOpenNetwork,
-  missingBpftool,
-  provideOwnNetwork,
-  refuseUnfit,
+  allowsContainerTraffic,
+  assertEngineUsable,
+  ensureIsolatedNetwork,
+  whyNoBpftool,
 } from '../../agent/index.ts';
-import { openNetworkText, SAFE_NETWORK_HINT } from '../../grants/network.ts';
-import { hasSeccomp, infoOf } from '../engine-info.ts';
-import { type Check, ok, problem, type Told, warning } from '../finding.ts';
-import type { Subject } from '../subject.ts';
+import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../../grants/network.ts';
+import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
+import {
+  type DoctorCheck,
+  type DoctorResult,
+  okResult,
+  problemResult,
+  warningResult,
+} from '../finding.ts';
+import type { HostUnderCheck } from '../host-under-check.ts';
 
 /** The oldest accepted Docker API version: 1.41 is Docker 20.10, the oldest release tested. */
 const OLDEST_API = '1.41';
@@ -18,42 +24,42 @@ const OTHERS_MAY_WRITE = 0o002;
 
 const VERSION = z.object({ Version: z.string(), ApiVersion: z.string() });
 
-const withEngine = ({ engine }: Subject): boolean => engine !== undefined;
+const withEngine = ({ engine }: HostUnderCheck): boolean => engine !== undefined;
 
 /** Checks that the container engine is reachable, new enough, and not open to everybody. */
-export const ENGINE: Check = {
+export const ENGINE_CHECK: DoctorCheck = {
   name: 'engine',
   applies: withEngine,
   async run({ engine }) {
-    const told: Told[] = [];
+    const told: DoctorResult[] = [];
     let version: z.infer<typeof VERSION>;
     try {
       const answer = await engine!.ask('its version', (docker) => docker.version());
       version = VERSION.parse(answer);
-      refuseUnfit(engine!, await infoOf(engine!));
+      assertEngineUsable(engine!, await fetchEngineInfo(engine!));
     } catch (error) {
       if (error instanceof NbosError) return [refusalTold(error)];
-      return [problem(`${engine!.place} is not Docker Engine`, 'Name one with --docker.')];
+      return [problemResult(`${engine!.place} is not Docker Engine`, 'Name one with --docker.')];
     }
     const found = `Docker Engine ${version.Version} (API ${version.ApiVersion}) at ${engine!.place}`;
-    if (isOlder(version.ApiVersion, OLDEST_API))
-      told.push(problem(`${found} is too old`, 'Install Docker 20.10 or later.'));
-    else told.push(ok(found));
+    if (isOlderVersion(version.ApiVersion, OLDEST_API))
+      told.push(problemResult(`${found} is too old`, 'Install Docker 20.10 or later.'));
+    else told.push(okResult(found));
     return [...told, ...(await opennessTold(engine!.place))];
   },
 };
 
-function refusalTold(error: NbosError): Told {
-  return problem(`${error.code}: ${error.message}`, error.hint);
+function refusalTold(error: NbosError): DoctorResult {
+  return problemResult(`${error.code}: ${error.message}`, error.hint);
 }
 
-async function opennessTold(place: string): Promise<Told[]> {
+async function opennessTold(place: string): Promise<DoctorResult[]> {
   const socket = /^unix:\/\/(.+)$/.exec(place)?.[1];
   if (socket !== undefined) {
     const mode = (await stat(socket).catch(() => undefined))?.mode ?? 0;
     if ((mode & OTHERS_MAY_WRITE) === 0) return [];
     return [
-      problem(
+      problemResult(
         `everybody on this machine may use ${socket}, and so act as root`,
         `chmod 660 ${socket}, and add those who need it to its group.`,
       ),
@@ -63,7 +69,7 @@ async function opennessTold(place: string): Promise<Told[]> {
   const isSafe = protocol === 'https:' || /^(localhost|127\.|\[::1\])/.test(hostname);
   if (isSafe || process.env['DOCKER_TLS_VERIFY']) return [];
   return [
-    problem(
+    problemResult(
       `${place} is reached without TLS: whoever reaches it can act as root there`,
       'Use its socket, or TLS (DOCKER_TLS_VERIFY, DOCKER_CERT_PATH).',
     ),
@@ -71,7 +77,7 @@ async function opennessTold(place: string): Promise<Told[]> {
 }
 
 /** Whether the dotted version `a` is older than `b`. */
-export function isOlder(a: string, b: string): boolean {
+export function isOlderVersion(a: string, b: string): boolean {
   const [left, right] = [a, b].map((text) => text.split('.').map(Number));
   for (let at = 0; at < right!.length; at++) {
     const difference = (left![at] ?? 0) - right![at]!;
@@ -81,18 +87,20 @@ export function isOlder(a: string, b: string): boolean {
 }
 
 /** Checks whether this cgroup version can block a kernel's access to GPUs. */
-export const CGROUPS: Check = {
+export const CGROUPS_CHECK: DoctorCheck = {
   name: 'cgroups',
   after: 'engine',
   applies: withEngine,
   async run({ engine }) {
-    const { CgroupVersion: version, CgroupDriver: driver } = await infoOf(engine!);
+    const { CgroupVersion: version, CgroupDriver: driver } = await fetchEngineInfo(engine!);
     const found = `cgroup v${version} (${driver || 'no'} driver)`;
-    const missing = version === '1' ? '' : missingBpftool();
+    const missing = version === '1' ? '' : whyNoBpftool();
     if (missing === '')
-      return [ok(`${found}: a kernel's first use of a GPU that it has no lease of is blocked`)];
+      return [
+        okResult(`${found}: a kernel's first use of a GPU that it has no lease of is blocked`),
+      ];
     return [
-      warning(
+      warningResult(
         `${found}: GPUs cannot be blocked before their first use; misuse is found and ended later`,
         `To block them, ${missing}.`,
       ),
@@ -101,20 +109,20 @@ export const CGROUPS: Check = {
 };
 
 /** Checks that Docker can limit a container's memory, CPU and number of processes. */
-export const ENGINE_LIMITS: Check = {
+export const ENGINE_LIMITS_CHECK: DoctorCheck = {
   name: 'limits',
   after: 'engine',
   applies: withEngine,
   async run({ engine }) {
-    const info = await infoOf(engine!);
+    const info = await fetchEngineInfo(engine!);
     const lacks = [
       info.MemoryLimit ? '' : 'memory',
       info.PidsLimit ? '' : 'number of processes',
       info.CpuCfsQuota ? '' : 'CPU',
     ].filter((each) => each !== '');
-    if (lacks.length === 0) return [ok('memory, CPU and number of processes can be limited')];
+    if (lacks.length === 0) return [okResult('memory, CPU and number of processes can be limited')];
     return [
-      warning(
+      warningResult(
         `the engine cannot limit: ${lacks.join(', ')}`,
         "One kernel can starve the others: delegate the controllers to the engine's cgroup.",
       ),
@@ -125,31 +133,31 @@ export const ENGINE_LIMITS: Check = {
 const SLOW_DRIVERS: ReadonlySet<string> = new Set(['vfs', 'devicemapper', 'aufs', 'overlay']);
 
 /** Warns if Docker uses a slow or outdated storage driver. */
-export const STORAGE: Check = {
+export const STORAGE_DRIVER_CHECK: DoctorCheck = {
   name: 'storage',
   after: 'engine',
   applies: withEngine,
   async run({ engine }) {
-    const { Driver: driver } = await infoOf(engine!);
-    if (!SLOW_DRIVERS.has(driver)) return [ok(`storage driver ${driver}`)];
+    const { Driver: driver } = await fetchEngineInfo(engine!);
+    if (!SLOW_DRIVERS.has(driver)) return [okResult(`storage driver ${driver}`)];
     const why = driver === 'vfs' ? 'copies the whole image for each kernel' : 'is outdated';
-    return [warning(`storage driver ${driver} ${why}`, 'Use overlay2 ("storage-driver").')];
+    return [warningResult(`storage driver ${driver} ${why}`, 'Use overlay2 ("storage-driver").')];
   },
 };
 
 /** Checks that Docker can filter the system calls of kernel containers. */
-export const SECCOMP: Check = {
+export const SECCOMP_CHECK: DoctorCheck = {
   name: 'seccomp',
   after: 'engine',
   applies: withEngine,
   async run({ engine }) {
-    const info = await infoOf(engine!);
+    const info = await fetchEngineInfo(engine!);
     const names = (info.SecurityOptions ?? []).map((text) => /name=(\w+)/.exec(text)?.[1] ?? text);
     const more = names.filter((name) => name !== 'seccomp');
     const beside = more.length === 0 ? '' : `; also ${more.join(', ')}`;
-    if (hasSeccomp(info)) return [ok(`system calls of kernels are filtered${beside}`)];
+    if (hasSeccomp(info)) return [okResult(`system calls of kernels are filtered${beside}`)];
     return [
-      warning(
+      warningResult(
         `the engine does not filter system calls${beside}`,
         'Use an engine and a Linux with seccomp: without it, users are less well isolated.',
       ),
@@ -158,16 +166,16 @@ export const SECCOMP: Check = {
 };
 
 /** Checks that the containers of different users cannot reach each other. */
-export const NETWORK: Check = {
+export const NETWORK_ISOLATION_CHECK: DoctorCheck = {
   name: 'network',
   after: 'engine',
   applies: ({ docker }) => docker !== undefined && docker.network !== 'none',
   async run({ engine, docker }) {
     const { network } = docker!;
     // An agent would do the same, and the later checks start containers on that network.
-    await provideOwnNetwork(engine!, network);
-    if (await isOpenNetwork(engine!, network))
-      return [warning(openNetworkText(network), SAFE_NETWORK_HINT)];
-    return [ok(`the network ${network} is set to keep containers apart`)];
+    await ensureIsolatedNetwork(engine!, network);
+    if (await allowsContainerTraffic(engine!, network))
+      return [warningResult(unisolatedNetworkText(network), SAFE_NETWORK_HINT)];
+    return [okResult(`the network ${network} is set to keep containers apart`)];
   },
 };

@@ -1,32 +1,34 @@
 import { createServer } from 'node:net';
-import { type Check, ok, problem, type Told } from '../finding.ts';
+import { type DoctorCheck, type DoctorResult, okResult, problemResult } from '../finding.ts';
 
 /** Checks that the ports of --port are free. */
-export const PORTS: Check = {
+export const FREE_PORTS_CHECK: DoctorCheck = {
   name: 'ports',
   applies: ({ ports }) => ports.length > 0,
   async run({ ports }) {
-    const told: Told[] = [];
+    const told: DoctorResult[] = [];
     for (const port of ports) told.push(await freeTold(port));
     return told;
   },
 };
 
-function freeTold(port: number): Promise<Told> {
+function freeTold(port: number): Promise<DoctorResult> {
   const server = createServer();
   return new Promise((resolve) => {
     server.once('error', ({ code, message }: NodeJS.ErrnoException) => {
       if (code === 'EADDRINUSE')
         resolve(
-          problem(
+          problemResult(
             `port ${port} is taken by another program`,
             `See which: ss -ltnp 'sport = :${port}'; end it or choose another port.`,
           ),
         );
       else if (code === 'EACCES')
-        resolve(problem(`port ${port} may not be used by this user`, 'Choose one above 1023.'));
-      else resolve(problem(`port ${port}: ${message}`, ''));
+        resolve(
+          problemResult(`port ${port} may not be used by this user`, 'Choose one above 1023.'),
+        );
+      else resolve(problemResult(`port ${port}: ${message}`, ''));
     });
-    server.listen(port, () => server.close(() => resolve(ok(`port ${port} is free`))));
+    server.listen(port, () => server.close(() => resolve(okResult(`port ${port} is free`))));
   });
 }

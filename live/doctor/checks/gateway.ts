@@ -1,14 +1,20 @@
 import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { unwritable } from '../../../traces/files/output.ts';
+import { unwritableError } from '../../../traces/files/output.ts';
 import type { HostSight, HostStatus } from '../../api/admin-types.ts';
 import { AdminClient } from '../../client/admin-client.ts';
-import { type Check, ok, problem, type Told, warning } from '../finding.ts';
-import { isFolderHere } from '../subject.ts';
+import {
+  type DoctorCheck,
+  type DoctorResult,
+  okResult,
+  problemResult,
+  warningResult,
+} from '../finding.ts';
+import { isWorkspaceLocal } from '../host-under-check.ts';
 
 /** Checks that the gateway answers, and that its hosts are up. */
-export const GATEWAY: Check = {
+export const GATEWAY_CHECK: DoctorCheck = {
   name: 'gateway',
   applies: ({ gateway }) => gateway !== undefined,
   async run({ gateway }) {
@@ -30,14 +36,15 @@ export const GATEWAY: Check = {
           ? 'Enable one: nbos hosts enable ID.'
           : 'Start agents: nbos agent --join … on each.';
       // The check of differences is skipped after this problem.
-      return [problem(`${found}: no host is up`, todo), ...differencesTold(all)];
+      return [problemResult(`${found}: no host is up`, todo), ...differencesTold(all)];
     }
     const others = spare.map(
       (host) => `; ${host.id} is ${idle.includes(host) ? 'idle' : 'drained'}`,
     );
-    if (down.length === 0) return [ok(`${found}: ${up.length} hosts are up${others.join('')}`)];
+    if (down.length === 0)
+      return [okResult(`${found}: ${up.length} hosts are up${others.join('')}`)];
     return [
-      warning(
+      warningResult(
         `${found}: ${up.length} of ${hosts.length} hosts are up; not ${down.join(', ')}`,
         'Run nbos doctor on those, and check that their agents run. If one is gone for good: nbos hosts remove ID.',
       ),
@@ -46,7 +53,7 @@ export const GATEWAY: Check = {
 };
 
 /** Checks that the hosts reach each other, and have the same accounts and packages. */
-export const SAME_HOSTS: Check = {
+export const HOST_CONSISTENCY_CHECK: DoctorCheck = {
   name: 'same hosts',
   after: 'gateway',
   applies: ({ gateway }) => gateway !== undefined,
@@ -58,40 +65,40 @@ export const SAME_HOSTS: Check = {
     const hosts = await client.compareHosts().catch((error: Error) => error);
     if (hosts instanceof Error)
       return [
-        warning(
+        warningResult(
           `the hosts were not compared: ${hosts.message}`,
           'Run this as an administrator, with a gateway of version 0.7.0 or later.',
         ),
       ];
     const told = differencesTold(hosts);
-    return told.length > 0 ? told : [ok('no host reports a difference')];
+    return told.length > 0 ? told : [okResult('no host reports a difference')];
   },
 };
 
-function differencesTold(hosts: readonly HostStatus[]): Told[] {
+function differencesTold(hosts: readonly HostStatus[]): DoctorResult[] {
   return hosts
     .flatMap(({ differences = [] }) => differences)
     .map(({ what, advice, stopsWork }) =>
-      (stopsWork ? problem : warning)(what.replace(/\.$/, ''), advice),
+      (stopsWork ? problemResult : warningResult)(what.replace(/\.$/, ''), advice),
     );
 }
 
 /** Checks that all hosts see a file that this machine writes into the workspace. */
-export const SAME_WORKSPACE: Check = {
+export const SHARED_WORKSPACE_CHECK: DoctorCheck = {
   name: 'same files',
   after: 'gateway',
-  applies: (subject) => subject.gateway !== undefined && isFolderHere(subject),
+  applies: (subject) => subject.gateway !== undefined && isWorkspaceLocal(subject),
   async run({ gateway, workspace, grants }) {
     const mark = `.nbos-doctor-${randomBytes(6).toString('hex')}`;
     const file = join(workspace, mark);
     try {
       await writeFile(file, '', { flag: 'wx' });
     } catch (error) {
-      if (grants?.accounts === undefined) throw unwritable(file, error);
+      if (grants?.accounts === undefined) throw unwritableError(file, error);
       // With Unix accounts, only warn: NFS may deny root the write (root_squash) although users can
       // write.
       return [
-        warning(
+        warningResult(
           `no test file can be written in ${workspace}`,
           'Compare the mounts of hosts by hand.',
         ),
@@ -110,22 +117,22 @@ export const SAME_WORKSPACE: Check = {
  * Turns each host's answer on whether it sees the doctor's test file in the workspace into
  * findings.
  */
-function sightsTold(workspace: string, sights: readonly HostSight[]): Told[] {
+function sightsTold(workspace: string, sights: readonly HostSight[]): DoctorResult[] {
   const [yes, no, unknown] = (['yes', 'no', 'unknown'] as const).map((wanted) =>
     sights.filter(({ sees }) => sees === wanted).map(({ host }) => host),
   );
-  const told: Told[] = [];
-  if (yes!.length > 0) told.push(ok(`${yes!.join(', ')} see the files of ${workspace}`));
+  const told: DoctorResult[] = [];
+  if (yes!.length > 0) told.push(okResult(`${yes!.join(', ')} see the files of ${workspace}`));
   if (no!.length > 0)
     told.push(
-      problem(
+      problemResult(
         `${no!.join(', ')} do not see the files of ${workspace}`,
         'Mount one folder at the same path on all hosts (NFS, or a volume).',
       ),
     );
   if (unknown!.length > 0)
     told.push(
-      warning(
+      warningResult(
         `${unknown!.join(', ')} cannot tell: no such folder there, as with a volume of the engine`,
         'Run nbos doctor there, with the options of the agent.',
       ),

@@ -1,34 +1,45 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findGpus, forgetVerdicts, NVIDIA_PLACES, recordTrial } from '../../agent/index.ts';
-import { driverVersion } from '../features.ts';
-import { type Check, ok, problem, type Told, warning } from '../finding.ts';
+import { findGpus, forgetVerdicts, NVIDIA_PATHS, recordDoctorTrial } from '../../agent/index.ts';
+import {
+  type DoctorCheck,
+  type DoctorResult,
+  okResult,
+  problemResult,
+  warningResult,
+} from '../finding.ts';
 import { recordCosts } from '../gpu/costs.ts';
 import type { StepRecord } from '../gpu/evidence.ts';
-import { idleGpus, untilWanted } from '../gpu/other-work.ts';
-import { STEPS } from '../gpu/steps.ts';
-import { type Step, Trial } from '../gpu/trial.ts';
+import { idleGpus, waitUntilGpusNeeded } from '../gpu/idle-gpus.ts';
+import { GPU_TRIAL_STEPS } from '../gpu/steps.ts';
+import { GpuTrialRunner, type GpuTrialStep } from '../gpu/trial.ts';
+import { driverVersion } from '../gpu-features.ts';
 
 /** Counted from the start of the command, which with its clean-up stays under five minutes. */
 const ALL_STEPS_MS = 270_000;
 const SEND_REPORT = 'The file of --report has the whole output. Please send it to the maintainers.';
 
 /** Runs real kernels on the idle GPUs, in a private system, and measures them for the simulator. */
-export const GPU_TRIALS: Check = {
+export const GPU_TRIALS_CHECK: DoctorCheck = {
   name: 'gpu trials',
   after: ['engine', 'python', 'gpus', 'image'],
   limitMs: 2 * ALL_STEPS_MS,
   applies: ({ gpuTrial }) => gpuTrial !== undefined,
-  async run({ gpuTrial, data, nvidia = NVIDIA_PLACES }, notify) {
+  async run({ gpuTrial, data, nvidia = NVIDIA_PATHS }, notify) {
     const { devices, services, evidence, interrupted } = gpuTrial!;
     const { kind, gpus: all } = await findGpus({ devices, count: undefined }, nvidia);
-    if (kind !== 'nvidia') return [problem('there is no GPU to try', 'Leave --gpu out.')];
+    if (kind !== 'nvidia') return [problemResult('there is no GPU to try', 'Leave --gpu out.')];
     const gpus = await idleGpus(all, services, nvidia);
     if (gpus.length === 0)
-      return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
+      return [
+        problemResult('every GPU is in use', 'Drain this host, or end what runs on one GPU.'),
+      ];
     for (const { index } of all.filter((gpu) => !gpus.includes(gpu)))
       notify?.(
-        warning(`GPU ${index} has a notebook or another process on it, and is left alone`, ''),
+        warningResult(
+          `GPU ${index} has a notebook or another process on it, and is left alone`,
+          '',
+        ),
       );
     const driver = await driverVersion(nvidia);
     if (interrupted.aborted) return [];
@@ -38,7 +49,7 @@ export const GPU_TRIALS: Check = {
     Promise.race([
       once(interrupted, 'abort', { signal }).then(() => 'the doctor was interrupted'),
       sleep(leftMs, `the ${ALL_STEPS_MS / 1000} s for all steps are over`, { signal }),
-      untilWanted(
+      waitUntilGpusNeeded(
         gpus.map((gpu) => all.indexOf(gpu)),
         services,
         signal,
@@ -47,17 +58,20 @@ export const GPU_TRIALS: Check = {
       (why) => stop.abort(why),
       ({ message }: Error) => stop.abort(`the running service does not answer: ${message}`),
     );
-    const trial = new Trial({ gpus, driver, nvidia }, gpuTrial!, signal);
+    const trial = new GpuTrialRunner({ gpus, driver, nvidia }, gpuTrial!, signal);
     try {
-      for (const step of STEPS) {
+      for (const step of GPU_TRIAL_STEPS) {
         const record = await trial.run(step);
         notify?.(toldOf(step, record));
         const option = step.feature?.option;
-        if (option) await recordTrial(data, { [option]: evidence.simulator[option] }, record.found);
+        if (option)
+          await recordDoctorTrial(data, { [option]: evidence.simulator[option] }, record.found);
         if (option === 'parking' && record.result === 'passed') await forgetVerdicts(data);
       }
       if (signal.aborted)
-        return [problem(`not finished: ${signal.reason}`, 'Try again when the machine is idle.')];
+        return [
+          problemResult(`not finished: ${signal.reason}`, 'Try again when the machine is idle.'),
+        ];
     } finally {
       stop.abort();
       await trial.stop();
@@ -65,15 +79,21 @@ export const GPU_TRIALS: Check = {
     const words = Object.entries(evidence.simulator).map(([name, is]) => `--set ${name}=${is}`);
     if (words.length === 0) return [];
     const isKept = await recordCosts(data, evidence.simulator);
-    const used = ok(
+    const used = okResult(
       'a gateway with this --data schedules by the measured times from its next start',
     );
-    return [...(isKept ? [used] : []), ok(`to simulate this host: ${words.join(' ')}`)];
+    return [...(isKept ? [used] : []), okResult(`to simulate this host: ${words.join(' ')}`)];
   },
 };
 
-function toldOf({ name, feature, cure = SEND_REPORT }: Step, { result, found }: StepRecord): Told {
-  if (result === 'passed') return ok(`${name}: ${found}`);
-  if (result === 'skipped') return warning(`${name} was skipped: ${found}`, '');
-  return (feature ? warning : problem)(`${name} failed: ${found.replaceAll(/\s+/g, ' ')}`, cure);
+function toldOf(
+  { name, feature, cure = SEND_REPORT }: GpuTrialStep,
+  { result, found }: StepRecord,
+): DoctorResult {
+  if (result === 'passed') return okResult(`${name}: ${found}`);
+  if (result === 'skipped') return warningResult(`${name} was skipped: ${found}`, '');
+  return (feature ? warningResult : problemResult)(
+    `${name} failed: ${found.replaceAll(/\s+/g, ' ')}`,
+    cure,
+  );
 }

@@ -1,23 +1,29 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { pino } from 'pino';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import {
-  askNvidia,
   cdiDevices,
   cdiNames,
   findGpus,
   HostGpuAccess,
-  type LeftOutGpu,
-  leftOutText,
-  NVIDIA_PLACES,
+  NVIDIA_PATHS,
+  queryNvidiaSmi,
+  type UnusableGpu,
+  unusableGpuText,
 } from '../../agent/index.ts';
 import { succeeds } from '../../async/succeeds.ts';
-import { infoOf } from '../engine-info.ts';
-import { tryContainer } from '../engine-trial.ts';
-import { leasesTold, parkingTold, roomTold } from '../features.ts';
-import { type Check, ok, problem, type Told, warning } from '../finding.ts';
-import type { Subject } from '../subject.ts';
+import { fetchEngineInfo } from '../engine-info.ts';
+import { tryCreateContainer } from '../engine-trial.ts';
+import {
+  type DoctorCheck,
+  type DoctorResult,
+  okResult,
+  problemResult,
+  warningResult,
+} from '../finding.ts';
+import { checkAskingForRoom, checkLeaseEnforcement, checkParking } from '../gpu-features.ts';
+import type { HostUnderCheck } from '../host-under-check.ts';
 
 const HOOK = 'nvidia-container-runtime-hook';
 const TOOLKIT =
@@ -25,32 +31,34 @@ const TOOLKIT =
   '&& sudo systemctl restart docker.';
 
 /** GPUs of this machine, and whether containers can be given them. */
-export const GPUS: Check = {
+export const GPUS_CHECK: DoctorCheck = {
   name: 'gpus',
   after: 'engine',
-  limitMs: 3 * NVIDIA_PLACES.limitMs,
+  limitMs: 3 * NVIDIA_PATHS.limitMs,
   applies: () => true,
   async run(subject) {
     const { nvidia } = subject;
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     const { gpus, leftOut = [] } = inventory;
-    const told = leftOut.map((gpu) => warning(`${leftOutText(gpu)}; it is left out`, cureOf(gpu)));
+    const told = leftOut.map((gpu) =>
+      warningResult(`${unusableGpuText(gpu)}; it is left out`, cureOf(gpu)),
+    );
     if (gpus.length === 0 && told.length > 0) return told;
     if (gpus.length === 0)
-      return [ok('no NVIDIA GPU and driver here: a host can declare pretend GPUs')];
+      return [okResult('no NVIDIA GPU and driver here: a host can declare pretend GPUs')];
     const names = [...new Set(gpus.map(({ name }) => name))].join(', ');
-    const found = `${counted(gpus.length, 'NVIDIA GPU')} (${names})`;
+    const found = `${pluralize(gpus.length, 'NVIDIA GPU')} (${names})`;
     if (gpus[0]!.node === undefined)
       told.push(
-        warning(
+        warningResult(
           'the GPUs have no device files of their own, as on WSL2: leases are not enforced',
           'Give this host only to users who trust each other.',
         ),
       );
-    const modes = await askNvidia(nvidia ?? NVIDIA_PLACES, '--query-gpu=persistence_mode');
+    const modes = await queryNvidiaSmi(nvidia ?? NVIDIA_PATHS, '--query-gpu=persistence_mode');
     if (modes?.includes('Disabled'))
       told.push(
-        warning(
+        warningResult(
           'persistence mode is off: the driver answers slowly, and parked kernels may not be restored',
           'sudo systemctl enable --now nvidia-persistenced, or sudo nvidia-smi -pm 1',
         ),
@@ -60,24 +68,24 @@ export const GPUS: Check = {
 };
 
 /** Whether the host can park processes, ask for room and enforce leases. */
-export const GPU_FEATURES: Check = {
+export const GPU_FEATURES_CHECK: DoctorCheck = {
   name: 'gpu features',
   after: ['engine', 'gpus'],
-  limitMs: 3 * NVIDIA_PLACES.limitMs,
+  limitMs: 3 * NVIDIA_PATHS.limitMs,
   applies: () => true,
-  async run({ docker, data, nvidia = NVIDIA_PLACES }) {
+  async run({ docker, data, nvidia = NVIDIA_PATHS }) {
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     if (inventory.gpus.length === 0) return [];
     const contained = docker !== undefined;
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
     const told = [
-      await parkingTold(data, { nvidia, hasContainers: contained }),
-      await roomTold(data, nvidia),
-      leasesTold(access.reason, contained),
+      await checkParking(data, { nvidia, hasContainers: contained }),
+      await checkAskingForRoom(data, nvidia),
+      checkLeaseEnforcement(access.reason, contained),
     ];
     if (!access.seesForeignProcesses)
       told.push(
-        warning(
+        warningResult(
           'other programs on the GPUs go unnoticed, because this runs in a pid namespace',
           "A cell may get a GPU that is in use. If others use these GPUs, share the host's namespace: docker run --pid=host, or hostPID in a pod.",
         ),
@@ -86,16 +94,16 @@ export const GPU_FEATURES: Check = {
   },
 };
 
-/** The part of `GPU_FEATURES` for the quick doctor. A package update can remove the C compiler. */
-export const ASKING_FOR_ROOM: Check = {
-  ...GPU_FEATURES,
-  async run({ data, nvidia = NVIDIA_PLACES }) {
+/** The part of `GPU_FEATURES_CHECK` for the quick doctor. A package update can remove the C compiler. */
+export const ASKING_FOR_ROOM_CHECK: DoctorCheck = {
+  ...GPU_FEATURES_CHECK,
+  async run({ data, nvidia = NVIDIA_PATHS }) {
     const { gpus } = await findGpus({ devices: [], count: undefined }, nvidia);
-    return gpus.length === 0 ? [] : [await roomTold(data, nvidia)];
+    return gpus.length === 0 ? [] : [await checkAskingForRoom(data, nvidia)];
   },
 };
 
-function cureOf({ kind, gpu }: LeftOutGpu): string {
+function cureOf({ kind, gpu }: UnusableGpu): string {
   return kind === 'mig' ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
 }
 
@@ -106,26 +114,26 @@ function cureOf({ kind, gpu }: LeftOutGpu): string {
 async function reachTold(
   found: string,
   inventory: Awaited<ReturnType<typeof findGpus>>,
-  { engine, docker, env, nvidia = NVIDIA_PLACES }: Subject,
-): Promise<Told> {
-  if (engine === undefined || docker === undefined) return ok(found);
-  const info = await infoOf(engine);
+  { engine, docker, env, nvidia = NVIDIA_PATHS }: HostUnderCheck,
+): Promise<DoctorResult> {
+  if (engine === undefined || docker === undefined) return okResult(found);
+  const info = await fetchEngineInfo(engine);
   if (cdiNames(inventory.gpus, await cdiDevices(info)))
-    return ok(`${found}, given to containers by CDI`);
+    return okResult(`${found}, given to containers by CDI`);
   if ('nvidia' in (info.Runtimes ?? {}))
-    return ok(`${found}, given to containers by runtime nvidia`);
+    return okResult(`${found}, given to containers by runtime nvidia`);
   // NVIDIA's runtime hook gives containers GPUs even without the `nvidia` runtime. Look for the
   // hook on this process's PATH, which resembles the Docker daemon's unless the doctor runs in a
   // container.
-  const byHook = ok(`${found}, given to containers by ${HOOK}`);
+  const byHook = okResult(`${found}, given to containers by ${HOOK}`);
   const folders = (env['PATH'] ?? '').split(delimiter);
   if (folders.some((folder) => existsSync(join(folder, HOOK)))) return byHook;
   const gpus = new HostGpuAccess(inventory, pino({ level: 'silent' }), { nvidia }).creation();
-  if (await succeeds(tryContainer(engine, docker, { gpus }))) return byHook;
+  if (await succeeds(tryCreateContainer(engine, docker, { gpus }))) return byHook;
   const cdi = info.CDISpecDirs?.length
     ? `no CDI specification in ${info.CDISpecDirs.join(', ')} names them all`
     : 'its CDI is off';
-  return problem(
+  return problemResult(
     `${found}, which the engine cannot give to containers: it has no runtime nvidia, and ${cdi}`,
     TOOLKIT,
   );

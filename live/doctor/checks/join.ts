@@ -1,27 +1,29 @@
 import { connect } from 'node:net';
 import { Dealer } from 'zeromq';
-import { within } from '../../async/within.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
 import { type HostKeys, readHostKeys } from '../../keys/host-keys.ts';
 import { endpointOf, needsIpv6, parseAddress } from '../../wire/addresses.ts';
-import { type Check, ok, problem, type Told } from '../finding.ts';
+import { type DoctorCheck, type DoctorResult, okResult, problemResult } from '../finding.ts';
 
 const REACH_MS = 5_000;
 
 /** Checks this host's key file. */
-export const KEYS: Check = {
+export const HOST_KEYS_CHECK: DoctorCheck = {
   name: 'keys',
   applies: ({ keys }) => keys !== '',
   async run({ keys: file }) {
     const { host, hosts } = await readHostKeys(file);
     const whose = host === '' ? 'any host' : `host ${host}`;
     return [
-      ok(`${file}: keys of ${whose}, with the public keys of ${Object.keys(hosts).length} hosts`),
+      okResult(
+        `${file}: keys of ${whose}, with the public keys of ${Object.keys(hosts).length} hosts`,
+      ),
     ];
   },
 };
 
 /** Checks that the gateway is reachable and accepts this host's key. */
-export const JOIN: Check = {
+export const JOIN_CHECK: DoctorCheck = {
   name: 'join',
   after: 'keys',
   applies: ({ join }) => join !== '',
@@ -30,17 +32,17 @@ export const JOIN: Check = {
   },
 };
 
-async function joinTold(join: string, keys: string): Promise<Told> {
+async function joinTold(join: string, keys: string): Promise<DoctorResult> {
   const address = parseAddress(join);
   if (address === undefined)
-    return problem(`--join ${join}`, 'Write tcp://HOST:PORT, as nbos gateway prints it.');
+    return problemResult(`--join ${join}`, 'Write tcp://HOST:PORT, as nbos gateway prints it.');
   const failed = await unreached(address.host, address.port);
   if (failed !== '')
-    return problem(
+    return problemResult(
       `${join} cannot be reached: ${failed}`,
       'Check that nbos gateway runs there, and that no firewall blocks it.',
     );
-  if (keys === '') return ok(`${join} can be reached`);
+  if (keys === '') return okResult(`${join} can be reached`);
   return admittedTold(endpointOf(address), await readHostKeys(keys));
 }
 
@@ -62,7 +64,7 @@ function unreached(host: string, port: number): Promise<string> {
  * Tests whether the gateway accepts this host's key. Does only the CURVE handshake and sends no
  * hello message, which would displace an agent that is already connected.
  */
-async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<Told> {
+async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<DoctorResult> {
   const socket = new Dealer({
     linger: 0,
     ipv6: await needsIpv6(endpoint),
@@ -72,16 +74,18 @@ async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Prom
   });
   const refused = `${endpoint} refuses this host`;
   const wrong = 'The keys belong to another gateway: copy new ones from nbos keys.';
-  const told = new Promise<Told>((resolve) => {
-    socket.events.on('handshake', () => resolve(ok(`${endpoint} accepts this host`)));
+  const told = new Promise<DoctorResult>((resolve) => {
+    socket.events.on('handshake', () => resolve(okResult(`${endpoint} accepts this host`)));
     socket.events.on('handshake:error:auth', () =>
-      resolve(problem(refused, 'Run nbos keys there for this host. A revoked key is refused.')),
+      resolve(
+        problemResult(refused, 'Run nbos keys there for this host. A revoked key is refused.'),
+      ),
     );
-    socket.events.on('handshake:error:protocol', () => resolve(problem(refused, wrong)));
+    socket.events.on('handshake:error:protocol', () => resolve(problemResult(refused, wrong)));
     socket.connect(endpoint);
   });
   try {
-    return await within(told, REACH_MS, () => problem(`${refused}: no answer`, wrong));
+    return await withTimeout(told, REACH_MS, () => problemResult(`${refused}: no answer`, wrong));
   } finally {
     socket.close();
   }

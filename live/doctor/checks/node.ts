@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { isNodeTooOld } from '../../../core/node-version.ts';
-import { type Check, ok, problem, warning } from '../finding.ts';
+import { type DoctorCheck, okResult, problemResult, warningResult } from '../finding.ts';
 
 /**
  * Warn if the open-file limit is below this. A kernel needs about 20 file descriptors, a host has
@@ -10,7 +10,7 @@ const FEW_FILES = 4096;
 const TOO_FEW_FILES = 1024;
 
 /** Checks Node's version, and that the required native modules load. */
-export const NODE: Check = {
+export const NODE_CHECK: DoctorCheck = {
   name: 'node',
   applies: () => true,
   async run() {
@@ -19,10 +19,12 @@ export const NODE: Check = {
         await import(part);
       } catch (error) {
         const reason = (error as Error).message.split('\n')[0];
-        return [problem(`${part} cannot be loaded: ${reason}`, 'Run npm install on this machine.')];
+        return [
+          problemResult(`${part} cannot be loaded: ${reason}`, 'Run npm install on this machine.'),
+        ];
       }
     }
-    return [nodeTold(process.versions.node)];
+    return [checkNodeVersion(process.versions.node)];
   },
 };
 
@@ -30,30 +32,33 @@ export const NODE: Check = {
  * Checks a Node version against the minimums that our dependencies need (`engines` in
  * package.json).
  */
-export function nodeTold(version: string) {
+export function checkNodeVersion(version: string) {
   if (isNodeTooOld(version))
-    return problem(`Node ${version} is too old`, 'Install Node 24. 20.19 and 22.12 work too.');
+    return problemResult(
+      `Node ${version} is too old`,
+      'Install Node 24. 20.19 and 22.12 work too.',
+    );
   const age = version.startsWith('20.')
     ? '; it gets no security fixes any more, so prefer Node 24'
     : '';
-  return ok(`Node ${version} on ${process.platform} ${process.arch}${age}`);
+  return okResult(`Node ${version} on ${process.platform} ${process.arch}${age}`);
 }
 
 /** Checks that the limit on open files per process is high enough for a host. */
-export const OPEN_FILES: Check = {
+export const OPEN_FILES_CHECK: DoctorCheck = {
   name: 'open files',
   applies: () => process.platform === 'linux',
   async run() {
     const limits = await readFile('/proc/self/limits', 'utf8');
     const soft = /^Max open files\s+(\w+)/m.exec(limits)?.[1] ?? 'unlimited';
-    return [openFilesTold(soft === 'unlimited' ? Number.POSITIVE_INFINITY : Number(soft))];
+    return [checkOpenFilesLimit(soft === 'unlimited' ? Number.POSITIVE_INFINITY : Number(soft))];
   },
 };
 
 /** Rates the limit on open files. */
-export function openFilesTold(limit: number) {
+export function checkOpenFilesLimit(limit: number) {
   const found = `a process may open ${Number.isFinite(limit) ? limit : 'any number of'} files`;
   const todo = `Raise it: ulimit -n 65536, or LimitNOFILE=65536 in the service's unit.`;
-  if (limit < TOO_FEW_FILES) return problem(found, todo);
-  return limit < FEW_FILES ? warning(found, todo) : ok(found);
+  if (limit < TOO_FEW_FILES) return problemResult(found, todo);
+  return limit < FEW_FILES ? warningResult(found, todo) : okResult(found);
 }

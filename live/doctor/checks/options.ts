@@ -1,8 +1,8 @@
-import { type Check, warning } from '../finding.ts';
+import { type DoctorCheck, warningResult } from '../finding.ts';
 
-export const UNUSED_OPTIONS: Check = {
+export const UNUSED_OPTIONS_CHECK: DoctorCheck = {
   name: 'options',
   applies: ({ unusedOptions = [] }) => unusedOptions.length > 0,
   run: async ({ unusedOptions = [] }) =>
-    unusedOptions.map((found) => warning(found, 'Remove it from the site file.')),
+    unusedOptions.map((found) => warningResult(found, 'Remove it from the site file.')),
 };

@@ -1,8 +1,8 @@
-import { fetchTrustOf } from '../../client/own-certificate.ts';
-import { infoOf } from '../engine-info.ts';
-import { type Check, ok, type Told, warning } from '../finding.ts';
-import type { Subject } from '../subject.ts';
-import { skewTold } from './skew.ts';
+import { fetchTrustOptions } from '../../client/certificate-trust.ts';
+import { fetchEngineInfo } from '../engine-info.ts';
+import { type DoctorCheck, type DoctorResult, okResult, warningResult } from '../finding.ts';
+import type { HostUnderCheck } from '../host-under-check.ts';
+import { checkClockSkew } from './clock-skew.ts';
 
 const ANSWER_MS = 10_000;
 const HALF_SECOND_MS = 500;
@@ -10,24 +10,27 @@ const HALF_SECOND_MS = 500;
 const EARLIEST = Date.UTC(2024);
 
 /** Compares this machine's clock with those of the gateway and the engine. */
-export const CLOCK: Check = {
+export const CLOCK_CHECK: DoctorCheck = {
   name: 'clock',
   applies: () => true,
   async run(subject) {
-    const told: Told[] = [];
+    const told: DoctorResult[] = [];
     const [engine, gateway] = [await engineSkew(subject), await gatewaySkew(subject)];
-    if (engine !== undefined) told.push(skewTold('the clock of the engine', engine));
-    if (gateway !== undefined) told.push(skewTold('the clock of the gateway', gateway));
+    if (engine !== undefined) told.push(checkClockSkew('the clock of the engine', engine));
+    if (gateway !== undefined) told.push(checkClockSkew('the clock of the gateway', gateway));
     if (Date.now() < EARLIEST)
-      return [warning(`the clock says ${new Date().toISOString()}`, 'Set it (NTP).'), ...told];
-    return told.length > 0 ? told : [ok(new Date().toISOString())];
+      return [
+        warningResult(`the clock says ${new Date().toISOString()}`, 'Set it (NTP).'),
+        ...told,
+      ];
+    return told.length > 0 ? told : [okResult(new Date().toISOString())];
   },
 };
 
-async function engineSkew({ engine }: Subject): Promise<number | undefined> {
+async function engineSkew({ engine }: HostUnderCheck): Promise<number | undefined> {
   if (engine === undefined) return undefined;
   const began = Date.now();
-  const info = await infoOf(engine).catch(() => undefined);
+  const info = await fetchEngineInfo(engine).catch(() => undefined);
   const at = Date.parse(info?.SystemTime ?? '');
   return Number.isNaN(at) ? undefined : at - (began + Date.now()) / 2;
 }
@@ -36,12 +39,12 @@ async function engineSkew({ engine }: Subject): Promise<number | undefined> {
  * How many ms the gateway's clock is ahead of ours, by its HTTP Date header. Undefined if the
  * gateway does not respond, which the `gateway` check reports.
  */
-async function gatewaySkew({ gateway }: Subject): Promise<number | undefined> {
+async function gatewaySkew({ gateway }: HostUnderCheck): Promise<number | undefined> {
   if (gateway === undefined) return undefined;
   const began = Date.now();
   const signal = AbortSignal.timeout(ANSWER_MS);
   const answer = await fetch(`${gateway.url}/healthz`, {
-    ...(await fetchTrustOf(gateway.url)),
+    ...(await fetchTrustOptions(gateway.url)),
     signal,
   }).catch(() => undefined);
   await answer?.body?.cancel();

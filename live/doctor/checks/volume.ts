@@ -1,13 +1,13 @@
-import { statusOf } from '../../agent/index.ts';
-import { type Check, ok, problem, warning } from '../finding.ts';
-import type { Subject } from '../subject.ts';
+import { engineErrorStatus } from '../../agent/index.ts';
+import { type DoctorCheck, okResult, problemResult, warningResult } from '../finding.ts';
+import type { HostUnderCheck } from '../host-under-check.ts';
 
-function nameOf({ docker }: Subject): string {
+function nameOf({ docker }: HostUnderCheck): string {
   return /^volume:(.+)$/.exec(docker?.mount ?? '')?.[1] ?? '';
 }
 
 /** Checks a workspace that is a named volume of the container engine. */
-export const VOLUME: Check = {
+export const VOLUME_CHECK: DoctorCheck = {
   name: 'volume',
   after: 'engine',
   applies: (subject) => nameOf(subject) !== '',
@@ -22,15 +22,20 @@ export const VOLUME: Check = {
       const { device = '', type = '' } = volume.Options ?? {};
       const found = `volume ${name} (driver ${volume.Driver})`;
       if (device !== '')
-        return [ok(`${found} is ${device}${type === '' || type === 'none' ? '' : ` by ${type}`}`)];
-      if (volume.Driver !== 'local' || subject.join === '') return [ok(found)];
+        return [
+          okResult(`${found} is ${device}${type === '' || type === 'none' ? '' : ` by ${type}`}`),
+        ];
+      if (volume.Driver !== 'local' || subject.join === '') return [okResult(found)];
       return [
-        warning(`${found} is on a disk of this machine, which other hosts do not see`, advice),
+        warningResult(
+          `${found} is on a disk of this machine, which other hosts do not see`,
+          advice,
+        ),
       ];
     } catch (error) {
-      if (statusOf(error) !== 404) throw error;
+      if (engineErrorStatus(error) !== 404) throw error;
       return [
-        problem(
+        problemResult(
           `there is no volume ${name}: the engine would make an empty one of its own`,
           advice,
         ),

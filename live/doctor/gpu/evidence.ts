@@ -1,5 +1,5 @@
 /** A cell or a command, with its raw answer. */
-export interface Exchange {
+export interface TrialTranscriptEntry {
   input: string;
   /** the status of a cell's reply, or a command's return code */
   status: string | number;
@@ -12,11 +12,11 @@ export interface StepRecord {
   result: 'passed' | 'failed' | 'skipped';
   found: string;
   ms: number;
-  cells: Exchange[];
+  cells: TrialTranscriptEntry[];
 }
 
 /** What `nbos doctor --gpu` collects for `--report`. */
-export interface Evidence {
+export interface GpuTrialEvidence {
   steps: StepRecord[];
   /** options of the simulator */
   simulator: Record<string, number | boolean>;

@@ -1,18 +1,18 @@
 import { stripVTControlCharacters } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelStatus } from '../../api/admin-types.ts';
-import { type AdminClient, kernelNamed } from '../../client/admin-client.ts';
+import { type AdminClient, findKernelByName } from '../../client/admin-client.ts';
 import { RemoteKernel } from '../../client/remote-kernel.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
 import { newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Exchange } from './evidence.ts';
+import type { TrialTranscriptEntry } from './evidence.ts';
 
 const MAX_OUTPUT_CHARS = 30_000;
 
 interface Running {
   readonly id: string;
-  readonly exchange: Exchange;
+  readonly exchange: TrialTranscriptEntry;
   /** The reply and the last output arrive on different channels, in either order. */
   readonly awaited: Set<'reply' | 'idle'>;
   readonly end: () => void;
@@ -20,14 +20,14 @@ interface Running {
 }
 
 /** A notebook of the doctor, which runs one cell at a time and records each for the report. */
-export class Notebook {
+export class TrialNotebook {
   readonly #client: AdminClient;
   readonly #kernel: Promise<RemoteKernel>;
-  readonly #record: (exchange: Exchange) => void;
+  readonly #record: (exchange: TrialTranscriptEntry) => void;
   readonly #gpus: number;
   #running: Running | undefined;
 
-  constructor(client: AdminClient, gpus: number, record: (exchange: Exchange) => void) {
+  constructor(client: AdminClient, gpus: number, record: (exchange: TrialTranscriptEntry) => void) {
     this.#client = client;
     this.#gpus = gpus;
     this.#record = record;
@@ -80,7 +80,7 @@ export class Notebook {
   }
 
   async status(): Promise<KernelStatus> {
-    return kernelNamed((await this.#client.status()).kernels, (await this.#kernel).id);
+    return findKernelByName((await this.#client.status()).kernels, (await this.#kernel).id);
   }
 
   async hibernate(): Promise<void> {

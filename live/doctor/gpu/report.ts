@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { availableParallelism, release, totalmem } from 'node:os';
-import { NVIDIA_PLACES } from '../../agent/index.ts';
-import type { Finding } from '../finding.ts';
-import type { Evidence, Exchange } from './evidence.ts';
+import { NVIDIA_PATHS } from '../../agent/index.ts';
+import type { DoctorFinding } from '../finding.ts';
+import type { GpuTrialEvidence, TrialTranscriptEntry } from './evidence.ts';
 
 const QUERY_MS = 10_000;
 /** Separate queries, because a driver refuses a whole query for one field that it lacks. */
@@ -18,8 +18,8 @@ const FREE_TEXT = ['found', 'output', 'log'];
 
 /** The content of the report file. */
 export async function reportText(
-  { secrets, log, ...evidence }: Evidence,
-  findings: readonly Finding[],
+  { secrets, log, ...evidence }: GpuTrialEvidence,
+  findings: readonly DoctorFinding[],
 ): Promise<string> {
   const report = {
     v: 1,
@@ -39,12 +39,12 @@ export async function reportText(
     ...evidence,
     log: log.join('\n'),
   };
-  const redact = redactor(secrets);
+  const redact = createRedactor(secrets);
   return `${JSON.stringify(report, (key, value) => (FREE_TEXT.includes(key) ? redact(value) : value), 2)}\n`;
 }
 
 /** Returns a function that removes the secrets, URLs, addresses, directories and GPU UUIDs. */
-export function redactor(secrets: readonly string[]): (text: string) => string {
+export function createRedactor(secrets: readonly string[]): (text: string) => string {
   const words = secrets
     .filter(Boolean)
     .sort((a, b) => b.length - a.length)
@@ -67,11 +67,11 @@ export function redactor(secrets: readonly string[]): (text: string) => string {
       .replaceAll(/<name>(\.[\w-]+)+/g, '<name>');
 }
 
-function askDriver(query: string): Promise<Exchange> {
+function askDriver(query: string): Promise<TrialTranscriptEntry> {
   const [words, startedAt] = [[query, '--format=csv,noheader,nounits'], performance.now()];
   const options = { timeout: QUERY_MS, killSignal: 'SIGKILL' } as const;
   return new Promise((resolve) =>
-    execFile(NVIDIA_PLACES.program, words, options, (error, stdout, stderr) =>
+    execFile(NVIDIA_PATHS.program, words, options, (error, stdout, stderr) =>
       resolve({
         input: `nvidia-smi ${words.join(' ')}`,
         status: error?.code ?? error?.signal ?? 0,

@@ -1,15 +1,20 @@
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
-import { type Gpu, nvidiaUsers, parkingDriver, roomLibrary } from '../../agent/index.ts';
-import type { Notebook } from './notebook.ts';
-import type { Step, Trial } from './trial.ts';
+import { pluralize } from '../../../core/text.ts';
+import {
+  type DiscoveredGpu,
+  gpuUuidsByPid,
+  loadLibcudaStandIn,
+  minParkingDriver,
+} from '../../agent/index.ts';
+import type { TrialNotebook } from './notebook.ts';
+import type { GpuTrialRunner, GpuTrialStep } from './trial.ts';
 
 /** The steps of `nbos doctor --gpu`. Their cells call helper/nbos_helper/gpu/trial.py. */
 
 /** Speeds are measured with this much memory, or with an eighth of a smaller GPU. */
 const SAMPLE_MB = 256;
 
-const LEASE: Step = {
+const LEASE: GpuTrialStep = {
   name: 'lease',
   cure: 'Until that is fixed, run this host without GPUs: --gpus-per-host 0.',
   async run(trial) {
@@ -23,7 +28,7 @@ const LEASE: Step = {
     const { uuids, ...kernel } = (await notebook.run<{ uuids: string[] }>('trial.describe()'))
       .answer;
     Object.assign(facts, kernel);
-    const [mb, others] = [sampleMb(trial), await nvidiaUsers(nvidia)];
+    const [mb, others] = [sampleMb(trial), await gpuUuidsByPid(nvidia)];
     const up = await notebook.run<{ ms: number }>(`block = trial.fill(${mb})`);
     const down = await notebook.run<{ ms: number }>('trial.answer(ms=trial.verify(block))');
     const { index, uuid } = gpus[await hold(trial, 'lease')]!;
@@ -33,7 +38,7 @@ const LEASE: Step = {
     simulator['hostToDeviceGbPerS'] = speed(mb, up.answer.ms);
     simulator['deviceToHostGbPerS'] = speed(mb, down.answer.ms);
     const isFree = async (): Promise<boolean> =>
-      [...(await nvidiaUsers(nvidia))].every(
+      [...(await gpuUuidsByPid(nvidia))].every(
         ([pid, used]) => others.has(pid) || !used.includes(uuid),
       );
     const isSeen = !(await isFree());
@@ -46,10 +51,10 @@ const LEASE: Step = {
   },
 };
 
-const PARKING: Step = {
+const PARKING: GpuTrialStep = {
   name: 'parking',
   after: 'lease',
-  feature: { option: 'parking', driver: parkingDriver() },
+  feature: { option: 'parking', driver: minParkingDriver() },
   cure: 'Agents with this --data now start with parking=false: idle kernels give way by restarting.',
   async run(trial) {
     const parking = await trial.parking();
@@ -78,7 +83,7 @@ const PARKING: Step = {
   },
 };
 
-const SHARING: Step = {
+const SHARING: GpuTrialStep = {
   name: 'sharing',
   after: 'lease',
   cure: 'Until that is fixed, lend whole GPUs: --policy fair.',
@@ -97,7 +102,7 @@ const SHARING: Step = {
     };
     const code = "trial.repeat_until('shared', lambda: trial.verify(block))";
     await Promise.all([long.run(code, 'shared'), beside()]);
-    const kept = async (each: Notebook) => (await each.status()).replicas[0]?.kept;
+    const kept = async (each: TrialNotebook) => (await each.status()).replicas[0]?.kept;
     await trial.until(async () => ((await kept(short))?.peakMb ?? 0) >= mb);
     const both = [await kept(long), await kept(short)];
     if (others > 0) await release(trial, 'others');
@@ -111,7 +116,7 @@ const SHARING: Step = {
   },
 };
 
-const PYTORCH: Step = {
+const PYTORCH: GpuTrialStep = {
   name: 'PyTorch',
   after: 'lease',
   cure: 'Install a build of PyTorch for the CUDA version that nvidia-smi shows, or upgrade the driver.',
@@ -128,14 +133,14 @@ const PYTORCH: Step = {
   },
 };
 
-const ROOM: Step = {
+const ROOM: GpuTrialStep = {
   name: 'room',
   after: 'PyTorch',
   cure: 'Users must repeat a cell that runs out of memory. To switch the attempt off: --set askForRoom=0.',
   async whyNot(trial) {
     if (!trial.hasPassed('sharing')) return 'it needs the step "sharing"';
     if (trial.host.gpus[0]!.isUnified) return "it would fill the host's memory";
-    const library = await roomLibrary();
+    const library = await loadLibcudaStandIn();
     return 'failure' in library && `failed allocations cannot ask for room: ${library.failure}`;
   },
   async run(trial) {
@@ -152,7 +157,7 @@ const ROOM: Step = {
   },
 };
 
-const LOADER: Step = {
+const LOADER: GpuTrialStep = {
   name: 'loader',
   after: 'PyTorch',
   async run(trial) {
@@ -161,7 +166,7 @@ const LOADER: Step = {
   },
 };
 
-const COMPUTE: Step = {
+const COMPUTE: GpuTrialStep = {
   name: 'compute',
   after: 'PyTorch',
   async run(trial) {
@@ -173,11 +178,11 @@ const COMPUTE: Step = {
         failures.push(`GPU ${index}: ${error.message}`);
       });
     check(failures.length === 0, failures.join('; '));
-    return `a forward and a backward pass on ${counted(gpus.length, 'GPU')} agree with the CPU`;
+    return `a forward and a backward pass on ${pluralize(gpus.length, 'GPU')} agree with the CPU`;
   },
 };
 
-const TURNS: Step = {
+const TURNS: GpuTrialStep = {
   name: 'turns',
   after: 'PyTorch',
   async run(trial) {
@@ -192,7 +197,7 @@ const TURNS: Step = {
   },
 };
 
-const SUSPENSION: Step = {
+const SUSPENSION: GpuTrialStep = {
   name: 'suspension',
   after: 'parking',
   async run(trial) {
@@ -213,7 +218,7 @@ const SUSPENSION: Step = {
   },
 };
 
-const HIBERNATION: Step = {
+const HIBERNATION: GpuTrialStep = {
   name: 'hibernation',
   after: 'PyTorch',
   async run(trial) {
@@ -231,7 +236,7 @@ const HIBERNATION: Step = {
   },
 };
 
-const TWO_GPUS: Step = {
+const TWO_GPUS: GpuTrialStep = {
   name: 'two GPUs',
   after: 'PyTorch',
   whyNot: ({ host }) => host.gpus.length < 2 && 'there is no second idle GPU',
@@ -243,18 +248,18 @@ const TWO_GPUS: Step = {
   },
 };
 
-const TORCHRUN: Step = {
+const TORCHRUN: GpuTrialStep = {
   name: 'torchrun',
   after: 'PyTorch',
   async run(trial) {
     const ranks = Math.min(2, trial.host.gpus.length);
     await trial.close('first');
     await (await trial.notebook('torchrun', ranks)).run(`trial.torchrun(${ranks})`);
-    return `an all-reduce with NCCL on ${counted(ranks, 'GPU')} gave the right sum`;
+    return `an all-reduce with NCCL on ${pluralize(ranks, 'GPU')} gave the right sum`;
   },
 };
 
-const MOVE: Step = {
+const MOVE: GpuTrialStep = {
   name: 'move',
   after: 'parking',
   feature: { option: 'parkedMoves', driver: 580 },
@@ -279,7 +284,7 @@ const MOVE: Step = {
   },
 };
 
-export const STEPS: readonly Step[] = [
+export const GPU_TRIAL_STEPS: readonly GpuTrialStep[] = [
   LEASE,
   PARKING,
   SHARING,
@@ -296,13 +301,13 @@ export const STEPS: readonly Step[] = [
 ];
 
 /** Runs an empty cell that needs every GPU, and returns its ms. */
-async function takeAllGpus(trial: Trial): Promise<number> {
+async function takeAllGpus(trial: GpuTrialRunner): Promise<number> {
   const neighbour = await trial.notebook('neighbour', 0);
   return (await neighbour.run(`# nbos: gpus=${trial.host.gpus.length}\npass`)).ms;
 }
 
 /** Occupies GPUs until `release`, and returns the first one's device number. */
-async function hold(trial: Trial, name: string, gpus = 1): Promise<number> {
+async function hold(trial: GpuTrialRunner, name: string, gpus = 1): Promise<number> {
   const notebook = await trial.notebook(name);
   await Promise.race([
     notebook.run(`# nbos: gpus=${gpus}\ntrial.repeat_until('${name}.done', lambda: None)`),
@@ -311,14 +316,14 @@ async function hold(trial: Trial, name: string, gpus = 1): Promise<number> {
   return (await notebook.status()).devices[0]!;
 }
 
-async function release(trial: Trial, name: string): Promise<void> {
+async function release(trial: GpuTrialRunner, name: string): Promise<void> {
   const notebook = await trial.notebook(name);
   await trial.write(`${name}.done`);
   await trial.until(() => notebook.output === undefined);
 }
 
 /** The status lags behind a cell's reply, and `untilParked` must not read an older one. */
-async function untilOnGpu(trial: Trial, notebook: Notebook): Promise<void> {
+async function untilOnGpu(trial: GpuTrialRunner, notebook: TrialNotebook): Promise<void> {
   await trial.until(async () => {
     const kept = (await notebook.status()).replicas[0]?.kept;
     return kept !== undefined && kept.state !== 'parked';
@@ -326,7 +331,7 @@ async function untilOnGpu(trial: Trial, notebook: Notebook): Promise<void> {
 }
 
 /** Checks that a notebook gave way by parking, and returns the device number that it had. */
-async function untilParked(trial: Trial, notebook: Notebook): Promise<number> {
+async function untilParked(trial: GpuTrialRunner, notebook: TrialNotebook): Promise<number> {
   const kept = async () => (await notebook.status()).replicas[0]?.kept;
   await trial.until(async () => (await kept())?.state !== 'resident');
   const now = await kept();
@@ -335,12 +340,12 @@ async function untilParked(trial: Trial, notebook: Notebook): Promise<number> {
 }
 
 /** Two GPUs of the same model, or none. */
-function twins({ host: { gpus } }: Trial): Gpu[] {
+function twins({ host: { gpus } }: GpuTrialRunner): DiscoveredGpu[] {
   const models = gpus.map(({ name }) => gpus.filter((gpu) => gpu.name === name));
   return models.find(({ length }) => length > 1)?.slice(-2) ?? [];
 }
 
-function sampleMb({ host }: Trial): number {
+function sampleMb({ host }: GpuTrialRunner): number {
   return Math.min(
     SAMPLE_MB,
     ...host.gpus.map(({ memoryMb }) => Math.floor(memoryMb / 8) || SAMPLE_MB),

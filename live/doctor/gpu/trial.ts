@@ -3,11 +3,11 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { type Gpu, helperSource, type NvidiaPlaces } from '../../agent/index.ts';
+import { type DiscoveredGpu, helperSource, type NvidiaPaths } from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
-import { type ParkingStatus, STAND_IN_AWAITED } from '../../wire/gpu-memory.ts';
-import type { Evidence, Exchange, StepRecord } from './evidence.ts';
-import { Notebook } from './notebook.ts';
+import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../wire/gpu-memory.ts';
+import type { GpuTrialEvidence, StepRecord, TrialTranscriptEntry } from './evidence.ts';
+import { TrialNotebook } from './notebook.ts';
 
 /** A step fails if it starts no further cell for this long, because a driver can hang forever. */
 const STEP_MS = 100_000;
@@ -27,19 +27,19 @@ export interface TrialRequest {
   readonly devices: readonly string[];
   /** the systems that serve users with this machine's GPUs */
   readonly services: readonly Pick<AdminClient, 'status'>[];
-  readonly evidence: Evidence;
+  readonly evidence: GpuTrialEvidence;
   readonly interrupted: AbortSignal;
-  start(gpus: readonly Gpu[], parkedMoves: boolean): Promise<PrivateSystem>;
+  start(gpus: readonly DiscoveredGpu[], parkedMoves: boolean): Promise<PrivateSystem>;
 }
 
 export interface TrialHost {
   /** the idle GPUs, in the order of the private system's device numbers */
-  readonly gpus: readonly Gpu[];
+  readonly gpus: readonly DiscoveredGpu[];
   readonly driver: number;
-  readonly nvidia: NvidiaPlaces;
+  readonly nvidia: NvidiaPaths;
 }
 
-export interface Step {
+export interface GpuTrialStep {
   readonly name: string;
   /** the step that must have passed */
   readonly after?: string;
@@ -48,20 +48,20 @@ export interface Step {
   /** advice after a failure */
   readonly cure?: string;
   /** Why the step cannot run on this host, if it cannot. */
-  whyNot?(trial: Trial): string | false | Promise<string | false>;
+  whyNot?(trial: GpuTrialRunner): string | false | Promise<string | false>;
   /** Returns what was proved, or throws. */
-  run(trial: Trial): Promise<string>;
+  run(trial: GpuTrialRunner): Promise<string>;
 }
 
 /** Runs steps in a private system, and owns that system and its notebooks. */
-export class Trial {
+export class GpuTrialRunner {
   readonly host: TrialHost;
-  readonly evidence: Evidence;
+  readonly evidence: GpuTrialEvidence;
   readonly #start: TrialRequest['start'];
   readonly #stopped: AbortSignal;
-  readonly #notebooks = new Map<string, Notebook>();
+  readonly #notebooks = new Map<string, TrialNotebook>();
   #system: Promise<PrivateSystem> | undefined;
-  #step: { record(cell: Exchange): void; over: AbortSignal };
+  #step: { record(cell: TrialTranscriptEntry): void; over: AbortSignal };
 
   /** When `stopped` aborts, the running step and all later ones are skipped with its reason. */
   constructor(
@@ -76,8 +76,8 @@ export class Trial {
     this.#step = { record: () => {}, over: stopped };
   }
 
-  async run(step: Step): Promise<StepRecord> {
-    const [startedAt, cells] = [performance.now(), [] as Exchange[]];
+  async run(step: GpuTrialStep): Promise<StepRecord> {
+    const [startedAt, cells] = [performance.now(), [] as TrialTranscriptEntry[]];
     const [result, found] = await this.#attempt(step, cells);
     const ms = Math.round(performance.now() - startedAt);
     const record = { name: step.name, result, found, ms, cells };
@@ -87,7 +87,10 @@ export class Trial {
     return record;
   }
 
-  async #attempt(step: Step, cells: Exchange[]): Promise<[StepRecord['result'], string]> {
+  async #attempt(
+    step: GpuTrialStep,
+    cells: TrialTranscriptEntry[],
+  ): Promise<[StepRecord['result'], string]> {
     const [{ after, feature }, { driver }, stopped] = [step, this.host, this.#stopped];
     if (stopped.aborted) return ['skipped', stopped.reason];
     if (after && !this.hasPassed(after)) return ['skipped', `it needs the step "${after}"`];
@@ -100,7 +103,7 @@ export class Trial {
     const late = new AbortController();
     const timer = setTimeout(() => late.abort(), STEP_MS);
     const over = AbortSignal.any([stopped, late.signal]);
-    const record = (cell: Exchange): void => {
+    const record = (cell: TrialTranscriptEntry): void => {
       cells.push(cell);
       timer.refresh();
     };
@@ -147,7 +150,7 @@ export class Trial {
     for (;;) {
       const { parking, whyNoRoom } = (await client.status()).hosts[0] ?? {};
       const isOpen = parking?.state === 'trying' || parking?.state === 'waiting';
-      if (parking && !isOpen && whyNoRoom !== STAND_IN_AWAITED) return parking;
+      if (parking && !isOpen && whyNoRoom !== CUDA_SHIM_PENDING_TEXT) return parking;
       await sleep(POLL_MS, undefined, { signal: this.#step.over });
     }
   }
@@ -164,11 +167,11 @@ export class Trial {
   }
 
   /** The notebook of this name, which is opened at its first use. */
-  async notebook(name: string, gpus = 1): Promise<Notebook> {
+  async notebook(name: string, gpus = 1): Promise<TrialNotebook> {
     const { client } = await this.system();
     const known = this.#notebooks.get(name);
     if (known !== undefined) return known;
-    const notebook = new Notebook(client, gpus, (cell) => this.#step.record(cell));
+    const notebook = new TrialNotebook(client, gpus, (cell) => this.#step.record(cell));
     this.#notebooks.set(name, notebook);
     await notebook.run('# nbos: gpus=0\nimport nbos_trial as trial');
     return notebook;

@@ -1,27 +1,27 @@
 import { z } from 'zod';
 import type { EffectiveSettings } from '../../api/admin-types.ts';
-import { within } from '../../async/within.ts';
-import { WORKSPACE_MARK } from '../../wire/messages.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import { WORKSPACE_MARKER_PATTERN } from '../../wire/messages.ts';
 import type { AdminService } from '../admin.ts';
-import { readJson } from '../http/bodies.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { FORK } from '../kernel-control/notebook-requests.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { FORK_REQUEST_SCHEMA } from '../kernel-control/notebook-requests.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { Users } from '../users/users.ts';
-import { tooLate } from './client-gone.ts';
-import { ownKernel } from './kernel-routes.ts';
-import { textOf } from './output-text.ts';
+import { kernelTimeoutError } from './client-disconnect.ts';
+import { requireOwnKernel } from './kernel-routes.ts';
+import { outputsAsPlainText } from './output-text.ts';
 import { usageRoutes } from './usage-routes.ts';
 
 const NAME = z.string().min(1).max(256);
 const MS = z.number().int().min(0).max(86_400_000);
-export const FORWARD = z.discriminatedUnion('step', [
+export const PORT_FORWARD_BODY = z.discriminatedUnion('step', [
   z.strictObject({ step: z.literal('open'), port: z.number().int().min(1).max(65_535) }),
   z.strictObject({ step: z.literal('write'), connection: NAME, data: z.string() }),
   z.strictObject({ step: z.enum(['read', 'end', 'close']), connection: NAME }),
 ]);
-export const FAULT = z.discriminatedUnion('fault', [
+export const INJECT_FAULT_BODY = z.discriminatedUnion('fault', [
   z.strictObject({ fault: z.literal('fail-next'), kernel: NAME }),
   z.strictObject({
     fault: z.literal('yield-next'),
@@ -43,14 +43,19 @@ export const FAULT = z.discriminatedUnion('fault', [
   z.strictObject({ fault: z.literal('disk-full'), host: NAME, forMs: MS.exactOptional() }),
   z.strictObject({ fault: z.literal('move-every-cell'), on: z.boolean() }),
 ]);
-export const MIGRATE = z.strictObject({ replica: NAME.exactOptional(), to: NAME.exactOptional() });
-export const SLEEP = z.strictObject({ force: z.boolean().exactOptional() });
-export const RECOVER = z.strictObject({ from: NAME });
-export const MARK = z.strictObject({ mark: z.string().regex(WORKSPACE_MARK) });
+export const MIGRATE_BODY = z.strictObject({
+  replica: NAME.exactOptional(),
+  to: NAME.exactOptional(),
+});
+export const HIBERNATE_BODY = z.strictObject({ force: z.boolean().exactOptional() });
+export const RECOVER_BODY = z.strictObject({ from: NAME });
+export const WORKSPACE_MARKER_BODY = z.strictObject({
+  mark: z.string().regex(WORKSPACE_MARKER_PATTERN),
+});
 const JOURNAL_CHUNK = 65_536;
 
 /** Dependencies of the admin API's routes. */
-export interface AdminParts {
+export interface AdminRoutesDependencies {
   admin: AdminService;
   service: KernelService;
   users: Users;
@@ -60,7 +65,7 @@ export interface AdminParts {
 }
 
 /** The routes under /nbos: the admin API, which the `nbos` command line uses. */
-export function adminRoutes(parts: AdminParts): Route[] {
+export function adminRoutes(parts: AdminRoutesDependencies): Route[] {
   const { admin, limits } = parts;
   return [
     {
@@ -69,7 +74,10 @@ export function adminRoutes(parts: AdminParts): Route[] {
       admin: true,
       handle: (context) => {
         if (parts.settings !== undefined) return context.json(parts.settings());
-        throw new Refusal(404, 'This gateway was not started by nbos, and has no settings to show');
+        throw new HttpError(
+          404,
+          'This gateway was not started by nbos, and has no settings to show',
+        );
       },
     },
     {
@@ -96,10 +104,10 @@ export function adminRoutes(parts: AdminParts): Route[] {
       admin: true,
       handle: async (context) => {
         if (!parts.enableFaults)
-          throw new Refusal(403, 'Faults are not enabled here', {
+          throw new HttpError(403, 'Faults are not enabled here', {
             reason: 'Start the gateway with --enable-faults.',
           });
-        await admin.fault(await readJson(context, FAULT, limits.bodyBytes));
+        await admin.fault(await readJsonBody(context, INJECT_FAULT_BODY, limits.bodyBytes));
         return context.body(null, 204);
       },
     },
@@ -108,7 +116,7 @@ export function adminRoutes(parts: AdminParts): Route[] {
       path: '/nbos/workspace',
       admin: true,
       handle: async (context) => {
-        const { mark } = await readJson(context, MARK, limits.bodyBytes);
+        const { mark } = await readJsonBody(context, WORKSPACE_MARKER_BODY, limits.bodyBytes);
         return context.json(await admin.workspaceSights(mark));
       },
     },
@@ -146,8 +154,8 @@ export function adminRoutes(parts: AdminParts): Route[] {
   ];
 }
 
-function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
-  const own = (context: ApiContext): string => ownKernel(service, context).id;
+function kernelAdminRoutes({ admin, service, limits }: AdminRoutesDependencies): Route[] {
+  const own = (context: ApiContext): string => requireOwnKernel(service, context).id;
   return [
     {
       method: 'GET',
@@ -163,7 +171,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         const message = named === 'last' ? admin.cellsOf(kernel).at(-1)?.msgId : named;
         const forFile = context.req.query('for') === 'file';
         const outputs = service.outputsOf(kernel, message ?? '', { forFile });
-        if (outputs === undefined) throw new Refusal(404, `No outputs of cell ${named} are kept`);
+        if (outputs === undefined) throw new HttpError(404, `No outputs of cell ${named} are kept`);
         return context.json({ message, outputs });
       },
     },
@@ -173,7 +181,9 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       handle: (context) => {
         const kernel = own(context);
         const cells = admin.cellsOf(kernel);
-        const texts = cells.map(({ msgId }) => textOf(service.outputsOf(kernel, msgId) ?? []));
+        const texts = cells.map(({ msgId }) =>
+          outputsAsPlainText(service.outputsOf(kernel, msgId) ?? []),
+        );
         return context.text(texts.join(''));
       },
     },
@@ -182,7 +192,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       path: '/nbos/kernels/:id/migrate',
       handle: async (context) => {
         const kernel = own(context);
-        const wanted = await readJson(context, MIGRATE, limits.bodyBytes);
+        const wanted = await readJsonBody(context, MIGRATE_BODY, limits.bodyBytes);
         return context.json(await admin.migrate(kernel, wanted));
       },
     },
@@ -191,7 +201,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       path: '/nbos/kernels/:id/forward',
       handle: async (context) => {
         const kernel = own(context);
-        const step = await readJson(context, FORWARD, limits.bodyBytes);
+        const step = await readJsonBody(context, PORT_FORWARD_BODY, limits.bodyBytes);
         return context.json(await admin.forward(kernel, context.get('user'), step));
       },
     },
@@ -200,7 +210,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       path: '/nbos/kernels/:id/fork',
       handle: async (context) => {
         const kernel = own(context);
-        const wanted = await readJson(context, FORK, limits.bodyBytes);
+        const wanted = await readJsonBody(context, FORK_REQUEST_SCHEMA, limits.bodyBytes);
         return context.json(await admin.fork(kernel, context.get('user'), wanted), 201);
       },
     },
@@ -211,7 +221,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         const kernel = own(context);
         await admin.sleep(
           kernel,
-          await readJson(context, SLEEP, limits.bodyBytes),
+          await readJsonBody(context, HIBERNATE_BODY, limits.bodyBytes),
           context.get('user'),
         );
         return context.body(null, 204);
@@ -220,7 +230,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
   ];
 }
 
-function hostRoutes({ admin }: AdminParts): Route[] {
+function hostRoutes({ admin }: AdminRoutesDependencies): Route[] {
   return (['drain', 'enable', 'remove', 'revoke'] as const).map((verb) => ({
     method: 'POST',
     path: `/nbos/hosts/:id/${verb}`,
@@ -233,30 +243,41 @@ function hostRoutes({ admin }: AdminParts): Route[] {
   }));
 }
 
-function recoverRoute({ admin, service, limits }: AdminParts): Route {
+function recoverRoute({ admin, service, limits }: AdminRoutesDependencies): Route {
   return {
     method: 'POST',
     path: '/nbos/kernels/:id/recover',
     admin: true,
     handle: async (context) => {
-      const wanted = await readJson(context, RECOVER, limits.bodyBytes);
+      const wanted = await readJsonBody(context, RECOVER_BODY, limits.bodyBytes);
       // A kernel that is recovered from the store may be unknown to this gateway.
       const named = context.req.param('id') ?? '';
-      const kernel = wanted.from === 'store' ? named : ownKernel(service, context).id;
+      const kernel = wanted.from === 'store' ? named : requireOwnKernel(service, context).id;
       const { createMs } = limits;
       const recovering = admin.recover(kernel, wanted, context.get('user').id);
-      return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
+      return context.json(
+        await withTimeout(recovering, createMs, () => kernelTimeoutError('recover', createMs)),
+      );
     },
   };
 }
 
-function stopWaitingRoute({ admin, service, limits: { createMs } }: AdminParts): Route {
+function stopWaitingRoute({
+  admin,
+  service,
+  limits: { createMs },
+}: AdminRoutesDependencies): Route {
   return {
     method: 'POST',
     path: '/nbos/kernels/:id/stop-waiting',
     handle: async (context) => {
-      const recovering = admin.stopWaiting(ownKernel(service, context).id, context.get('user').id);
-      return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
+      const recovering = admin.stopWaiting(
+        requireOwnKernel(service, context).id,
+        context.get('user').id,
+      );
+      return context.json(
+        await withTimeout(recovering, createMs, () => kernelTimeoutError('recover', createMs)),
+      );
     },
   };
 }

@@ -5,55 +5,60 @@ import type { EffectiveSettings } from '../../api/admin-types.ts';
 import type { AdminService } from '../admin.ts';
 import type { AppServer } from '../apps/app-server.ts';
 import { appRoutes } from '../apps/routes.ts';
-import { type ContentsParts, contentsRoutes } from '../contents/routes.ts';
-import type { Accounts } from '../grants/accounts.ts';
+import { type ContentsDependencies, contentsRoutes } from '../contents/routes.ts';
+import type { UnixAccounts } from '../grants/accounts.ts';
 import type { LocalLogin } from '../grants/local-login.ts';
 import type { Secrets } from '../grants/secrets.ts';
 import type { Enrolment } from '../hosts/enrolment.ts';
-import { type Admission, type Admitted, cleanAddress, isPageOpened } from '../http/admission.ts';
+import {
+  type AuthenticatedRequest,
+  isBrowserNavigation,
+  type RequestAuthenticator,
+  urlWithoutSecrets,
+} from '../http/authenticator.ts';
+import type { InboundByteLimiter } from '../http/inbound-limiter.ts';
 import { pageAfterLogin } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
-import { fillsTab } from '../http/plain-page.ts';
-import type { Receiving } from '../http/receiving.ts';
+import { isTopLevelPageRequest } from '../http/plain-page.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
-  Refusal,
+  HttpError,
   type Route,
-  refusalOf,
-  refuse,
-  unavailable,
-  wrongHost,
+  respondWithError,
+  toHttpError,
+  unavailableError,
+  wrongHostError,
 } from '../http/responses.ts';
-import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
-import type { Jobs } from '../jobs/jobs.ts';
+import { isHostHeaderAllowed, redactUrl, routingPath } from '../http/secret-path.ts';
+import type { JobControl } from '../jobs/jobs.ts';
 import { jobRoutes } from '../jobs/routes.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { courseRoutes } from '../lab/course-link.ts';
 import { exportRoutes } from '../lab/export.ts';
-import type { Lab } from '../lab/lab.ts';
+import type { ServedJupyterLab } from '../lab/lab.ts';
 import { labRoutes } from '../lab/routes.ts';
 import { terminalRoutes } from '../lab/terminals.ts';
-import { Tools } from '../lab/tools.ts';
+import { PythonToolRunner } from '../lab/tool-runner.ts';
 import type { Leadership } from '../leadership/leadership.ts';
-import { refusalPage, signOutPage } from '../openid/pages.ts';
-import type { SignIn } from '../openid/sign-in.ts';
+import { errorPage, signOutPage } from '../openid/pages.ts';
+import type { OpenIdSignIn } from '../openid/sign-in.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
 import { workloadRoutes } from '../workloads/routes.ts';
-import type { Workloads } from '../workloads/workloads.ts';
+import type { WorkloadControl } from '../workloads/workloads.ts';
 import { adminRoutes } from './admin-routes.ts';
-import { frontPage, isFrontDoor, openLoginRoute } from './front-page.ts';
-import { openJoinRoute } from './join-route.ts';
+import { dashboardRoutes } from './dashboard-routes.ts';
+import { frontPage, isFrontPageUrl, publicLoginRoute } from './front-page.ts';
+import { publicJoinRoute } from './join-route.ts';
+import type { JournalStreams } from './journal-streams.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
-import { openLocalLoginRoute } from './local-login-route.ts';
-import { pageRoutes } from './page.ts';
+import { publicLocalLoginRoute } from './local-login-route.ts';
 import { secretRoutes } from './secret-routes.ts';
 import { healthOf, serverRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
-import type { Streams } from './stream.ts';
 import { tokenRoutes } from './token-routes.ts';
 
 type App = Hono<ApiEnvironment>;
@@ -63,19 +68,19 @@ function apiPolicy(basePath: string): string {
 }
 
 /** The services and settings from which `httpApp` builds the gateway's HTTP routes. */
-export interface AppParts extends ContentsParts {
-  accounts?: Accounts | undefined;
+export interface HttpAppDependencies extends ContentsDependencies {
+  accounts?: UnixAccounts | undefined;
   localLogin?: LocalLogin | undefined;
   secrets?: Secrets | undefined;
-  jobs?: Jobs | undefined;
-  lab?: Lab | undefined;
+  jobs?: JobControl | undefined;
+  lab?: ServedJupyterLab | undefined;
   apps: AppServer;
   service: KernelService;
   admin: AdminService;
   users: Users;
-  admission: Admission;
-  receiving: Receiving;
-  signIn?: SignIn | undefined;
+  admission: RequestAuthenticator;
+  receiving: InboundByteLimiter;
+  signIn?: OpenIdSignIn | undefined;
   limits: HttpLimits;
   registry: Registry;
   metrics: HttpMetrics;
@@ -84,12 +89,12 @@ export interface AppParts extends ContentsParts {
   enableFaults: boolean;
   /** leader election; set only if the system has two gateways */
   leadership?: Pick<Leadership, 'check' | 'keep'> | undefined;
-  workloads?: Workloads;
+  workloads?: WorkloadControl;
   /** admits new hosts; set only if hosts may join by invitation */
   enrolment?: Enrolment | undefined;
   settings?: (() => EffectiveSettings) | undefined;
   version: string;
-  streams: Streams;
+  streams: JournalStreams;
   /** closes the connections of a user whose token was revoked */
   dropUser: (user: string) => void;
   /** closes the connections of a user's browsers */
@@ -106,38 +111,39 @@ export interface AppParts extends ContentsParts {
 }
 
 /** The HTTP application, with all routes except the WebSockets. */
-export function httpApp(parts: AppParts): App {
+export function httpApp(parts: HttpAppDependencies): App {
   const app: App = new Hono({ getPath: (request) => routingPath(pathnameOf(request.url)) });
   app.onError((error, context) =>
-    answerRefusal(context as ApiContext, refusalOf(error, parts.log)),
+    answerRefusal(context as ApiContext, toHttpError(error, parts.log)),
   );
   guard(app, parts);
-  register(app, guardedRoutes(parts));
+  register(app, authenticatedRoutes(parts));
   app.notFound((context) =>
     answerRefusal(
       context as ApiContext,
-      new Refusal(404, `Not found: ${context.req.path.slice(0, 200)}`),
+      new HttpError(404, `Not found: ${context.req.path.slice(0, 200)}`),
     ),
   );
   return app;
 }
 
 /** People get a page, and programs get JSON. */
-function answerRefusal(context: ApiContext, refusal: Refusal): Response | Promise<Response> {
-  if (!fillsTab(context.env.incoming) || context.req.path.startsWith('/api'))
-    return refuse(context, refusal);
+function answerRefusal(context: ApiContext, refusal: HttpError): Response | Promise<Response> {
+  if (!isTopLevelPageRequest(context.env.incoming) || context.req.path.startsWith('/api'))
+    return respondWithError(context, refusal);
   const isSignedOut = refusal.extra['code'] === 'token-invalid' && !context.get('user');
   const shown = isSignedOut
-    ? new Refusal(403, 'Sign in on the home page, and then open this address again.')
+    ? new HttpError(403, 'Sign in on the home page, and then open this address again.')
     : refusal;
-  return refusalPage(context, 'This page did not open', shown);
+  return errorPage(context, 'This page did not open', shown);
 }
 
 /** The routes that need a token. `npm run docs` describes them in the reference. */
-export function guardedRoutes(parts: AppParts): Route[] {
-  const tools = parts.jobs && parts.lab && new Tools(parts.jobs, parts.lab, parts.limits);
+export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
+  const tools =
+    parts.jobs && parts.lab && new PythonToolRunner(parts.jobs, parts.lab, parts.limits);
   return [
-    ...pageRoutes(parts.lab),
+    ...dashboardRoutes(parts.lab),
     ...(tools ? [...exportRoutes(tools, parts.files), ...courseRoutes(tools, parts.files)] : []),
     ...(parts.lab ? labRoutes({ ...parts, lab: parts.lab }) : []),
     ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
@@ -167,7 +173,7 @@ function pathnameOf(url: string): string {
 /**
  * Installs the middleware. OPTIONS, /healthz, sign-in and join are open; the rest needs a token.
  */
-function guard(app: App, parts: AppParts): void {
+function guard(app: App, parts: HttpAppDependencies): void {
   const {
     admin,
     admission,
@@ -191,9 +197,9 @@ function guard(app: App, parts: AppParts): void {
     observe(context, parts);
   });
   app.use(async (context, next) => {
-    if (!checkHost || hostAllowed(context.req.header('host') ?? '')) return next();
+    if (!checkHost || isHostHeaderAllowed(context.req.header('host') ?? '')) return next();
     metrics.refused.inc({ why: 'host' });
-    throw wrongHost();
+    throw wrongHostError();
   });
   if (leadership !== undefined)
     app.use(async (context, next) => {
@@ -211,19 +217,19 @@ function guard(app: App, parts: AppParts): void {
     return context.json(body, status);
   });
   signIn?.open(app);
-  openLoginRoute(app, admission);
-  openJoinRoute(app, parts.enrolment);
-  openLocalLoginRoute(app, parts);
+  publicLoginRoute(app, admission);
+  publicJoinRoute(app, parts.enrolment);
+  publicLocalLoginRoute(app, parts);
   app.use(async (context, next) => {
     const { incoming } = context.env;
     const url = new URL(context.req.url);
-    let admitted: Admitted;
+    let admitted: AuthenticatedRequest;
     try {
       admitted = await admission.admit(incoming, url);
     } catch (error) {
-      const hasForm = isFrontDoor(url) || pageAfterLogin(url.href) !== '';
+      const hasForm = isFrontPageUrl(url) || pageAfterLogin(url.href) !== '';
       const isPage = hasForm || url.pathname === '/nbos/account';
-      if (!isPage || refusalOf(error, parts.log).status !== 403) throw error;
+      if (!isPage || toHttpError(error, parts.log).status !== 403) throw error;
       const door = signIn?.door(context);
       if (door === undefined && !hasForm) throw error;
       return door ?? frontPage(context, 403);
@@ -234,7 +240,7 @@ function guard(app: App, parts: AppParts): void {
     context.set('dashboardKey', admitted.dashboardKey);
     const share = parts.receiving.shareOf(admitted.user.id);
     context.set('share', share);
-    if (!admitted.isInAddress || !isPageOpened(incoming))
+    if (!admitted.isInAddress || !isBrowserNavigation(incoming))
       return next().finally(() => share.release());
     if (admission.changesUser(incoming, admitted))
       return signOutPage(
@@ -243,7 +249,7 @@ function guard(app: App, parts: AppParts): void {
       );
     // Swap the token in the URL for a cookie: browsers store, show and forward URLs.
     context.header('set-cookie', admission.cookie(incoming, admitted));
-    return context.redirect(cleanAddress(url), 303);
+    return context.redirect(urlWithoutSecrets(url), 303);
   });
   // After the gateway's start, wait until the hosts have reported their kernels. Otherwise a
   // request for an existing kernel could get a 404.
@@ -259,7 +265,7 @@ function register(app: App, routes: readonly Route[]): void {
     app.on(method, path, (context) => {
       context.set('route', path);
       if (admin && !context.get('user').admin)
-        throw new Refusal(403, 'Only an admin may do this', {
+        throw new HttpError(403, 'Only an admin may do this', {
           extra: { code: 'token-invalid', hint: 'Use the token that nbos up printed.' },
         });
       return handle(context);
@@ -268,13 +274,13 @@ function register(app: App, routes: readonly Route[]): void {
     app.all(path, (context) => {
       context.set('route', path);
       const allow = routes.filter((route) => route.path === path).map(({ method }) => method);
-      throw new Refusal(405, `Not a method of ${path}: ${context.req.method}`, {
+      throw new HttpError(405, `Not a method of ${path}: ${context.req.method}`, {
         headers: { allow: allow.join(', ') },
       });
     });
 }
 
-function observe(context: ApiContext, { metrics, log }: AppParts): void {
+function observe(context: ApiContext, { metrics, log }: HttpAppDependencies): void {
   const { method } = context.req;
   const { status } = context.res;
   const route = context.get('route') ?? 'none';
@@ -282,10 +288,10 @@ function observe(context: ApiContext, { metrics, log }: AppParts): void {
   if (status === 400 || status === 413) metrics.refused.inc({ why: 'body' });
   // /healthz stays at debug: during startup, probes get a 503 every few seconds.
   const level = status >= 500 && route !== '/healthz' ? 'info' : 'debug';
-  log[level]({ method, url: redacted(context.req.url), status }, 'request');
+  log[level]({ method, url: redactUrl(context.req.url), status }, 'request');
 }
 
 function takesWork(admin: AdminService): void {
   const { draining, reason } = admin.health();
-  if (draining) throw unavailable(reason || 'The gateway takes no new kernels');
+  if (draining) throw unavailableError(reason || 'The gateway takes no new kernels');
 }

@@ -1,17 +1,17 @@
 import { Readable } from 'node:stream';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { refuseForeign } from '../../../traces/files/foreign.ts';
-import { packingOf } from '../../../traces/files/unpack.ts';
+import { rejectNonTraceFile } from '../../../traces/files/non-trace-files.ts';
+import { detectCompression } from '../../../traces/files/unpack.ts';
 import { decodeText } from '../../../traces/tables/text.ts';
 import type { ClassList } from '../../api/people.ts';
-import { readJson } from '../http/bodies.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { Route } from '../http/responses.ts';
-import { checkedName, namesInTable } from '../users/class-list.ts';
-import { readClassTable, UnclearColumn } from '../users/class-table.ts';
+import { parseUserName, userNamesInClassList } from '../users/class-list.ts';
+import { AmbiguousColumnError, readClassTable } from '../users/class-table.ts';
 
-export const CLASS_LIST = z.strictObject({
+export const CLASS_LIST_BODY = z.strictObject({
   names: z.array(z.string()).default([]),
   file: z.strictObject({ name: z.string().max(256), data: z.base64() }).exactOptional(),
   column: z.string().max(256).exactOptional(),
@@ -26,12 +26,12 @@ export function classListRoute(limits: HttpLimits): Route {
     path: '/nbos/class-list',
     admin: true,
     handle: async (context) => {
-      const asked = await readJson(context, CLASS_LIST, limits.bodyBytes);
+      const asked = await readJsonBody(context, CLASS_LIST_BODY, limits.bodyBytes);
       try {
         return context.json(await classListOf(asked));
       } catch (error) {
         if (!(error instanceof NbosError)) throw error;
-        const hint = error instanceof UnclearColumn ? CHOOSE_COLUMN : error.hint;
+        const hint = error instanceof AmbiguousColumnError ? CHOOSE_COLUMN : error.hint;
         throw new NbosError('request-invalid', error.message, hint);
       }
     },
@@ -42,23 +42,23 @@ async function classListOf({
   names,
   file,
   column,
-}: z.output<typeof CLASS_LIST>): Promise<ClassList> {
-  const typed = names.map((name) => checkedName(name));
+}: z.output<typeof CLASS_LIST_BODY>): Promise<ClassList> {
+  const typed = names.map((name) => parseUserName(name));
   if (file === undefined) return { names: [...new Set(typed)], notes: [] };
   const bytes = Buffer.from(file.data, 'base64');
-  if (packingOf(bytes) !== undefined)
+  if (detectCompression(bytes) !== undefined)
     throw new NbosError(
       'file-corrupt',
       `${file.name} is a spreadsheet workbook or an archive`,
       'Save the list as CSV.',
     );
-  refuseForeign(file.name, bytes);
+  rejectNonTraceFile(file.name, bytes);
   const table = await readClassTable(
     file.name,
     decodeText(file.name, Readable.from([bytes])),
     column,
   );
   const notes: string[] = [];
-  const listed = namesInTable(file.name, table, (note) => notes.push(note));
+  const listed = userNamesInClassList(file.name, table, (note) => notes.push(note));
   return { names: [...new Set([...typed, ...listed])], notes };
 }

@@ -1,8 +1,8 @@
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
-import { type Admission, isPageOpened } from '../http/admission.ts';
+import { isBrowserNavigation, type RequestAuthenticator } from '../http/authenticator.ts';
 import { pageAfterLogin } from '../http/lab-paths.ts';
-import { type ApiContext, type ApiEnvironment, Refusal } from '../http/responses.ts';
+import { type ApiContext, type ApiEnvironment, HttpError } from '../http/responses.ts';
 import { loginPage } from '../openid/pages.ts';
 
 const FORM_BYTES = 4096;
@@ -39,15 +39,15 @@ export function frontPage(context: ApiContext, status: 200 | 403): Response | Pr
   context.set('route', '/');
   const hasToken = context.req.query('token') !== undefined;
   const why = hasToken ? REFUSED : 'You are signed out.\n\n';
-  if (isPageOpened(context.env.incoming))
+  if (isBrowserNavigation(context.env.incoming))
     return loginPage(context, hasToken ? WRONG : '', pageAfterLogin(context.req.url));
   return context.text(status === 403 ? why + TEXT : TEXT, status);
 }
 
 /** Takes the login form. A POST keeps the token out of browser histories and proxy logs. */
-export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission): void {
+export function publicLoginRoute(app: Hono<ApiEnvironment>, admission: RequestAuthenticator): void {
   const tooLarge = (): never => {
-    throw new Refusal(413, `The login form has at most ${FORM_BYTES} bytes`);
+    throw new HttpError(413, `The login form has at most ${FORM_BYTES} bytes`);
   };
   app.post('/', bodyLimit({ maxSize: FORM_BYTES, onError: tooLarge }), async (context) => {
     context.set('route', '/');
@@ -58,7 +58,8 @@ export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission):
     try {
       context.header('set-cookie', await admission.logIn(context.env.incoming, token.trim()));
     } catch (error) {
-      if (error instanceof Refusal && error.status === 403) return loginPage(context, WRONG, page);
+      if (error instanceof HttpError && error.status === 403)
+        return loginPage(context, WRONG, page);
       throw error;
     }
     // Browsers apply the form's policy to its redirects, and an app has another origin.
@@ -71,6 +72,6 @@ export function openLoginRoute(app: Hono<ApiEnvironment>, admission: Admission):
 }
 
 /** Whether this is the URL that `nbos up` prints, with or without its token. */
-export function isFrontDoor(url: URL): boolean {
+export function isFrontPageUrl(url: URL): boolean {
   return url.pathname === '/' && [...url.searchParams.keys()].every((name) => name === 'token');
 }

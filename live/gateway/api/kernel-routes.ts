@@ -1,12 +1,16 @@
 import { isAbsolute, relative } from 'node:path';
 import { z } from 'zod';
-import { within } from '../../async/within.ts';
-import { readJson } from '../http/bodies.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, noSuchKernel, Refusal, type Route } from '../http/responses.ts';
-import { KERNEL_ID, type KernelModel, type KernelService } from '../kernels/service.ts';
-import { isIn, type WorkspaceSettings } from '../users/folders.ts';
-import { clientGone, kernelFor, tooLate } from './client-gone.ts';
+import { type ApiContext, HttpError, noSuchKernelError, type Route } from '../http/responses.ts';
+import { KERNEL_ID_PATTERN, type KernelModel, type KernelService } from '../kernels/service.ts';
+import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
+import {
+  clientDisconnectSignal,
+  createKernelOrAbort,
+  kernelTimeoutError,
+} from './client-disconnect.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const SUCCESSOR_CHARS = 256;
@@ -44,19 +48,19 @@ const ENV = z
       ),
   );
 
-export const CREATE = z.object({
+export const CREATE_KERNEL_BODY = z.object({
   name: z.string().max(256).nullish(),
   path: z.string().max(4096).nullish(),
   env: ENV.nullish(),
-  kernel_id: z.string().regex(KERNEL_ID, 'expected a UUID in lower case').nullish(),
+  kernel_id: z.string().regex(KERNEL_ID_PATTERN, 'expected a UUID in lower case').nullish(),
   successor: z.string().max(SUCCESSOR_CHARS).optional(),
   notebook: z.object({ file: z.string().max(64), isBlank: z.boolean() }).optional(),
   temporary: z.boolean().optional(),
 });
-export const RENAME = z.object({ path: z.string().min(1).max(4096) });
+export const RENAME_NOTEBOOK_BODY = z.object({ path: z.string().min(1).max(4096) });
 
 /** Dependencies of the routes /api/kernels and /api/sessions. */
-export interface KernelParts {
+export interface KernelRoutesDependencies {
   service: KernelService;
   workspace: WorkspaceSettings;
   limits: HttpLimits;
@@ -65,10 +69,15 @@ export interface KernelParts {
 }
 
 /** /api/kernels: what a Jupyter server in gateway mode and direct clients use. */
-export function kernelRoutes({ service, workspace, limits, takesWork }: KernelParts): Route[] {
-  const own = (context: ApiContext): string => ownKernel(service, context).id;
+export function kernelRoutes({
+  service,
+  workspace,
+  limits,
+  takesWork,
+}: KernelRoutesDependencies): Route[] {
+  const own = (context: ApiContext): string => requireOwnKernel(service, context).id;
   const create = async (context: ApiContext, isGuest: boolean): Promise<Response> => {
-    const wanted = await readJson(context, CREATE, limits.bodyBytes);
+    const wanted = await readJsonBody(context, CREATE_KERNEL_BODY, limits.bodyBytes);
     takesWork();
     const spec = wanted.name || (await service.specs()).default;
     const { [NOTEBOOK]: notebook = '', ...env } = wanted.env ?? {};
@@ -84,8 +93,10 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
     };
     const path = wanted.path || pathInside(notebook, workspace.folder);
     const session = { path, name: '', type: '', id: '' };
-    const model = await kernelFor(clientGone(context), limits.createMs, (signal) =>
-      service.create({ ...about, ...session, signal }),
+    const model = await createKernelOrAbort(
+      clientDisconnectSignal(context),
+      limits.createMs,
+      (signal) => service.create({ ...about, ...session, signal }),
     );
     return context.json(model, 201, { location: `/api/kernels/${model.id}` });
   };
@@ -108,7 +119,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
     {
       method: 'GET',
       path: '/api/kernels/:id',
-      handle: (context) => context.json(ownKernel(service, context)),
+      handle: (context) => context.json(requireOwnKernel(service, context)),
     },
     {
       method: 'DELETE',
@@ -136,7 +147,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       path: '/nbos/kernels/:id/rename',
       handle: async (context) => {
         const id = own(context);
-        const { path } = await readJson(context, RENAME, limits.bodyBytes);
+        const { path } = await readJsonBody(context, RENAME_NOTEBOOK_BODY, limits.bodyBytes);
         const fields = { ...service.sessionOf(id), path: pathInside(path, workspace.folder) };
         await service.annotate(id, fields, context.get('user'));
         return context.body(null, 204);
@@ -172,8 +183,8 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
         // The restart outlives this request, so on timeout return the kernel's current state.
         const pending = () =>
           service.get(context.req.param('id') ?? '', context.get('user')) ??
-          tooLate('restart', createMs);
-        return context.json(await within(restarting, createMs, pending));
+          kernelTimeoutError('restart', createMs);
+        return context.json(await withTimeout(restarting, createMs, pending));
       },
     },
     {
@@ -181,7 +192,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       path: '/api/kernels/:id/channels',
       handle: (context) => {
         own(context);
-        throw new Refusal(400, 'Can "Upgrade" only to "WebSocket".');
+        throw new HttpError(400, 'Can "Upgrade" only to "WebSocket".');
       },
     },
   ];
@@ -189,16 +200,16 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
 
 /** Makes a path inside the workspace relative to it, like the paths that clients send. */
 function pathInside(path: string, folder: string): string {
-  return isAbsolute(path) && isIn(path, folder) ? relative(folder, path) : path;
+  return isAbsolute(path) && isInsideFolder(path, folder) ? relative(folder, path) : path;
 }
 
 /**
  * The kernel named in the URL.
  * @throws Refusal 404, also for another user's kernel
  */
-export function ownKernel(service: KernelService, context: ApiContext): KernelModel {
+export function requireOwnKernel(service: KernelService, context: ApiContext): KernelModel {
   const id = context.req.param('id') ?? '';
   const model = service.get(id, context.get('user'));
-  if (model === undefined) throw noSuchKernel(id);
+  if (model === undefined) throw noSuchKernelError(id);
   return model;
 }

@@ -1,10 +1,10 @@
 import { readdir } from 'node:fs/promises';
 import { extname } from 'node:path';
-import { within } from '../../async/within.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
 import { Workspace } from '../contents/workspace.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { withoutSecret } from '../http/secret-path.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { splitSecretPath } from '../http/secret-path.ts';
 import type { KernelService, KernelSpecs } from '../kernels/service.ts';
 
 type Spec = KernelSpecs['specs'][string];
@@ -43,11 +43,11 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
       handle: async (context) => {
         const { folder } = await specOf(service, context);
         const file = context.req.param('file') ?? '';
-        const notFound = new Refusal(404, `Kernel spec resource not found: ${file}`);
+        const notFound = new HttpError(404, `Kernel spec resource not found: ${file}`);
         if (folder === '') throw notFound;
         const files = new Workspace(folder, { hidden: [], isOfOthers: () => false });
         const bytes = await files.read(file, limits.contentsBytes).catch((error) => {
-          throw error instanceof Refusal && error.status === 404 ? notFound : error;
+          throw error instanceof HttpError && error.status === 404 ? notFound : error;
         });
         const type = FILE_TYPES[extname(file).toLowerCase()] ?? 'application/octet-stream';
         // Sandbox the kernelspec's file, so that scripts in an SVG cannot run in the gateway's
@@ -63,7 +63,7 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
 async function offered(service: KernelService, context: ApiContext): Promise<KernelSpecs> {
   const asker = { user: context.get('user'), near: context.req.query('near') };
   const all = service.specs(asker).catch(() => undefined);
-  return (await within(all, OWN_SPECS_MS, () => undefined)) ?? service.specs();
+  return (await withTimeout(all, OWN_SPECS_MS, () => undefined)) ?? service.specs();
 }
 
 async function specOf(service: KernelService, context: ApiContext): Promise<Spec> {
@@ -71,12 +71,12 @@ async function specOf(service: KernelService, context: ApiContext): Promise<Spec
   const site = await service.specs();
   const { specs } = Object.hasOwn(site.specs, name) ? site : await offered(service, context);
   const spec = Object.hasOwn(specs, name) ? specs[name] : undefined;
-  if (spec === undefined) throw new Refusal(404, `Kernel spec not found: ${name}`);
+  if (spec === undefined) throw new HttpError(404, `Kernel spec not found: ${name}`);
   return spec;
 }
 
 async function model(context: ApiContext, { name, spec, folder, isOwn }: Spec): Promise<object> {
-  const { secret } = withoutSecret(new URL(context.req.url).pathname);
+  const { secret } = splitSecretPath(new URL(context.req.url).pathname);
   const top = `${context.get('basePath')}${secret === '' ? '' : `/t/${secret}`}`;
   const base = `${top}/kernelspecs/${encodeURIComponent(name)}`;
   const resources: Record<string, string> = {};

@@ -1,5 +1,5 @@
 /** nbformat outputs as plain text, as a terminal would have shown them. */
-export function textOf(outputs: readonly unknown[]): string {
+export function outputsAsPlainText(outputs: readonly unknown[]): string {
   return outputs.map(one).join('');
 }
 

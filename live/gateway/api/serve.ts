@@ -6,37 +6,37 @@ import { getRequestListener } from '@hono/node-server';
 import type { Logger } from 'pino';
 import type { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../async/background.ts';
-import { bracketed } from '../../wire/addresses.ts';
+import { runInBackground } from '../../async/background.ts';
+import { bracketIpv6 } from '../../wire/addresses.ts';
 import type { AdminService } from '../admin.ts';
 import { AppServer } from '../apps/app-server.ts';
 import { UserFiles } from '../contents/user-files.ts';
-import { Admission } from '../http/admission.ts';
-import { basePathOf, withoutBase, withSlash } from '../http/base-path.ts';
+import { RequestAuthenticator } from '../http/authenticator.ts';
+import { basePathOf, trailingSlashRedirect, withoutBase } from '../http/base-path.ts';
+import { InboundByteLimiter } from '../http/inbound-limiter.ts';
 import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { listen } from '../http/listen.ts';
 import { type HttpMetrics, httpMetrics } from '../http/metrics.ts';
 import type { OneTimeLink } from '../http/one-time-link.ts';
-import { Receiving } from '../http/receiving.ts';
-import { unavailable } from '../http/responses.ts';
+import { unavailableError } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { LabSockets } from '../lab/sockets.ts';
 import type { OpenIdSettings } from '../openid/provider.ts';
-import { SignIn } from '../openid/sign-in.ts';
+import { OpenIdSignIn } from '../openid/sign-in.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
-import { Channels } from '../websocket/upgrade.ts';
-import type { Workloads } from '../workloads/workloads.ts';
-import { type AppParts, httpApp } from './app.ts';
-import { Streams } from './stream.ts';
+import { KernelChannelsEndpoint } from '../websocket/upgrade.ts';
+import type { WorkloadControl } from '../workloads/workloads.ts';
+import { type HttpAppDependencies, httpApp } from './app.ts';
+import { JournalStreams } from './journal-streams.ts';
 
 /** The address, authentication settings and services with which `serveHttp` starts the server. */
 export interface HttpOptions
   extends Partial<
     Pick<
-      AppParts,
+      HttpAppDependencies,
       | 'files'
       | 'accounts'
       | 'localLogin'
@@ -58,10 +58,10 @@ export interface HttpOptions
   metrics: Registry;
   workspace: WorkspaceSettings;
   enableFaults: boolean;
-  leadership?: AppParts['leadership'];
-  workloads?: Workloads;
-  enrolment?: AppParts['enrolment'];
-  settings?: AppParts['settings'];
+  leadership?: HttpAppDependencies['leadership'];
+  workloads?: WorkloadControl;
+  enrolment?: HttpAppDependencies['enrolment'];
+  settings?: HttpAppDependencies['settings'];
   version: string;
   /** TLS certificate and private key, as PEM text */
   tls?: { cert: string; key: string };
@@ -100,14 +100,14 @@ export interface HttpServer {
 export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const { service, admin, users, host, log } = options;
   const limits = { ...HTTP_LIMITS, ...options.limits };
-  refuseInsecure(options);
+  refuseInsecureBind(options);
   const metrics = httpMetrics(options.metrics);
   const hub = options.jupyterhub && new JupyterHub(options.jupyterhub, users, limits);
   const behindProxy = options.behindProxy === true;
   const { openid: settings, publicUrl } = options;
   const basePath = basePathOf(publicUrl);
   const { accounts } = options;
-  const admission = new Admission({
+  const admission = new RequestAuthenticator({
     users,
     limits,
     behindProxy,
@@ -126,7 +126,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     admission,
     // Raise the per-user limit on incoming bytes if necessary, so that one file or WebSocket
     // message of the largest allowed size always fits.
-    receiving: new Receiving(
+    receiving: new InboundByteLimiter(
       Math.max(limits.receivingBytes, limits.contentsBytes, 2 * limits.messageBytes),
     ),
     limits,
@@ -142,8 +142,8 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     newServer: (listener) => newServer(options, limits, listener),
   });
   const labSockets = options.jobs && new LabSockets(options.jobs, limits.pingMs, log);
-  const channels = new Channels({ ...shared, publicUrl, labSockets });
-  const streams = new Streams(() => admin.parts, limits);
+  const channels = new KernelChannelsEndpoint({ ...shared, publicUrl, labSockets });
+  const streams = new JournalStreams(() => admin.parts, limits);
   const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
   const dropBrowsers = (user: string): void => {
     channels.connections.dropBrowsers(user);
@@ -163,13 +163,13 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     registry: options.metrics,
     files,
     apps,
-    signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),
+    signIn: settings && new OpenIdSignIn({ settings, users, accounts, admission, limits }),
     dropUser,
     dropBrowsers,
   });
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
   const server = newServer(options, limits, (request, response) => {
-    const location = withSlash(request.url ?? '', basePath);
+    const location = trailingSlashRedirect(request.url ?? '', basePath);
     if (location !== undefined) return void response.writeHead(307, { location }).end();
     request.url = withoutBase(request.url ?? '', basePath);
     void listener(request, response);
@@ -193,7 +193,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     return files.expireTrash([...all.values()], limits.folderEntries);
   };
   // With Unix accounts, this would start a process for each user while the site is starting.
-  if (accounts === undefined) inBackground(log, 'the trash was not checked', expireTrash());
+  if (accounts === undefined) runInBackground(log, 'the trash was not checked', expireTrash());
   const trashTimer = repeated(limits.trashCheckMs, log, expireTrash);
   const accountTimer =
     accounts &&
@@ -206,7 +206,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
         });
     });
   const { port } = server.address() as AddressInfo;
-  const direct = `${options.tls === undefined ? 'http' : 'https'}://${bracketed(host)}:${port}${basePath}`;
+  const direct = `${options.tls === undefined ? 'http' : 'https'}://${bracketIpv6(host)}:${port}${basePath}`;
   return {
     port,
     // The certificate is valid for the public host name, not for the bind address.
@@ -231,7 +231,7 @@ function repeated(ms: number, log: Logger, check: () => Promise<void>): NodeJS.T
   return setInterval(() => {
     if (running !== undefined) return;
     running = check().finally(() => (running = undefined));
-    inBackground(log, 'a periodic check failed', running);
+    runInBackground(log, 'a periodic check failed', running);
   }, ms).unref();
 }
 
@@ -239,7 +239,7 @@ function repeated(ms: number, log: Logger, check: () => Promise<void>): NodeJS.T
  * Refuses to serve plain HTTP beyond loopback without a proxy.
  * @throws NbosError bind-insecure
  */
-export function refuseInsecure({
+export function refuseInsecureBind({
   host,
   tls,
   behindProxy,
@@ -300,10 +300,14 @@ function countGarbage(server: Server, metrics: HttpMetrics): void {
 async function whenReady(admin: AdminService, waitMs: number): Promise<void> {
   if (!admin.health().ready) await admin.whenReady(waitMs);
   const { ready, reason } = admin.health();
-  if (!ready) throw unavailable(reason || 'The gateway is starting');
+  if (!ready) throw unavailableError(reason || 'The gateway is starting');
 }
 
-async function close(server: Server, channels: Channels, withinMs: number): Promise<void> {
+async function close(
+  server: Server,
+  channels: KernelChannelsEndpoint,
+  withinMs: number,
+): Promise<void> {
   const closed = new Promise<void>((resolve) => server.close(() => resolve()));
   const limit = setTimeout(() => server.closeAllConnections(), withinMs);
   await channels.close(withinMs);

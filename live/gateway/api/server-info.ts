@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../admin.ts';
-import { Refusal, type Route } from '../http/responses.ts';
+import { HttpError, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
 
 /** The jupyter_server version whose API the gateway implements. Clients check it. */
@@ -79,7 +79,7 @@ function asked(permissions: string | undefined): unknown {
   } catch {
     // Invalid JSON gets the 400 error below.
   }
-  throw new Refusal(400, 'permissions should be a JSON dict of {"resource": ["action",]}');
+  throw new HttpError(400, 'permissions should be a JSON dict of {"resource": ["action",]}');
 }
 
 /** The response of /healthz, which needs no token. */

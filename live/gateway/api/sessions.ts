@@ -2,17 +2,17 @@ import { randomUUID } from 'node:crypto';
 import { posix } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { readJson } from '../http/bodies.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { readJsonBody } from '../http/bodies.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import {
-  KERNEL_ID,
+  KERNEL_ID_PATTERN,
   type KernelModel,
   type KernelService,
   type SessionFields,
 } from '../kernels/service.ts';
-import type { User } from '../users/people.ts';
-import { clientGone, kernelFor } from './client-gone.ts';
-import type { KernelParts } from './kernel-routes.ts';
+import type { User } from '../users/known-users.ts';
+import { clientDisconnectSignal, createKernelOrAbort } from './client-disconnect.ts';
+import type { KernelRoutesDependencies } from './kernel-routes.ts';
 
 const TEXT = z.string().max(4096);
 const UUID = z.guid();
@@ -26,11 +26,11 @@ function flattened(body: unknown): unknown {
   return place.success ? { type: 'notebook', ...place.data, ...rest } : rest;
 }
 
-export const CREATE = z.preprocess(
+export const CREATE_SESSION_BODY = z.preprocess(
   flattened,
   z.object({ path: TEXT, type: TEXT, name: TEXT.nullish(), kernel: KERNEL.nullish() }),
 );
-export const PATCH = z.preprocess(
+export const PATCH_SESSION_BODY = z.preprocess(
   flattened,
   z.object({
     path: TEXT.nullish(),
@@ -158,7 +158,7 @@ class Sessions {
 }
 
 /** /api/sessions: used by clients that connect directly, such as JupyterLab and VS Code. */
-export function sessionRoutes(parts: KernelParts): Route[] {
+export function sessionRoutes(parts: KernelRoutesDependencies): Route[] {
   const { service, limits } = parts;
   const sessions = new Sessions(service, limits.kernelSessions);
   return [
@@ -182,7 +182,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
       path: '/api/sessions/:session',
       handle: async (context) => {
         const { fields, kernel } = named(sessions, context);
-        const wanted = await readJson(context, PATCH, limits.bodyBytes);
+        const wanted = await readJsonBody(context, PATCH_SESSION_BODY, limits.bodyBytes);
         const changed = {
           id: fields.id,
           path: wanted.path ?? fields.path,
@@ -208,7 +208,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
           await service.leave(kernel.id, 'shutdown', context.get('user'));
         } catch (error) {
           if (!(error instanceof NbosError && error.code === 'kernel-unknown')) throw error;
-          throw new Refusal(410, 'Kernel deleted before session');
+          throw new HttpError(410, 'Kernel deleted before session');
         }
         return context.body(null, 204);
       },
@@ -225,15 +225,15 @@ function ownerOf(context: ApiContext): User {
 const EVERYONE: User = { id: '', admin: true };
 
 async function post(
-  parts: KernelParts,
+  parts: KernelRoutesDependencies,
   sessions: Sessions,
   context: ApiContext,
 ): Promise<Response> {
   const user = context.get('user');
   const owner = ownerOf(context);
-  const wanted = await readJson(context, CREATE, parts.limits.bodyBytes);
+  const wanted = await readJsonBody(context, CREATE_SESSION_BODY, parts.limits.bodyBytes);
   sessions.prune();
-  const gone = clientGone(context);
+  const gone = clientDisconnectSignal(context);
   const model = await sessions.getOrMake(owner, wanted.path, gone, async (signal) => {
     const fields = {
       id: randomUUID(),
@@ -247,7 +247,7 @@ async function post(
         ? sessions.inOtherTab(owner, notebookPath(fields), wanted.kernel?.name)
         : parts.service.get(id, owner);
     if (kernel === undefined) {
-      if (id !== undefined && !KERNEL_ID.test(id)) throw notThere(id);
+      if (id !== undefined && !KERNEL_ID_PATTERN.test(id)) throw notThere(id);
       const made = await makeKernel(parts, user, wanted.kernel?.name, fields, signal, id);
       return sessionModel({ fields, kernel: made });
     }
@@ -260,7 +260,7 @@ async function post(
 
 /** The kernel for a PATCH: an existing one by id, a new one by spec name, or the current one. */
 async function otherKernel(
-  parts: KernelParts,
+  parts: KernelRoutesDependencies,
   context: ApiContext,
   wanted: z.output<typeof KERNEL> | null | undefined,
   fields: SessionFields,
@@ -269,15 +269,15 @@ async function otherKernel(
   const user = context.get('user');
   if (wanted?.id) {
     const kernel = parts.service.get(wanted.id, ownerOf(context));
-    if (kernel === undefined) throw new Refusal(400, `No such kernel: ${wanted.id}`);
+    if (kernel === undefined) throw new HttpError(400, `No such kernel: ${wanted.id}`);
     return kernel;
   }
   if (!wanted?.name) return current;
-  return makeKernel(parts, user, wanted.name, fields, clientGone(context));
+  return makeKernel(parts, user, wanted.name, fields, clientDisconnectSignal(context));
 }
 
 async function makeKernel(
-  { service, limits, takesWork }: KernelParts,
+  { service, limits, takesWork }: KernelRoutesDependencies,
   user: User,
   spec: string | null | undefined,
   fields: SessionFields,
@@ -288,7 +288,7 @@ async function makeKernel(
   const name = spec || (await service.specs()).default;
   const path = notebookPath(fields);
   try {
-    return await kernelFor(gone, limits.createMs, (signal) =>
+    return await createKernelOrAbort(gone, limits.createMs, (signal) =>
       service.create({ spec: name, user, env: {}, ...fields, path, kernel, signal }),
     );
   } catch (error) {
@@ -311,15 +311,15 @@ function notebookPath({ path, name, type }: SessionFields): string {
  * The error for a requested kernel id that a new session cannot use: the id is not a UUID, or
  * belongs to another user's kernel or to a kernel that has ended.
  */
-function notThere(id: string): Refusal {
-  return new Refusal(501, `Kernel does not exist: ${id}`);
+function notThere(id: string): HttpError {
+  return new HttpError(501, `Kernel does not exist: ${id}`);
 }
 
-function noKernel(name: string): Refusal {
+function noKernel(name: string): HttpError {
   const message =
     `The '${name}' kernel is not available. Please pick another suitable kernel instead, ` +
     'or install that kernel.';
-  return new Refusal(501, message, { extra: { short_message: `${name} not found` } });
+  return new HttpError(501, message, { extra: { short_message: `${name} not found` } });
 }
 
 /**
@@ -329,7 +329,7 @@ function noKernel(name: string): Refusal {
 function named(sessions: Sessions, context: ApiContext): Session {
   const id = context.req.param('session') ?? '';
   const session = sessions.list(ownerOf(context)).findLast(({ fields }) => fields.id === id);
-  if (session === undefined) throw new Refusal(404, `Session not found: session_id='${id}'`);
+  if (session === undefined) throw new HttpError(404, `Session not found: session_id='${id}'`);
   return session;
 }
 

@@ -1,17 +1,17 @@
 import { z } from 'zod';
 import type { UserFiles } from '../contents/user-files.ts';
-import type { Accounts } from '../grants/accounts.ts';
-import type { Admission } from '../http/admission.ts';
-import { readJson } from '../http/bodies.ts';
+import type { UnixAccounts } from '../grants/accounts.ts';
+import type { RequestAuthenticator } from '../http/authenticator.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import {
-  type DepartureParts,
-  refuseInheritance,
-  releaseName,
+  type RemoveUserDependencies,
+  refuseUncleanedName,
+  releaseUserName,
   removeUser,
-} from '../users/departures.ts';
-import { isVouched } from '../users/users.ts';
+} from '../users/remove-user.ts';
+import { isExternallyAuthenticated } from '../users/users.ts';
 import { classListRoute } from './class-list-route.ts';
 
 const TOKEN = z.strictObject({
@@ -19,7 +19,7 @@ const TOKEN = z.strictObject({
   label: z.string().max(64).default(''),
   admin: z.boolean().default(false),
 });
-export const RELEASE = z.strictObject({ keepFiles: z.boolean().default(false) });
+export const RELEASE_NAME_BODY = z.strictObject({ keepFiles: z.boolean().default(false) });
 
 /** The body of a request for a new token. */
 export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
@@ -33,19 +33,19 @@ export function renewRequest(limits: Parameters<typeof tokenRequest>[0]) {
   return tokenRequest(limits).pick({ label: true, days: true });
 }
 
-interface TokenParts extends Omit<DepartureParts, 'whenKernelsKnown'> {
+interface TokenParts extends Omit<RemoveUserDependencies, 'whenKernelsKnown'> {
   files: UserFiles;
-  accounts?: Accounts | undefined;
+  accounts?: UnixAccounts | undefined;
   limits: HttpLimits;
-  admission: Admission;
+  admission: RequestAuthenticator;
   /** Ends the connections that a user's browsers have opened with a cookie. */
   dropBrowsers: (user: string) => void;
 }
 
 /** @throws Refusal 503, which says that the kernels of a user without access may still run */
-function refuseHalfRemoved(name: string, { message, headers }: Refusal): never {
+function refuseHalfRemoved(name: string, { message, headers }: HttpError): never {
   const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
-  throw new Refusal(503, `${done}. The user's kernels and processes may still run: ${message}`, {
+  throw new HttpError(503, `${done}. The user's kernels and processes may still run: ${message}`, {
     reason: 'Run this command again when nbos hosts shows the hosts as up.',
     headers,
   });
@@ -72,9 +72,9 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/tokens',
       admin: true,
       handle: async (context) => {
-        const { name, admin, days, label } = await readJson(context, schema, limits.bodyBytes);
+        const { name, admin, days, label } = await readJsonBody(context, schema, limits.bodyBytes);
         await accounts?.of(users.nameFor(name));
-        await refuseInheritance(parts, users.nameFor(name));
+        await refuseUncleanedName(parts, users.nameFor(name));
         const record = await users.add(name, admin, days, label);
         const folders = await files.welcome({ id: record.name, admin });
         return context.json({ ...record, ...folders }, 201);
@@ -97,7 +97,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/tokens/:name/renew',
       admin: true,
       handle: async (context) => {
-        const { label, days } = await readJson(context, renewRequest(limits), limits.bodyBytes);
+        const { label, days } = await readJsonBody(context, renewRequest(limits), limits.bodyBytes);
         return context.json(await users.renew(userIn(context), label, days));
       },
     },
@@ -106,8 +106,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/tokens/:name/release',
       admin: true,
       handle: async (context) => {
-        const { keepFiles } = await readJson(context, RELEASE, limits.bodyBytes);
-        await releaseName(parts, userIn(context), keepFiles);
+        const { keepFiles } = await readJsonBody(context, RELEASE_NAME_BODY, limits.bodyBytes);
+        await releaseUserName(parts, userIn(context), keepFiles);
         return context.body(null, 204);
       },
     },
@@ -116,7 +116,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/sign-out',
       handle: async (context) => {
         const [{ id }, label] = [context.get('user'), context.get('label')];
-        if (isVouched({ label })) await users.signOut(id, label).then(() => dropUser(id));
+        if (isExternallyAuthenticated({ label }))
+          await users.signOut(id, label).then(() => dropUser(id));
         context.header('set-cookie', admission.signOut(context.env.incoming));
         parts.dropBrowsers(id);
         return context.redirect('/', 303);

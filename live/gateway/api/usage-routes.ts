@@ -2,13 +2,13 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { perQuota } from '../../api/quotas.ts';
 import type { AdminService } from '../admin.ts';
-import { readJson } from '../http/bodies.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { Route } from '../http/responses.ts';
 import type { Users } from '../users/users.ts';
 
 const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
-export const CHANGE = z.strictObject({
+export const CHANGE_QUOTA_BODY = z.strictObject({
   ...perQuota(() => MAX),
   weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
   priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
@@ -80,7 +80,7 @@ export function usageRoutes(parts: {
       path: '/nbos/users/:name',
       admin: true,
       handle: async (context) => {
-        const change = await readJson(context, CHANGE, limits.bodyBytes);
+        const change = await readJsonBody(context, CHANGE_QUOTA_BODY, limits.bodyBytes);
         const name = users.nameFor(context.req.param('name') ?? '');
         if (users.has(name)) return context.json(admin.setQuota(name, change));
         throw new NbosError('user-unknown', `${name} has no token`, 'nbos users lists all users.');

@@ -1,8 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 import { NbosError } from '../../../core/errors.ts';
 import { basePathOf } from '../http/base-path.ts';
-import { Refusal, wrongHost } from '../http/responses.ts';
-import { hostAllowed, isLoopback } from '../http/secret-path.ts';
+import { HttpError, wrongHostError } from '../http/responses.ts';
+import { isHostHeaderAllowed, isLoopback } from '../http/secret-path.ts';
 
 /** A gateway that has dropped root cannot open a lower port. */
 const FIRST_UNPRIVILEGED = 1_024;
@@ -68,8 +68,8 @@ export function addressesFor(
 ): { origin: string; gateway: string } {
   if (appUrl !== undefined) return { origin: new URL(appUrl).origin, gateway: publicUrl! };
   const name = HOST.exec(headers.host ?? '')?.[1] ?? '';
-  if (!URL.canParse(`http://${name}`)) throw new Refusal(400, 'The request names no host');
-  if (isLoopback(host) && !hostAllowed(name)) throw wrongHost();
+  if (!URL.canParse(`http://${name}`)) throw new HttpError(400, 'The request names no host');
+  if (isLoopback(host) && !isHostHeaderAllowed(name)) throw wrongHostError();
   const at = (port: number): string =>
     new URL(`${tls ? 'https' : 'http'}://${name}:${port}`).origin;
   const isPublic = publicUrl !== undefined && new URL(publicUrl).hostname === name;

@@ -2,16 +2,21 @@ import { type IncomingMessage, type RequestListener, type Server, ServerResponse
 import type { AddressInfo, Socket } from 'node:net';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import { listen } from '../http/listen.ts';
-import { fillsTab, PAGE_POLICY, pageHtml, refusalContent } from '../http/plain-page.ts';
-import { Refusal, refusalOf, unavailable } from '../http/responses.ts';
-import type { Pass, Users } from '../users/users.ts';
+import {
+  errorPageContent,
+  isTopLevelPageRequest,
+  PLAIN_PAGE_CSP,
+  pageHtml,
+} from '../http/plain-page.ts';
+import { HttpError, toHttpError, unavailableError } from '../http/responses.ts';
+import type { AuthResult, Users } from '../users/users.ts';
 import { type AppSettings, addressesFor, appPortOf, checkAppUrl, whyNoApps } from './addresses.ts';
-import { admit, type DoorParts } from './door.ts';
-import { relay } from './relay.ts';
+import { AppSessions } from './app-sessions.ts';
+import { type AppSignInDependencies, authorizeAppRequest } from './app-sign-in.ts';
+import { relayToApp } from './relay.ts';
 import { type PortServices, UserPorts } from './user-ports.ts';
-import { Visits } from './visits.ts';
 
 const MAX_EXCHANGES_PER_USER = 512;
 const EXPIRY_CHECK_MS = 10_000;
@@ -23,10 +28,13 @@ const OWN_HEADERS = {
 };
 const PAGE_HEADERS = {
   'content-type': 'text/html; charset=utf-8',
-  'content-security-policy': PAGE_POLICY,
+  'content-security-policy': PLAIN_PAGE_CSP,
 };
 
-export interface AppServerParts extends AppSettings, PortServices, Omit<DoorParts, 'visits'> {
+export interface AppServerDependencies
+  extends AppSettings,
+    PortServices,
+    Omit<AppSignInDependencies, 'visits'> {
   users: Users;
   log: Logger;
   gatewayPort(): number;
@@ -40,20 +48,20 @@ export interface AppServerParts extends AppSettings, PortServices, Omit<DoorPart
  */
 export class AppServer {
   readonly ports: UserPorts;
-  readonly visits: Visits;
+  readonly visits: AppSessions;
   readonly server: Server;
-  readonly #parts: AppServerParts;
-  readonly #open = new Map<ServerResponse, Pass>();
-  readonly #timer: Periodic;
+  readonly #parts: AppServerDependencies;
+  readonly #open = new Map<ServerResponse, AuthResult>();
+  readonly #timer: PeriodicTimer;
   #port: Promise<number> | undefined;
   #isClosed = false;
 
   /** @throws NbosError config-bad-value */
-  constructor(parts: AppServerParts) {
+  constructor(parts: AppServerDependencies) {
     checkAppUrl(parts);
     this.#parts = parts;
     this.ports = new UserPorts(parts);
-    this.visits = new Visits(parts.users);
+    this.visits = new AppSessions(parts.users);
     this.server = parts.newServer((request, response) => this.#answer(request, response, false));
     this.server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
       socket
@@ -76,7 +84,7 @@ export class AppServer {
       );
     });
     const expire = (): void => this.#cut(({ endsAt }) => endsAt <= Date.now());
-    this.#timer = new Periodic(EXPIRY_CHECK_MS, expire).unref();
+    this.#timer = new PeriodicTimer(EXPIRY_CHECK_MS, expire).unref();
   }
 
   /**
@@ -91,7 +99,7 @@ export class AppServer {
   /** @throws Refusal 503 if this site serves no apps */
   async addressesFor(request: IncomingMessage) {
     const why = this.#isClosed ? 'The gateway restarts' : whyNoApps(this.#parts);
-    if (why !== '') throw unavailable(why);
+    if (why !== '') throw unavailableError(why);
     const gateway = this.#parts.gatewayPort();
     return addressesFor(request, this.#parts, { apps: await this.#listening(), gateway });
   }
@@ -134,7 +142,7 @@ export class AppServer {
     return (this.server.address() as AddressInfo).port;
   }
 
-  #cut(isOver: (pass: Pass) => boolean): void {
+  #cut(isOver: (pass: AuthResult) => boolean): void {
     for (const [response, pass] of this.#open) if (isOver(pass)) response.destroy();
   }
 
@@ -142,11 +150,14 @@ export class AppServer {
     this.#serve(request, response, isUpgrade)
       .catch(async (error) => {
         if (response.headersSent) throw error;
-        const refusal = refusalOf(error, this.#parts.log);
+        const refusal = toHttpError(error, this.#parts.log);
         const { status, message, headers } = refusal;
-        const site = fillsTab(request) && (await this.addressesFor(request).catch(() => undefined));
+        const site =
+          isTopLevelPageRequest(request) &&
+          (await this.addressesFor(request).catch(() => undefined));
         const page =
-          site && (await pageHtml('This app did not open', refusalContent(refusal, site.gateway)));
+          site &&
+          (await pageHtml('This app did not open', errorPageContent(refusal, site.gateway)));
         response.writeHead(status, { ...OWN_HEADERS, ...(page && PAGE_HEADERS), ...headers });
         response.end(`${page || message}\n`);
       })
@@ -159,7 +170,11 @@ export class AppServer {
     isUpgrade: boolean,
   ): Promise<void> {
     const addresses = await this.addressesFor(request);
-    const admitted = await admit({ ...this.#parts, visits: this.visits }, request, addresses);
+    const admitted = await authorizeAppRequest(
+      { ...this.#parts, visits: this.visits },
+      request,
+      addresses,
+    );
     if ('location' in admitted) {
       const { location, cookies = [] } = admitted;
       response.writeHead(307, { ...OWN_HEADERS, location, 'set-cookie': cookies }).end();
@@ -168,13 +183,13 @@ export class AppServer {
     const { pass, target } = admitted;
     const user = pass.user.id;
     if (isUpgrade && request.headers.upgrade?.toLowerCase() !== 'websocket')
-      throw new Refusal(400, 'A connection can only be upgraded to a WebSocket');
+      throw new HttpError(400, 'A connection can only be upgraded to a WebSocket');
     if (this.users().filter((id) => id === user).length >= MAX_EXCHANGES_PER_USER)
-      throw new Refusal(429, 'Your apps have too many open requests');
+      throw new HttpError(429, 'Your apps have too many open requests');
     if (request.socket.destroyed) return;
     this.#open.set(response, pass);
     try {
-      await relay(this.ports, { ...addresses, user, target, request, response, isUpgrade });
+      await relayToApp(this.ports, { ...addresses, user, target, request, response, isUpgrade });
     } finally {
       this.#open.delete(response);
     }

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
 import { isLoopback } from '../http/secret-path.ts';
-import { type Target, targetOf } from './target.ts';
+import { type ProxyTarget, parseProxyTarget } from './proxy-target.ts';
 
 /** Decides which headers pass between a browser and an app. */
 
@@ -18,8 +18,8 @@ const REPLACED = /^(transfer-encoding|x-frame-options)$/;
 const LOGIN_COOKIE = /^\s*(=|(__(Host|Secure)-)?(nbos|jupyterhub)-)/i;
 
 /** Where a request has arrived, and where it goes. */
-export interface Passage {
-  target: Target;
+export interface ProxyRoute {
+  target: ProxyTarget;
   /** the origin of apps, and the gateway's URL */
   origin: string;
   gateway: string;
@@ -34,9 +34,9 @@ function without(headers: IncomingHttpHeaders, ...patterns: RegExp[]): IncomingH
  * A request looks as if it came through an ssh tunnel, because apps such as MLflow accept only
  * local names. `admit` has checked its Host and Origin in their place.
  */
-export function towardsApp(
+export function headersForApp(
   given: IncomingHttpHeaders,
-  { target, origin }: Passage,
+  { target, origin }: ProxyRoute,
 ): OutgoingHttpHeaders {
   const { cookie: all = '', referer, ...headers } = without(given, HOP_BY_HOP, OF_PROXIES);
   const cookie = all
@@ -50,7 +50,7 @@ export function towardsApp(
   return {
     ...headers,
     ...(cookie && { cookie }),
-    ...(from && { referer: `${protocol}//${local}${targetOf(from)?.rest ?? from}` }),
+    ...(from && { referer: `${protocol}//${local}${parseProxyTarget(from)?.rest ?? from}` }),
     // marimo compares the origin's scheme with X-Forwarded-Proto.
     ...(headers.origin === origin && { origin: `${protocol}//${local}` }),
     host: local,
@@ -61,7 +61,10 @@ export function towardsApp(
   };
 }
 
-export function towardsBrowser(given: IncomingHttpHeaders, passage: Passage): OutgoingHttpHeaders {
+export function headersForBrowser(
+  given: IncomingHttpHeaders,
+  passage: ProxyRoute,
+): OutgoingHttpHeaders {
   const headers = without(given, HOP_BY_HOP, BEYOND_THE_APP, REPLACED);
   const plus = (name: string, value: string): string =>
     [headers[name] ?? [], value].flat().join(', ');
@@ -91,7 +94,7 @@ function frameSource(gateway: string): string {
 }
 
 /** An app believes that it has the root of its server, and redirects accordingly. */
-function belowPrefix(location: string, { target, origin }: Passage): string {
+function belowPrefix(location: string, { target, origin }: ProxyRoute): string {
   if (!/^(\/|https?:)/.test(location) || !URL.canParse(location, origin)) return location;
   const { host, hostname, port, pathname, search, hash } = new URL(location, origin);
   const isOwn =

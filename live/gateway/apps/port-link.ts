@@ -1,22 +1,22 @@
 import { Duplex } from 'node:stream';
-import type { PortAnswer, PortStep } from '../../wire/forward.ts';
+import type { PortForwardAnswer, PortForwardOperation } from '../../wire/port-forward.ts';
 
 /** An open connection at a kernel's host, and the function that sends its steps there. */
-export interface Connected {
+export interface OpenPortConnection {
   connection: string;
-  forward(step: PortStep): Promise<PortAnswer>;
+  forward(step: PortForwardOperation): Promise<PortForwardAnswer>;
 }
 
 type Done = (error?: Error | null) => void;
 
 /** A connection to a kernel's port, with the methods of a socket that Node's HTTP client calls. */
-export class PortLink extends Duplex {
+export class KernelPortSocket extends Duplex {
   timeout = 0;
-  readonly #connect: () => Promise<Connected>;
-  #connected: Connected | undefined;
+  readonly #connect: () => Promise<OpenPortConnection>;
+  #connected: OpenPortConnection | undefined;
   #idle: NodeJS.Timeout | undefined;
 
-  constructor(connect: () => Promise<Connected>) {
+  constructor(connect: () => Promise<OpenPortConnection>) {
     super({ allowHalfOpen: false });
     this.#connect = connect;
   }
@@ -30,7 +30,7 @@ export class PortLink extends Duplex {
 
   #forward(
     step: { step: 'read' | 'end' | 'close' } | { step: 'write'; data: string },
-  ): Promise<PortAnswer> {
+  ): Promise<PortForwardAnswer> {
     const { forward, connection } = this.#connected!;
     return forward({ ...step, connection });
   }

@@ -1,7 +1,7 @@
 import { type IncomingMessage, type ServerResponse, request as send } from 'node:http';
 import { pipeline } from 'node:stream/promises';
-import { Refusal } from '../http/responses.ts';
-import { type Passage, towardsApp, towardsBrowser } from './headers.ts';
+import { HttpError } from '../http/responses.ts';
+import { headersForApp, headersForBrowser, type ProxyRoute } from './headers.ts';
 import type { PortRequest, UserPorts } from './user-ports.ts';
 
 const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' };
@@ -9,7 +9,7 @@ const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' };
 const MAX_SOCKET_LISTENERS = 20;
 
 /** One admitted request. */
-export interface Exchange extends Passage {
+export interface ProxiedRequest extends ProxyRoute {
   user: string;
   request: IncomingMessage;
   response: ServerResponse;
@@ -21,13 +21,15 @@ export interface Exchange extends Passage {
  * the exchange is over.
  * @throws Refusal 404, 502
  */
-export function relay(agent: UserPorts, exchange: Exchange): Promise<unknown> {
+export function relayToApp(agent: UserPorts, exchange: ProxiedRequest): Promise<unknown> {
   const { user, target, request, response, isUpgrade } = exchange;
   const { method, socket } = request;
-  const headers = { ...towardsApp(request.headers, exchange), ...(isUpgrade && UPGRADE) };
+  const headers = { ...headersForApp(request.headers, exchange), ...(isUpgrade && UPGRADE) };
   const options: PortRequest = { agent, user, target, method, path: target.rest, headers };
   const passOn = async (answer: IncomingMessage): Promise<void> => {
-    response.writeHead(answer.statusCode!, towardsBrowser(answer.headers, exchange)).flushHeaders();
+    response
+      .writeHead(answer.statusCode!, headersForBrowser(answer.headers, exchange))
+      .flushHeaders();
     await pipeline(answer, response);
   };
   return new Promise((resolve, reject) => {
@@ -38,7 +40,7 @@ export function relay(agent: UserPorts, exchange: Exchange): Promise<unknown> {
     });
     const fail = (error: Error): void => {
       const text = `The app on port ${target.port} gave no valid answer: ${error.message}`;
-      reject(error instanceof Refusal ? error : new Refusal(502, text));
+      reject(error instanceof HttpError ? error : new HttpError(502, text));
       outgoing.destroy();
     };
     outgoing.on('error', fail);
@@ -51,8 +53,8 @@ export function relay(agent: UserPorts, exchange: Exchange): Promise<unknown> {
     outgoing.on('upgrade', (answer, link, head) => {
       const join = async (): Promise<void> => {
         // A raw connection would show the app the cookies of the browser's next request.
-        if (!isUpgrade) throw new Refusal(502, 'The app has switched protocols unasked');
-        response.writeHead(101, { ...towardsBrowser(answer.headers, exchange), ...UPGRADE });
+        if (!isUpgrade) throw new HttpError(502, 'The app has switched protocols unasked');
+        response.writeHead(101, { ...headersForBrowser(answer.headers, exchange), ...UPGRADE });
         response.flushHeaders();
         socket.write(head);
         socket.setMaxListeners(MAX_SOCKET_LISTENERS);

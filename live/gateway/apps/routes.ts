@@ -1,21 +1,21 @@
 import { jobIdOf } from '../../api/job-name.ts';
-import { plainPath } from '../../api/session-path.ts';
-import { isPageOpened } from '../http/admission.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { withoutSecret } from '../http/secret-path.ts';
-import type { Jobs } from '../jobs/jobs.ts';
+import { withoutVsCodeIds } from '../../api/session-path.ts';
+import { isBrowserNavigation } from '../http/authenticator.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { splitSecretPath } from '../http/secret-path.ts';
+import type { JobControl } from '../jobs/jobs.ts';
 import type { AppServer } from './app-server.ts';
-import { BEGIN, ENTER, TICKET } from './door.ts';
-import { targetOf } from './target.ts';
+import { SIGN_IN_BEGIN_PATH, SIGN_IN_FINISH_PATH, SIGN_IN_TICKET_PATH } from './app-sign-in.ts';
+import { parseProxyTarget } from './proxy-target.ts';
 
 /** Linux assigns ports from here on. Kernels, debuggers and PyTorch listen on such ports. */
 const FIRST_ASSIGNED_PORT = 32_768;
 
 /** The gateway's part in web apps. It only redirects to their origin, and never serves one. */
-export function appRoutes(apps: AppServer, jobs?: Pick<Jobs, 'list'>): Route[] {
+export function appRoutes(apps: AppServer, jobs?: Pick<JobControl, 'list'>): Route[] {
   const originFor = async (context: ApiContext, path: string): Promise<string> => {
-    if (targetOf(path) === undefined)
-      throw new Refusal(404, 'The address of an app is /proxy/PORT/');
+    if (parseProxyTarget(path) === undefined)
+      throw new HttpError(404, 'The address of an app is /proxy/PORT/');
     context.header('cache-control', 'no-store');
     return (await apps.addressesFor(context.env.incoming)).origin;
   };
@@ -23,19 +23,19 @@ export function appRoutes(apps: AppServer, jobs?: Pick<Jobs, 'list'>): Route[] {
     const { pathname, search, searchParams } = new URL(context.req.url);
     const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
     const query = kept.length === searchParams.size ? search : `?${new URLSearchParams(kept)}`;
-    const path = withoutSecret(pathname).path + query;
+    const path = splitSecretPath(pathname).path + query;
     // A browser always gets a new visit, because its last one may be another user's.
-    const first = isPageOpened(context.env.incoming)
-      ? `${BEGIN}?${new URLSearchParams({ path })}`
+    const first = isBrowserNavigation(context.env.incoming)
+      ? `${SIGN_IN_BEGIN_PATH}?${new URLSearchParams({ path })}`
       : path;
     return context.redirect((await originFor(context, path)) + first, 307);
   };
   const issue = async (context: ApiContext): Promise<Response> => {
     const { state = '', path = '' } = context.req.query();
-    if (!/^[\da-f]{64}$/.test(state)) throw new Refusal(400, 'state: expected a SHA-256 digest');
+    if (!/^[\da-f]{64}$/.test(state)) throw new HttpError(400, 'state: expected a SHA-256 digest');
     const origin = await originFor(context, path);
     const ticket = apps.visits.issue(context.get('pass'), state, path);
-    return context.redirect(`${origin}${ENTER}?ticket=${ticket}`, 303);
+    return context.redirect(`${origin}${SIGN_IN_FINISH_PATH}?ticket=${ticket}`, 303);
   };
   const list = async (context: ApiContext): Promise<Response> => {
     await apps.addressesFor(context.env.incoming);
@@ -43,7 +43,7 @@ export function appRoutes(apps: AppServer, jobs?: Pick<Jobs, 'list'>): Route[] {
     const own = jobs?.list({ ...context.get('user'), admin: false }) ?? [];
     const titleOf = (owner: string): string => {
       const terminal = own.find(({ record }) => record.id === jobIdOf(owner))?.record;
-      if (terminal?.labName === undefined) return plainPath(owner) || 'an unnamed notebook';
+      if (terminal?.labName === undefined) return withoutVsCodeIds(owner) || 'an unnamed notebook';
       return `Terminal ${terminal.labName}${terminal.isHungUp ? ' (closed)' : ''}`;
     };
     const shown = all.filter(({ port }) => port < FIRST_ASSIGNED_PORT);
@@ -51,7 +51,7 @@ export function appRoutes(apps: AppServer, jobs?: Pick<Jobs, 'list'>): Route[] {
   };
   return [
     { method: 'GET', path: '/proxy/:path{.+}', handle: open },
-    { method: 'GET', path: TICKET, handle: issue },
+    { method: 'GET', path: SIGN_IN_TICKET_PATH, handle: issue },
     { method: 'GET', path: '/nbos/apps', handle: list },
   ];
 }

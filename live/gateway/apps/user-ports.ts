@@ -2,12 +2,12 @@ import { Agent, type ClientRequestArgs } from 'node:http';
 import pMap from 'p-map';
 import { z } from 'zod';
 import type { OpenPort } from '../../api/apps.ts';
-import { LISTING_PORT } from '../../wire/forward.ts';
+import { LISTING_PORT } from '../../wire/port-forward.ts';
 import type { AdminService } from '../admin.ts';
-import { Refusal } from '../http/responses.ts';
+import { HttpError } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
-import { type Connected, PortLink } from './port-link.ts';
-import type { Target } from './target.ts';
+import { KernelPortSocket, type OpenPortConnection } from './port-link.ts';
+import type { ProxyTarget } from './proxy-target.ts';
 
 const LISTED = z.array(z.tuple([z.int().min(1), z.string().max(64)]));
 const PROGRAM_AND_REACH = /^(.*) \[(container|host|network)\]$/s;
@@ -28,7 +28,7 @@ export interface PortServices {
 /** The options of a request that uses `UserPorts` as its agent. */
 export interface PortRequest extends ClientRequestArgs {
   user: string;
-  target: Target;
+  target: ProxyTarget;
 }
 
 /**
@@ -53,8 +53,8 @@ export class UserPorts extends Agent {
   }
 
   /** Returns the link before it connects, so that it counts against the pool's limit at once. */
-  override createConnection(request: PortRequest): PortLink {
-    return new PortLink(() => this.#connect(request));
+  override createConnection(request: PortRequest): KernelPortSocket {
+    return new KernelPortSocket(() => this.#connect(request));
   }
 
   list(user: string): Promise<OpenPort[]> {
@@ -71,7 +71,7 @@ export class UserPorts extends Agent {
   }
 
   async #portsOf(user: string, kernel: string): Promise<OpenPort[]> {
-    const link = new PortLink(() => this.#open(user, kernel, LISTING_PORT));
+    const link = new KernelPortSocket(() => this.#open(user, kernel, LISTING_PORT));
     link.on('timeout', () => link.destroy()).setTimeout(LISTING_MS);
     let text = '';
     for await (const chunk of link) {
@@ -85,13 +85,13 @@ export class UserPorts extends Agent {
     });
   }
 
-  async #open(id: string, kernel: string, port: number): Promise<Connected> {
-    const forward: Connected['forward'] = (step) =>
+  async #open(id: string, kernel: string, port: number): Promise<OpenPortConnection> {
+    const forward: OpenPortConnection['forward'] = (step) =>
       this.#services.admin.forward(kernel, { id, admin: false }, step);
     return { forward, connection: (await forward({ step: 'open', port })).connection! };
   }
 
-  async #connect(request: PortRequest): Promise<Connected> {
+  async #connect(request: PortRequest): Promise<OpenPortConnection> {
     const { user, target } = request;
     const name = this.getName(request);
     const last = this.#kernels.get(name);
@@ -100,7 +100,7 @@ export class UserPorts extends Agent {
     const all = (await this.list(user)).filter(({ port }) => port === target.port);
     const found = all.find(({ kernel }) => kernel.startsWith(target.kernel)) ?? all[0];
     if (found === undefined)
-      throw new Refusal(
+      throw new HttpError(
         404,
         `None of your notebooks, terminals and jobs answers on port ${target.port}. Start the app again, or wait if its cell is suspended.`,
       );

@@ -1,19 +1,19 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import { stoodStillMs } from '../../../core/state/execution.ts';
-import { workOf } from '../../api/job-types.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { streamNote } from '../../jupyter/notes.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import { type Cell, headerOf } from '../kernels/cell.ts';
+import { totalSuspendedMs } from '../../../core/state/execution.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { streamNote } from '../../jupyter/user-notes.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isInteractive } from '../kernels/request.ts';
-import type { Uses } from '../shared.ts';
-import type { Cells } from './cells.ts';
-import { executionOf, isSuspended } from './core-terms.ts';
+import type { CellEffectRunner } from './cell-effect-runner.ts';
+import { isSuspended, schedulerExecutionOf } from './scheduler-view.ts';
 
-export interface CellLimitsOptions extends Uses<'loop' | 'table' | 'limits'> {
-  cells: Cells;
-  delivery: Delivery;
+export interface CellLimitsOptions extends PickDependencies<'loop' | 'table' | 'limits'> {
+  cells: CellEffectRunner;
+  delivery: MessageDelivery;
 }
 
 const POLL_MS = 500;
@@ -40,13 +40,13 @@ interface Limit {
  */
 export class CellLimits {
   readonly #options: CellLimitsOptions;
-  readonly #watched = new WeakMap<Cell, Watched>();
-  readonly #timer: Periodic;
+  readonly #watched = new WeakMap<GatewayCell, Watched>();
+  readonly #timer: PeriodicTimer;
   readonly #startedMs = Date.now();
 
   constructor(options: CellLimitsOptions) {
     this.#options = options;
-    this.#timer = new Periodic(POLL_MS, () => this.#poll());
+    this.#timer = new PeriodicTimer(POLL_MS, () => this.#poll());
   }
 
   close(): void {
@@ -58,7 +58,7 @@ export class CellLimits {
     if (running !== undefined) this.#watchedOf(running).outputBytes += bytes;
   }
 
-  #watchedOf(cell: Cell): Watched {
+  #watchedOf(cell: GatewayCell): Watched {
     const known = this.#watched.get(cell);
     if (known !== undefined) return known;
     const watched = { outputBytes: 0, warned: new Set<string>(), interruptedAt: 0 };
@@ -73,7 +73,7 @@ export class CellLimits {
       if (kernel.running?.state === 'running') this.#check(kernel, kernel.running);
   }
 
-  #check(kernel: LiveKernel, cell: Cell): void {
+  #check(kernel: LiveKernel, cell: GatewayCell): void {
     const { limits } = this.#options;
     const watched = this.#watchedOf(cell);
     const { outputBytes } = watched;
@@ -124,13 +124,13 @@ export class CellLimits {
    * has not reported. The scheduler knows only the suspensions since this gateway started, whereas
    * the host knows all of them.
    */
-  #ranMs({ members }: LiveKernel, cell: Cell): number {
+  #ranMs({ members }: LiveKernel, cell: GatewayCell): number {
     const { loop } = this.#options;
     const position = members.get(cell.executor)?.position;
     if (position === undefined || position.isSuspended || isSuspended(loop, cell)) return 0;
     const now = loop.now();
-    const execution = executionOf(loop, cell);
-    const seenMs = execution === undefined ? 0 : stoodStillMs(execution, now);
+    const execution = schedulerExecutionOf(loop, cell);
+    const seenMs = execution === undefined ? 0 : totalSuspendedMs(execution, now);
     return now - cell.startedAt - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
@@ -138,7 +138,7 @@ export class CellLimits {
    * Interrupts a cell that has exceeded a limit, and tells its user. `rule` describes the limit,
    * and completes the sentence "cells may not ...".
    */
-  interrupt(kernel: LiveKernel, cell: Cell, rule: string): void {
+  interrupt(kernel: LiveKernel, cell: GatewayCell, rule: string): void {
     const watched = this.#watchedOf(cell);
     const now = performance.now();
     const isFirst = watched.interruptedAt === 0;
@@ -149,11 +149,11 @@ export class CellLimits {
     this.#options.cells.interrupt(kernel);
   }
 
-  #say(kernel: LiveKernel, cell: Cell, what: string): void {
+  #say(kernel: LiveKernel, cell: GatewayCell, what: string): void {
     const note = streamNote(
       'limit',
-      `this ${workOf(kernel.meta)} ${what}.`,
-      headerOf(cell),
+      `this ${cellOrJobNoun(kernel.meta)} ${what}.`,
+      requestHeaderOf(cell),
       kernel.id,
     );
     this.#options.delivery.broadcast(kernel, note, cell.cell);

@@ -1,12 +1,14 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { LogEntry } from '../../log/entries.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Member } from '../kernels/life.ts';
-import type { Uses } from '../shared.ts';
-import { Waiters } from '../waiters.ts';
+import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import { ConditionWaiters } from '../waiters.ts';
 
-export type ProposalOptions = Uses<'links' | 'log' | 'limits' | 'isUp' | 'isHeard' | 'isApart'>;
+export type ProposalOptions = PickDependencies<
+  'links' | 'log' | 'limits' | 'isUp' | 'isHeard' | 'isApart'
+>;
 
 interface Pending {
   entry: LogEntry;
@@ -36,9 +38,9 @@ const MAX_BATCH = 256;
  * Proposes entries to kernels' Raft logs: in order, one batch at a time per kernel, retrying on
  * other agents until committed. Entries are idempotent, so committing one twice is harmless.
  */
-export class Proposals {
+export class LogProposalQueue {
   readonly #options: ProposalOptions;
-  readonly #pauses = new Waiters();
+  readonly #pauses = new ConditionWaiters();
   readonly #queues = new WeakMap<LiveKernel, Queue>();
 
   constructor(options: ProposalOptions) {
@@ -178,7 +180,7 @@ export class Proposals {
     }
     const members = kernel.reachable(isUp);
     if (members.length === 0) return undefined;
-    const rank = ({ member, host, position }: Member): number => {
+    const rank = ({ member, host, position }: ReplicaRecord): number => {
       if (!isHeard(host) || isApart(host)) return 3;
       return member === wanted ? 0 : position?.role === 'leader' ? 1 : 2;
     };

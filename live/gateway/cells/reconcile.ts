@@ -1,19 +1,19 @@
 import type { DecidedCell, KernelReport, OpenCell, RestoreAnswer } from '../../wire/messages.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import { type Cell, isUnstarted, newCell } from '../kernels/cell.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { type GatewayCell, isUnstarted, newCell } from '../kernels/cell.ts';
+import { cellKey } from '../kernels/cell-queue.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { cellKey } from '../kernels/line.ts';
-import type { Uses } from '../shared.ts';
-import type { Cells } from './cells.ts';
-import { startedAtOf } from './core-terms.ts';
-import type { Proposals } from './proposals.ts';
-import { answerAgain, rememberAs, sendReply } from './replies.ts';
-import { abortOf, BEHIND_FAILURE } from './step.ts';
+import type { CellEffectRunner } from './cell-effect-runner.ts';
+import type { LogProposalQueue } from './proposals.ts';
+import { answerDuplicateRequest, markAnswered, sendReply } from './replies.ts';
+import { startedAtOf } from './scheduler-view.ts';
+import { abortEntryOf, EARLIER_FAILURE_ENDING } from './step.ts';
 
-export interface ReconcilerOptions extends Uses<'loop' | 'links' | 'log' | 'isHeard'> {
-  cells: Cells;
-  proposals: Proposals;
-  delivery: Delivery;
+export interface ReconcilerOptions extends PickDependencies<'loop' | 'links' | 'log' | 'isHeard'> {
+  cells: CellEffectRunner;
+  proposals: LogProposalQueue;
+  delivery: MessageDelivery;
 }
 
 const ASK_AGAIN_MS = 50;
@@ -24,7 +24,7 @@ const MAX_ASKED = 100;
  * earlier gateway's entries may commit after the hosts have reported, and because agents' notices
  * can be lost with a link.
  */
-export class Reconciler {
+export class CellLogReconciler {
   readonly #options: ReconcilerOptions;
   readonly #asking = new Set<LiveKernel>();
 
@@ -66,13 +66,13 @@ export class Reconciler {
   }
 
   /** Answers a duplicate request with the original's reply, or with an error if that is gone. */
-  #answer(kernel: LiveKernel, cell: Cell): void {
+  #answer(kernel: LiveKernel, cell: GatewayCell): void {
     const { delivery } = this.#options;
-    if (answerAgain(delivery, kernel, cell.submit, cell.link)) return;
+    if (answerDuplicateRequest(delivery, kernel, cell.submit, cell.link)) return;
     cell.attempt = 0;
     const message = 'this request ran before, and its answer is not kept any more';
-    const entry = abortOf(cell, { reason: 'rejected', message }, 0, cell.epoch);
-    rememberAs(kernel, cell, { type: 'abort', won: true, entry });
+    const entry = abortEntryOf(cell, { reason: 'rejected', message }, 0, cell.epoch);
+    markAnswered(kernel, cell, { type: 'abort', won: true, entry });
     sendReply(delivery, kernel, cell);
   }
 
@@ -119,7 +119,7 @@ export class Reconciler {
       if (cell === undefined) this.#open(kernel, open, report);
       else if (open.attempt > 0 && isUnstarted(cell)) this.#started(kernel, cell, open, report);
       else cells.step(kernel, cell, { kind: 'submitted', isRepeated: false });
-      if (cell !== undefined && open.isStopped) cells.step(kernel, cell, BEHIND_FAILURE);
+      if (cell !== undefined && open.isStopped) cells.step(kernel, cell, EARLIER_FAILURE_ENDING);
     }
     if (!isLate) kernel.own.line.unknown.clear();
     if (kernel.line.deferred !== undefined)
@@ -132,7 +132,7 @@ export class Reconciler {
    * with the notice of its start.
    */
   #takeYield(kernel: LiveKernel, { member, nextAttempt, open }: KernelReport): void {
-    const isProposed = (each: Cell): boolean =>
+    const isProposed = (each: GatewayCell): boolean =>
       each.attempt > 0 && each.ticket > 0 && each !== kernel.line.deferred;
     const cell = kernel.running ?? kernel.waiting().find(isProposed);
     if (cell === undefined || nextAttempt <= cell.attempt) return;
@@ -166,7 +166,8 @@ export class Reconciler {
       // Abort in the restored log any cell that was cancelled while the store was being read.
       const over = kernel.line.decided.get(submit.cell);
       const why = { reason: 'interrupted', message: 'it was taken back' } as const;
-      if (over !== undefined) proposals.propose(kernel, abortOf(over, why, 0, kernel.line.epoch));
+      if (over !== undefined)
+        proposals.propose(kernel, abortEntryOf(over, why, 0, kernel.line.epoch));
     }
     cells.logBegun(kernel);
     // The restored log already has these cells, so mark them accepted: a pending restart ends them.
@@ -184,7 +185,8 @@ export class Reconciler {
       const why = isRestarted
         ? ({ reason: 'kernel-restarted', message: 'the kernel was restarted' } as const)
         : ({ reason: 'host-lost', message } as const);
-      if (cell.mayHaveBegun) proposals.propose(kernel, abortOf(cell, why, 0, kernel.line.epoch));
+      if (cell.mayHaveBegun)
+        proposals.propose(kernel, abortEntryOf(cell, why, 0, kernel.line.epoch));
       cells.step(kernel, cell, { kind: 'given-up', ...why });
     }
     // The new log does not record the lost cell yet. Answer the cells behind it now, or clients
@@ -193,7 +195,7 @@ export class Reconciler {
     proposals.wake(kernel);
   }
 
-  #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
+  #started(kernel: LiveKernel, cell: GatewayCell, open: OpenCell, { epoch }: KernelReport): void {
     const { attempt, executor, count, devices, patience } = open;
     const isAway = !kernel.members.has(executor) && kernel.life.minority === undefined;
     const { cells, loop } = this.#options;
@@ -225,13 +227,13 @@ export class Reconciler {
       ({ submit }) => cellKey(submit.session, submit.msgId) === key,
     );
     if (!kernel.own.line.unknown.delete(number) && dropped === undefined) return;
-    const late = decidedCell(kernel, decided, dropped?.link);
+    const late = finishedCellFromReport(kernel, decided, dropped?.link);
     if (dropped === undefined) {
       kernel.line.add(late);
       if (!kernel.audience.positions.has(session)) kernel.audience.expect(session);
       this.#options.cells.step(kernel, late, event);
     } else {
-      rememberAs(kernel, late, entry);
+      markAnswered(kernel, late, entry);
       sendReply(this.#options.delivery, kernel, late);
       kernel.own.line.dropped.splice(kernel.line.dropped.indexOf(dropped), 1);
     }
@@ -260,17 +262,17 @@ export class Reconciler {
       this.#options.cells.step(
         kernel,
         cell,
-        open.isStopped ? BEHIND_FAILURE : { kind: 'taken-over' },
+        open.isStopped ? EARLIER_FAILURE_ENDING : { kind: 'taken-over' },
       );
   }
 }
 
 /** Rebuilds a finished cell from a host's report, which lacks the cell's code and metadata. */
-export function decidedCell(
+export function finishedCellFromReport(
   kernel: LiveKernel,
   { cell: number, session, msgId, header, count, at, entry, goesOn }: DecidedCell,
-  link: Cell['link'],
-): Cell {
+  link: GatewayCell['link'],
+): GatewayCell {
   const cell = newCell(
     {
       v: 1,

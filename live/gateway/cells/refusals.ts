@@ -1,8 +1,8 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { answerOf } from '../delivery/answers.ts';
-import type { Delivery } from '../delivery/delivery.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { ClientLink } from '../kernels/service.ts';
+import type { AttachedClient } from '../kernels/service.ts';
 
 /**
  * The execute_requests of one "Run All" in a notebook are assumed to arrive less than this many ms
@@ -22,11 +22,11 @@ interface Held {
  * whose later cells are still in flight. So the reply is held until the client pauses, and cells
  * that arrive meanwhile are aborted. A client that waits for each reply loses no cell.
  */
-export class Refusals {
-  readonly #delivery: Delivery;
-  readonly #held = new Map<ClientLink, Held>();
+export class RefusedCellResponder {
+  readonly #delivery: MessageDelivery;
+  readonly #held = new Map<AttachedClient, Held>();
 
-  constructor(delivery: Delivery) {
+  constructor(delivery: MessageDelivery) {
     this.#delivery = delivery;
   }
 
@@ -37,14 +37,17 @@ export class Refusals {
   /** Replies with an error. With `stops`, the cells that follow are aborted. */
   refuse(
     kernel: LiveKernel,
-    link: ClientLink,
+    link: AttachedClient,
     { header }: JupyterMessage,
     why: string,
     stops: boolean,
   ): void {
     const error = { ename: 'CellRejected', evalue: why, traceback: [`CellRejected: ${why}`] };
     const answer = (): void => {
-      this.#delivery.broadcast(kernel, answerOf('error', kernel.id, header, JSON.stringify(error)));
+      this.#delivery.broadcast(
+        kernel,
+        buildResponseMessage('error', kernel.id, header, JSON.stringify(error)),
+      );
       this.#reply(kernel, link, header, { status: 'error', ...error });
     };
     if (!stops || this.#held.has(link)) {
@@ -64,11 +67,11 @@ export class Refusals {
   }
 
   /** Whether this client's requests are being aborted after a refused cell. */
-  isStopping(link: ClientLink): boolean {
+  isStopping(link: AttachedClient): boolean {
     return this.#held.has(link);
   }
 
-  abort(kernel: LiveKernel, link: ClientLink, { header }: JupyterMessage): void {
+  abort(kernel: LiveKernel, link: AttachedClient, { header }: JupyterMessage): void {
     const held = this.#held.get(link)!;
     if (performance.now() - held.since < LONGEST_MS) {
       clearTimeout(held.timer);
@@ -77,9 +80,9 @@ export class Refusals {
     this.#reply(kernel, link, header, { status: 'aborted' });
   }
 
-  #reply(kernel: LiveKernel, link: ClientLink, header: Uint8Array, fields: object): void {
+  #reply(kernel: LiveKernel, link: AttachedClient, header: Uint8Array, fields: object): void {
     const content = JSON.stringify({ execution_count: kernel.line.count, ...fields });
-    const reply = answerOf('execute_reply', kernel.id, header, content);
+    const reply = buildResponseMessage('execute_reply', kernel.id, header, content);
     this.#delivery.answer(kernel, { link, session: link.session }, 'shell', reply);
     this.#delivery.idle(kernel, link, header);
   }

@@ -1,19 +1,19 @@
 import type { SubmitEntry } from '../../log/entries.ts';
-import { isEndedByStop, STOP_ERROR } from '../../log/server-stop.ts';
-import { isReturn } from '../../wire/gpu-return.ts';
-import { abortAnswer, answerOf } from '../delivery/answers.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import { type Cell, type DecidedEntry, headerOf } from '../kernels/cell.ts';
-import { DECIDED_BYTES, DECIDED_KEPT, type LiveKernel } from '../kernels/kernel.ts';
-import { cellKey } from '../kernels/line.ts';
-import { requestBytes } from '../kernels/request.ts';
+import { isEndedByServerStop, SERVER_STOP_ERROR } from '../../log/server-stop.ts';
+import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import { buildAbortReply, buildResponseMessage } from '../delivery/jupyter-replies.ts';
+import { type CellFinalEntry, type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { cellKey } from '../kernels/cell-queue.ts';
+import { requestBytes } from '../kernels/execute-request.ts';
+import { type LiveKernel, MAX_FINISHED_CELL_BYTES, MAX_FINISHED_CELLS } from '../kernels/kernel.ts';
 
 /** Sends a finished or aborted cell's execute_reply, followed by the idle status. */
-export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): void {
+export function sendReply(delivery: MessageDelivery, kernel: LiveKernel, cell: GatewayCell): void {
   const { submit, decision } = cell;
-  const header = headerOf(cell);
+  const header = requestHeaderOf(cell);
   const asker = { link: cell.link, session: submit.session };
-  if (isReturn(submit)) {
+  if (isBetweenCellGpuRequest(submit)) {
     delivery.status(kernel, 'idle', header, cell.cell);
     return;
   }
@@ -21,21 +21,21 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
   const showError = (error: object): void =>
     delivery.broadcast(
       kernel,
-      answerOf('error', kernel.id, header, JSON.stringify(error)),
+      buildResponseMessage('error', kernel.id, header, JSON.stringify(error)),
       cell.cell,
     );
   if (decision?.type === 'end') {
     // Notebooks show errors only from iopub, and this one is the agent's, not the kernel's.
-    if (isEndedByStop(decision)) showError(STOP_ERROR);
+    if (isEndedByServerStop(decision)) showError(SERVER_STOP_ERROR);
     const { content, metadata } = decision.reply;
-    const reply = answerOf('execute_reply', kernel.id, header, content, metadata);
+    const reply = buildResponseMessage('execute_reply', kernel.id, header, content, metadata);
     delivery.answer(kernel, asker, 'shell', reply, cell.cell);
   } else if (decision !== undefined) {
-    const { reply, error } = abortAnswer(decision.entry, cell.count);
+    const { reply, error } = buildAbortReply(decision.entry, cell.count);
     const { id } = kernel;
     if (cell.attempt === 0) delivery.status(kernel, 'busy', header, cell.cell);
     if (error !== null) showError(error);
-    const message = answerOf('execute_reply', id, header, JSON.stringify(reply));
+    const message = buildResponseMessage('execute_reply', id, header, JSON.stringify(reply));
     delivery.answer(kernel, asker, 'shell', message, cell.cell);
   }
   delivery.status(kernel, 'idle', header, cell.cell);
@@ -44,11 +44,11 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
 /**
  * Returns true for a repeated request, whose reply then goes to `link`, now or when it is ready.
  */
-export function answerAgain(
-  delivery: Delivery,
+export function answerDuplicateRequest(
+  delivery: MessageDelivery,
   kernel: LiveKernel,
   { session, msgId }: Pick<SubmitEntry, 'session' | 'msgId'>,
-  link: Cell['link'],
+  link: GatewayCell['link'],
 ): boolean {
   const known = kernel.line.known.get(cellKey(session, msgId));
   if (known === undefined) return false;
@@ -58,20 +58,24 @@ export function answerAgain(
 }
 
 /** Marks a cell as answered with the given END or ABORT, and caches it. Sends no reply. */
-export function rememberAs(kernel: LiveKernel, cell: Cell, decision: DecidedEntry): void {
+export function markAnswered(
+  kernel: LiveKernel,
+  cell: GatewayCell,
+  decision: CellFinalEntry,
+): void {
   Object.assign(cell, { state: 'answered', decision });
-  remember(kernel, cell);
+  cacheAnsweredCell(kernel, cell);
 }
 
 /** Caches an answered cell for repeated requests, and evicts the oldest. */
-export function remember(kernel: LiveKernel, cell: Cell): void {
+export function cacheAnsweredCell(kernel: LiveKernel, cell: GatewayCell): void {
   kernel.own.line.decided.set(cell.cell, cell);
   kernel.own.line.known.set(cellKey(cell.submit.session, cell.submit.msgId), cell);
   let bytes = 0;
   for (const { submit } of kernel.line.decided.values()) bytes += requestBytes(submit);
   while (
-    kernel.line.decided.size > DECIDED_KEPT ||
-    (bytes > DECIDED_BYTES && kernel.line.decided.size > 1)
+    kernel.line.decided.size > MAX_FINISHED_CELLS ||
+    (bytes > MAX_FINISHED_CELL_BYTES && kernel.line.decided.size > 1)
   ) {
     const [number, { submit }] = kernel.line.decided.entries().next().value!;
     bytes -= requestBytes(submit);

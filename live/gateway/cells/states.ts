@@ -1,25 +1,26 @@
 import {
   firstScheduledCell,
-  isHeldUp,
-  type KernelFacts,
+  type GatewayKernelFacts,
+  isNotebookStalled,
   type NotebookState,
   notebookState,
 } from '../../../core/status/notebook-state.ts';
-import { type Outcome, outcomeOf } from '../../../core/status/outcome.ts';
-import type { Reader } from '../../../core/wait-text.ts';
+import { type WorkOutcome, workOutcomeOf } from '../../../core/status/outcome.ts';
+import type { ExplanationAudience } from '../../../core/wait-text.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
-import { isFailure } from '../../log/queue-stop.ts';
-import { type Cell, isUnstarted } from '../kernels/cell.ts';
+import { encodeUtf8 } from '../../jupyter/headers.ts';
+import { isErrorReply } from '../../log/stop-on-error.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isClosing } from '../kernels/retained.ts';
-import type { Uses } from '../shared.ts';
+import { isSavingAfterShutdown } from '../kernels/retained-kernels.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
-import { loadingOf, type WaitNotices } from './wait-notices.ts';
+import { loadProgressText, type WaitNotices } from './wait-notices.ts';
 
 const MAX_ERROR_NAME_CHARS = 100;
 
-export interface KernelStatesOptions extends Uses<'loop' | 'isUp' | 'isHeard' | 'isOutOfReach'> {
+export interface KernelStatesOptions
+  extends PickDependencies<'loop' | 'isUp' | 'isHeard' | 'isOutOfReach'> {
   notices: WaitNotices;
   suspensionNotices: SuspensionNotices;
 }
@@ -38,7 +39,7 @@ export class KernelStates {
   }
 
   /** A cell counts as preparing only once that has lasted `minPreparingMs`. */
-  factsOf(kernel: LiveKernel, minPreparingMs = 0): KernelFacts {
+  factsOf(kernel: LiveKernel, minPreparingMs = 0): GatewayKernelFacts {
     const cell = kernel.running ?? kernel.cells.values().next().value;
     let stage = cell && stageOf(kernel, cell);
     if (stage === 'preparing' && this.#options.loop.now() - cell!.executedAt < minPreparingMs)
@@ -51,10 +52,12 @@ export class KernelStates {
     };
   }
 
-  #lifeOf(kernel: LiveKernel): KernelFacts['life'] {
+  #lifeOf(kernel: LiveKernel): GatewayKernelFacts['life'] {
     const { isUp, isHeard, isOutOfReach } = this.#options;
     if (kernel.isRetained)
-      return kernel.isFallingAsleep || isClosing(kernel, isHeard) ? 'closing' : 'closed';
+      return kernel.isFallingAsleep || isSavingAfterShutdown(kernel, isHeard)
+        ? 'closing'
+        : 'closed';
     if (kernel.isJob && kernel.cells.size === 0 && kernel.line.decided.size > 0) return 'closed';
     if (kernel.life.awaited !== undefined || isOutOfReach(kernel)) return 'host-away';
     if (kernel.lacksMajority(isUp)) return 'no-majority';
@@ -63,8 +66,8 @@ export class KernelStates {
   }
 
   /** Why the kernel is held up, in the sentences of the note under its cell; otherwise ''. */
-  why(kernel: LiveKernel, state: NotebookState, reader: Reader): string {
-    if (!isHeldUp(state)) return '';
+  why(kernel: LiveKernel, state: NotebookState, reader: ExplanationAudience): string {
+    if (!isNotebookStalled(state)) return '';
     const { notices, suspensionNotices } = this.#options;
     const { running } = kernel;
     const awaited = state.is === 'waiting' ? state.for : undefined;
@@ -77,21 +80,24 @@ export class KernelStates {
   }
 }
 
-function stageOf(kernel: LiveKernel, cell: Cell): NonNullable<KernelFacts['cell']>['stage'] {
+function stageOf(
+  kernel: LiveKernel,
+  cell: GatewayCell,
+): NonNullable<GatewayKernelFacts['cell']>['stage'] {
   if (isUnstarted(cell)) return cell.ticket === 0 ? 'queued' : 'preparing';
   if (cell.state !== 'running') return 'running';
-  if (cell.isPreparing ?? loadingOf(kernel) !== '') return 'preparing';
+  if (cell.isPreparing ?? loadProgressText(kernel) !== '') return 'preparing';
   return kernel.members.get(cell.executor)?.position?.awaitsRoom ? 'making-room' : 'running';
 }
 
 /** How a cell has ended; undefined until then. */
-export function cellOutcome({ decision }: Cell): Outcome | undefined {
+export function cellOutcome({ decision }: GatewayCell): WorkOutcome | undefined {
   if (decision === undefined) return undefined;
   if (decision.type === 'abort') {
     const { reason, attempt } = decision.entry;
-    return outcomeOf({ of: 'abort', reason, hasBegun: attempt > 0 });
+    return workOutcomeOf({ of: 'abort', reason, hasBegun: attempt > 0 });
   }
   const { content } = decision.reply;
-  const name = isFailure(content) ? (readField(bytesOf(content), 'ename') ?? '') : undefined;
-  return outcomeOf({ of: 'reply', error: name?.slice(0, MAX_ERROR_NAME_CHARS) });
+  const name = isErrorReply(content) ? (readField(encodeUtf8(content), 'ename') ?? '') : undefined;
+  return workOutcomeOf({ of: 'reply', error: name?.slice(0, MAX_ERROR_NAME_CHARS) });
 }

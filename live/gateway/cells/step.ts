@@ -1,17 +1,17 @@
 import type { AbortEntry, LogEntry, SubmitEntry } from '../../log/entries.ts';
-import { isFailure, STOPS_NOTHING, stopsQueue } from '../../log/queue-stop.ts';
-import type { Occurrence } from '../core-loop.ts';
+import { isErrorReply, NON_STOPPING_ABORTS, stopsQueue } from '../../log/stop-on-error.ts';
 import {
-  type Cell,
-  type DecidedEntry,
-  deviceBits,
-  type Ending,
+  type CellAbortReason,
+  type CellFinalEntry,
+  type CellQueueState,
+  type GatewayCell,
+  gpuBitSetOf,
   isUnstarted,
-  type Line,
-  type QueueEnding,
+  type QueueAbortReason,
 } from '../kernels/cell.ts';
-import { isCounted, stopsOnError } from '../kernels/request.ts';
-import { stepsOf } from './core-terms.ts';
+import { hasExecutionCount, stopsOnError } from '../kernels/execute-request.ts';
+import type { UntimedEvent } from '../scheduler-loop.ts';
+import { cellPhaseDurations } from './scheduler-view.ts';
 
 /** Inputs of a cell's state machine. */
 export type CellEvent =
@@ -44,7 +44,7 @@ export type CellEvent =
    * The cell is cancelled before it starts. If the kernel has no Raft log to commit the
    * cancellation (`hasLog` is false), the cell ends at once.
    */
-  | ({ kind: 'withdrawn'; hasLog: boolean } & Ending)
+  | ({ kind: 'withdrawn'; hasLog: boolean } & CellAbortReason)
   /** The user interrupts the kernel. */
   | { kind: 'interrupted' }
   /**
@@ -64,7 +64,7 @@ export type CellEvent =
       count?: number | undefined;
       devices?: readonly number[] | undefined;
       at?: number;
-      patience?: Cell['patience'];
+      patience?: GatewayCell['patience'];
       isAway: boolean;
     }
   /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
@@ -75,7 +75,7 @@ export type CellEvent =
    */
   | { kind: 'yielded'; attempt: number; need?: SubmitEntry['need']; refusal?: string }
   /** The log has accepted an END or ABORT. `hasOutputs`: all of the cell's outputs have arrived. */
-  | { kind: 'decided'; entry: DecidedEntry; at: number; hasOutputs: boolean }
+  | { kind: 'decided'; entry: CellFinalEntry; at: number; hasOutputs: boolean }
   /** The cell's changes are in the store, or the user was told that saving failed. */
   | { kind: 'saved' }
   /** Clients have the outputs of the cell. */
@@ -85,7 +85,7 @@ export type CellEvent =
   /** The log that had accepted the cell is lost, and another one begins. */
   | { kind: 'log-begun' }
   /** Ends the cell in the gateway alone, because no Raft log can commit its END or ABORT. */
-  | ({ kind: 'given-up' } & Ending)
+  | ({ kind: 'given-up' } & CellAbortReason)
   /**
    * A host's report was processed. A cell that waits for the running cell may start if no cell is
    * running any more.
@@ -97,7 +97,7 @@ export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
   /** Submits the cell to the scheduler for placement. */
   | { kind: 'schedule' }
-  | { kind: 'tell-core'; event: Occurrence }
+  | { kind: 'tell-core'; event: UntimedEvent }
   /**
    * The cell has started. `hasNewExecutor`: this is the kernel's first cell, or the previous cell
    * ran on another replica.
@@ -116,7 +116,7 @@ export type CellEffect =
   /** Answers a duplicate request with the original's reply. */
   | { kind: 'reply-as-before' }
   /** Withdraws all cells that have not started. */
-  | ({ kind: 'stop-queue' } & QueueEnding)
+  | ({ kind: 'stop-queue' } & QueueAbortReason)
   /**
    * Asks a host for the kernel's state, because the Raft log has entries that the gateway does not
    * know.
@@ -129,14 +129,14 @@ const STOPPED: CellEffect = {
   behind: 'stop-on-error',
   message: 'a cell before it failed',
 };
-export const INTERRUPTED: CellEffect & QueueEnding = {
+export const INTERRUPTED_ENDING: CellEffect & QueueAbortReason = {
   kind: 'stop-queue',
   first: 'interrupted',
   behind: 'stop-on-error',
   message: 'interrupted while it waited; nothing of it ran',
 };
 /** Ends a waiting cell that the log has marked as queued behind a failed one. */
-export const BEHIND_FAILURE = {
+export const EARLIER_FAILURE_ENDING = {
   kind: 'withdrawn',
   hasLog: true,
   reason: 'stop-on-error',
@@ -156,7 +156,12 @@ type Of<K extends CellEvent['kind']> = Extract<CellEvent, { kind: K }>;
  * effects to perform, in order. It changes only the cell and `line`, the state of the kernel's cell
  * queue, and ignores stale events.
  */
-export function step(line: Line, cell: Cell, event: CellEvent, now: number): CellEffect[] {
+export function stepCell(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: CellEvent,
+  now: number,
+): CellEffect[] {
   if (cell.state === 'answered') return [];
   if (BEFORE_START.has(event.kind) && !isUnstarted(cell)) return [];
   switch (event.kind) {
@@ -165,7 +170,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       if (event.isStopped)
         return [
           { kind: 'propose', entry: cell.submit },
-          ...end(line, cell, BEHIND_FAILURE, !line.isPerCell, now),
+          ...end(line, cell, EARLIER_FAILURE_ENDING, !line.isPerCell, now),
         ];
       return [{ kind: 'propose', entry: cell.submit }, { kind: 'schedule' }];
     case 'taken-over':
@@ -230,13 +235,18 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
   }
 }
 
-function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEffect[] {
+function bound(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'bound'>,
+  now: number,
+): CellEffect[] {
   const { execution, ticket } = event;
   const failed = { kind: 'execution-failed', execution, ticket } as const;
   // An earlier gateway started this cell and it has already ended, so give the GPUs back.
   if (cell.endedAt > 0) return [{ kind: 'tell-core', event: failed }];
   // Keep submission order: if an earlier cell was requeued, requeue this one behind it.
-  const overtakes = (other: Cell): boolean => hasNoPlace(other) && other.cell < cell.cell;
+  const overtakes = (other: GatewayCell): boolean => hasNoPlace(other) && other.cell < cell.cell;
   if (isUnstarted(cell) && line.waiting().some(overtakes)) {
     return [{ kind: 'tell-core', event: failed }, { kind: 'schedule' }];
   }
@@ -245,11 +255,16 @@ function bound(line: Line, cell: Cell, event: Of<'bound'>, now: number): CellEff
   return [];
 }
 
-function hasNoPlace({ attempt, ticket, ending }: Cell): boolean {
+function hasNoPlace({ attempt, ticket, ending }: GatewayCell): boolean {
   return attempt === 0 && ticket === 0 && ending === undefined;
 }
 
-function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellEffect[] {
+function placed(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'placed'>,
+  now: number,
+): CellEffect[] {
   const { member, devices, hasLog } = event;
   if (cell.ticket === 0) return [];
   if (cell.ending !== undefined) return [release(line, cell)];
@@ -271,17 +286,17 @@ function placed(line: Line, cell: Cell, event: Of<'placed'>, now: number): CellE
  * Whether the cell may start. It may not while another cell of the kernel runs, or while an earlier
  * cell is being aborted, which may cancel the cells queued behind it.
  */
-function isFreeFor(line: Line, { cell }: Cell): boolean {
-  const isFailing = (other: Cell): boolean =>
+function isFreeFor(line: CellQueueState, { cell }: GatewayCell): boolean {
+  const isFailing = (other: GatewayCell): boolean =>
     other.cell < cell && other.attempt > 0 && other.ending !== undefined;
   return line.running === undefined && !line.waiting().some(isFailing);
 }
 
-function start(line: Line, cell: Cell): CellEffect {
+function start(line: CellQueueState, cell: GatewayCell): CellEffect {
   const { executor, devices } = cell;
   const attempt = line.nextAttempt++;
   const epoch = ++line.epoch;
-  if (cell.count === 0) cell.count = isCounted(cell.submit) ? ++line.count : line.count;
+  if (cell.count === 0) cell.count = hasExecutionCount(cell.submit) ? ++line.count : line.count;
   const { count } = cell;
   const firstOutput = line.lastOutput + 1;
   Object.assign(cell, { attempt, epoch, firstOutput });
@@ -293,7 +308,7 @@ function start(line: Line, cell: Cell): CellEffect {
 }
 
 /** Starts the cell that was waiting for the previous cell to end, if no cell is running. */
-function startNext(line: Line): CellEffect[] {
+function startNext(line: CellQueueState): CellEffect[] {
   const next = line.deferred;
   if (next === undefined || !isFreeFor(line, next)) return [];
   line.deferred = undefined;
@@ -301,7 +316,12 @@ function startNext(line: Line): CellEffect[] {
   return isWanted ? [start(line, next)] : [];
 }
 
-function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): CellEffect[] {
+function hostLost(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'host-lost'>,
+  now: number,
+): CellEffect[] {
   if (!event.isAllocated) cell.ticket = 0;
   if (cell.state === 'deciding') return [];
   const why = { reason: 'host-lost', message: event.message } as const;
@@ -315,7 +335,7 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
   return [{ kind: 'leave-host' }, ...giveUp(line, cell, why, now)];
 }
 
-function interrupted(line: Line, cell: Cell, now: number): CellEffect[] {
+function interrupted(line: CellQueueState, cell: GatewayCell, now: number): CellEffect[] {
   cell.stopsQueue = line.waiting().some((other) => other !== cell);
   if (cell.state === 'running') {
     // The cell's host may be away, and then gets the interrupt when it returns.
@@ -328,10 +348,14 @@ function interrupted(line: Line, cell: Cell, now: number): CellEffect[] {
   // A proposed START cannot be cancelled, so the cell is interrupted once it runs.
   const isProposed = cell.attempt > 0 && cell.ticket > 0;
   cell.interrupt = isProposed || cell.mayHaveBegun;
-  return isProposed ? [] : [INTERRUPTED];
+  return isProposed ? [] : [INTERRUPTED_ENDING];
 }
 
-function submitted(line: Line, cell: Cell, { isRepeated }: Of<'submitted'>): CellEffect[] {
+function submitted(
+  line: CellQueueState,
+  cell: GatewayCell,
+  { isRepeated }: Of<'submitted'>,
+): CellEffect[] {
   if (isRepeated) {
     cell.state = 'answered';
     return [release(line, cell), { kind: 'reply-as-before' }, { kind: 'request-report' }];
@@ -340,7 +364,12 @@ function submitted(line: Line, cell: Cell, { isRepeated }: Of<'submitted'>): Cel
   return [];
 }
 
-function started(line: Line, cell: Cell, event: Of<'started'>, now: number): CellEffect[] {
+function started(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'started'>,
+  now: number,
+): CellEffect[] {
   const { attempt, epoch, executor, at = now, isAway } = event;
   const isKnown = cell.state === 'running' && cell.attempt === attempt;
   cell.patience = event.patience ?? cell.patience;
@@ -351,7 +380,7 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
   const { devices = cell.devices } = event;
   // A START of an earlier gateway or attempt has won, so the scheduler has other GPUs for the cell.
   const isAsPlaced =
-    cell.ticket > 0 && cell.executor === executor && deviceBits(cell) === deviceBits({ devices });
+    cell.ticket > 0 && cell.executor === executor && gpuBitSetOf(cell) === gpuBitSetOf({ devices });
   const freed = isAsPlaced || line.isPerCell ? [] : [release(line, cell)];
   Object.assign(cell, { devices, mayHaveBegun: false });
   const hasNewExecutor = line.executor !== executor;
@@ -365,7 +394,11 @@ function started(line: Line, cell: Cell, event: Of<'started'>, now: number): Cel
   return cell.interrupt ? [...freed, told, { kind: 'interrupt' }] : [...freed, told];
 }
 
-function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffect[] {
+function notStarted(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'not-started'>,
+): CellEffect[] {
   const { attempt, running } = event;
   if (cell.attempt !== attempt || cell.ticket === 0) return [];
   if (running === undefined) return [...reschedule(line, cell), { kind: 'request-report' }];
@@ -374,7 +407,7 @@ function notStarted(line: Line, cell: Cell, event: Of<'not-started'>): CellEffec
   return running === line.running?.cell ? [] : [{ kind: 'request-report' }];
 }
 
-function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
+function yielded(line: CellQueueState, cell: GatewayCell, event: Of<'yielded'>): CellEffect[] {
   const { attempt, need, refusal } = event;
   if (cell.attempt !== attempt || cell.state === 'deciding') return [];
   if (refusal && cell.ending === undefined) {
@@ -395,7 +428,7 @@ function yielded(line: Line, cell: Cell, event: Of<'yielded'>): CellEffect[] {
  * A later cell may hold the kernel's allocation while it waits for one that an earlier gateway
  * started. If that one is queued again, the later cell must give way, or each waits for the other.
  */
-function requeueDeferred(line: Line, queued: Cell): CellEffect[] {
+function requeueDeferred(line: CellQueueState, queued: GatewayCell): CellEffect[] {
   const { deferred, running } = line;
   if (deferred === undefined || running !== undefined || !hasNoPlace(queued)) return [];
   return deferred.ticket > 0 ? reschedule(line, deferred) : [];
@@ -405,7 +438,11 @@ function requeueDeferred(line: Line, queued: Cell): CellEffect[] {
  * Asks the scheduler to place a cell again that has not run. If the scheduler has already dropped
  * the cell, submits it anew.
  */
-function reschedule(line: Line, cell: Cell, need?: SubmitEntry['need']): CellEffect[] {
+function reschedule(
+  line: CellQueueState,
+  cell: GatewayCell,
+  need?: SubmitEntry['need'],
+): CellEffect[] {
   const { execution, ticket, ending } = cell;
   cell.attempt = 0;
   if (cell.state !== 'received') cell.state = 'accepted';
@@ -422,7 +459,12 @@ function reschedule(line: Line, cell: Cell, need?: SubmitEntry['need']): CellEff
  */
 const BRIEF_MS = 100;
 
-function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): CellEffect[] {
+function decided(
+  line: CellQueueState,
+  cell: GatewayCell,
+  event: Of<'decided'>,
+  now: number,
+): CellEffect[] {
   const { entry, at, hasOutputs } = event;
   if (cell.state === 'deciding') return [];
   const hasRun = cell.state === 'running';
@@ -434,31 +476,31 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
   cell.executor = entry.executor;
   line.executed++;
   const missedInterrupt =
-    cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isFailure(entry.reply.content);
+    cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isErrorReply(entry.reply.content);
   const fails = stopsQueue({ entry, goesOn: !stopsOnError(cell.submit) });
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
-  if (missedInterrupt) return [INTERRUPTED, ...after];
+  if (missedInterrupt) return [INTERRUPTED_ENDING, ...after];
   return fails ? [STOPPED, ...after] : after;
 }
 
 /** The cell's changes are durable: frees its GPUs, and sends its outputs ahead of its reply. */
-function ended(cell: Cell, now: number): CellEffect[] {
+function ended(cell: GatewayCell, now: number): CellEffect[] {
   const { decision, execution, ticket } = cell;
   if (decision?.type !== 'end' || cell.endedAt > 0) return [];
   cell.endedAt = now;
   const event = { kind: 'execution-released', execution, ticket } as const;
-  const steps = stepsOf(cell, decision.timings, now);
+  const steps = cellPhaseDurations(cell, decision.timings, now);
   const show: CellEffect = { kind: 'show', lastOutput: decision.lastOutput };
   return ticket === 0 ? [show] : [{ kind: 'tell-core', event: { ...event, ...steps } }, show];
 }
 
-function answer(line: Line, cell: Cell, now: number): CellEffect[] {
+function answer(line: CellQueueState, cell: GatewayCell, now: number): CellEffect[] {
   const { decision, execution, ticket, endedAt } = cell;
   cell.state = 'answered';
   const reply: CellEffect = { kind: 'reply' };
   if (decision?.type !== 'end') {
     const hasBegun = cell.attempt > 0 || decision!.entry.attempt > 0 || cell.mayHaveBegun;
-    const stops = hasBegun && !STOPS_NOTHING.has(decision!.entry.reason);
+    const stops = hasBegun && !NON_STOPPING_ABORTS.has(decision!.entry.reason);
     const isLast = stops && stopsOnError(cell.submit);
     const released = release(line, cell);
     return isLast ? [reply, STOPPED, released] : [reply, released, ...startNext(line)];
@@ -471,7 +513,13 @@ function answer(line: Line, cell: Cell, now: number): CellEffect[] {
 }
 
 /** Proposes an ABORT for a cell that has not started. If a START commits first, the cell runs. */
-function end(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number): CellEffect[] {
+function end(
+  line: CellQueueState,
+  cell: GatewayCell,
+  why: CellAbortReason,
+  hasLog: boolean,
+  now: number,
+): CellEffect[] {
   const { reason, message } = why;
   cell.ending = { reason, message };
   const asked = abort(line, cell, why, 0);
@@ -479,39 +527,59 @@ function end(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number):
 }
 
 /** Ends a cell that cannot start. If it was the next to run, the cells behind it do not run. */
-function fail(line: Line, cell: Cell, why: Ending, hasLog: boolean, now: number): CellEffect[] {
+function fail(
+  line: CellQueueState,
+  cell: GatewayCell,
+  why: CellAbortReason,
+  hasLog: boolean,
+  now: number,
+): CellEffect[] {
   const stops = line.running === undefined && line.waiting()[0] === cell;
   const effects = end(line, cell, why, hasLog, now);
   return stops && stopsOnError(cell.submit) ? [...effects, STOPPED] : effects;
 }
 
 /** Aborts a cell in the gateway and replies at once, without waiting for a Raft log commit. */
-function giveUp(line: Line, cell: Cell, why: Ending, now: number): CellEffect[] {
-  cell.decision = { type: 'abort', won: true, entry: abortOf(cell, why, cell.attempt, cell.epoch) };
+function giveUp(
+  line: CellQueueState,
+  cell: GatewayCell,
+  why: CellAbortReason,
+  now: number,
+): CellEffect[] {
+  cell.decision = {
+    type: 'abort',
+    won: true,
+    entry: abortEntryOf(cell, why, cell.attempt, cell.epoch),
+  };
   return answer(line, cell, now);
 }
 
-function abort(line: Line, cell: Cell, why: Ending, attempt = cell.attempt): CellEffect {
+function abort(
+  line: CellQueueState,
+  cell: GatewayCell,
+  why: CellAbortReason,
+  attempt = cell.attempt,
+): CellEffect {
   const epoch = attempt === 0 ? line.epoch : cell.epoch;
-  return { kind: 'propose', entry: abortOf(cell, why, attempt, epoch) };
+  return { kind: 'propose', entry: abortEntryOf(cell, why, attempt, epoch) };
 }
 
 /** Builds the Raft log entry that ends a cell without a result. */
-export function abortOf(
-  { cell }: Cell,
-  { reason, message }: Ending,
+export function abortEntryOf(
+  { cell }: GatewayCell,
+  { reason, message }: CellAbortReason,
   attempt: number,
   epoch: number,
 ): AbortEntry {
   return { v: 1, type: 'abort', cell, attempt, epoch, reason, message };
 }
 
-function cancel({ session }: Line, { cell }: Cell): CellEffect {
+function cancel({ session }: CellQueueState, { cell }: GatewayCell): CellEffect {
   return { kind: 'tell-core', event: { kind: 'cell-cancelled', session, cell } };
 }
 
 /** Tells the scheduler that the cell does not need GPUs any more. */
-function release(line: Line, cell: Cell): CellEffect {
+function release(line: CellQueueState, cell: GatewayCell): CellEffect {
   const { execution, ticket } = cell;
   leave(line, cell);
   if (ticket === 0) return cancel(line, cell);
@@ -522,7 +590,7 @@ function release(line: Line, cell: Cell): CellEffect {
  * Unlinks the cell from its run in the scheduler (`ticket`), and unsets it as the kernel's running
  * cell or next cell to start (`deferred`).
  */
-function leave(line: Line, cell: Cell): void {
+function leave(line: CellQueueState, cell: GatewayCell): void {
   cell.ticket = 0;
   if (line.deferred === cell) line.deferred = undefined;
   if (line.running === cell) line.running = undefined;

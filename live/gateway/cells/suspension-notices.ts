@@ -1,23 +1,23 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/execution.ts';
+import { type Execution, gotGpusMidRun, totalSuspendedMs } from '../../../core/state/execution.ts';
 import { scheduledCell } from '../../../core/status/notebook-state.ts';
-import { AWAITED_WORDS, STATE_WORDS } from '../../../core/status/words.ts';
-import { FREE_GPU_ADVICE, type Reader } from '../../../core/wait-text.ts';
-import { workOf } from '../../api/job-types.ts';
+import { STATE_LABELS, WAITING_FOR_LABELS } from '../../../core/status/state-labels.ts';
+import { type ExplanationAudience, FREE_GPU_ADVICE } from '../../../core/wait-text.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { displayNote, type Note } from '../../jupyter/notes.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import type { Hosts } from '../hosts/hosts.ts';
-import { type Cell, headerOf } from '../kernels/cell.ts';
+import { displayNote, type UserNote } from '../../jupyter/user-notes.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
+import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isInteractive } from '../kernels/request.ts';
-import type { Uses } from '../shared.ts';
-import { executionOf } from './core-terms.ts';
+import { schedulerExecutionOf } from './scheduler-view.ts';
 import { waitReason } from './wait-reason.ts';
 
-export interface SuspensionNoticesOptions extends Uses<'loop' | 'table'> {
-  hosts: Hosts;
-  delivery: Delivery;
+export interface SuspensionNoticesOptions extends PickDependencies<'loop' | 'table'> {
+  hosts: HostRegistry;
+  delivery: MessageDelivery;
 }
 
 /** The notice last shown under a cell. Times are on the scheduler's clock. */
@@ -50,18 +50,18 @@ const NETWORK_ERROR = /time.?out|timed out|deadline|connect|broken.?pipe|incompl
 /** Tells users about the suspensions of their cells. */
 export class SuspensionNotices {
   readonly #options: SuspensionNoticesOptions;
-  readonly #told = new WeakMap<Cell, Told>();
+  readonly #told = new WeakMap<GatewayCell, Told>();
   /** the running cells under which a notice says that another GPU is free */
-  readonly #advised = new WeakSet<Cell>();
+  readonly #advised = new WeakSet<GatewayCell>();
 
   constructor(options: SuspensionNoticesOptions) {
     this.#options = options;
   }
 
   /** Why a suspended cell waits, in sentences. Empty for any other cell. */
-  linesOf(cell: Cell, reader: Reader = 'owner'): string[] {
+  linesOf(cell: GatewayCell, reader: ExplanationAudience = 'owner'): string[] {
     const { loop, table, hosts } = this.#options;
-    const execution = executionOf(loop, cell);
+    const execution = schedulerExecutionOf(loop, cell);
     const turn = execution?.turn;
     if (execution === undefined || turn?.pause === undefined) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
@@ -70,8 +70,8 @@ export class SuspensionNotices {
     const holders = isForCells ? ' that other cells hold' : '';
     const { pause } = scheduledCell(execution);
     const since = {
-      'other-work': `${STATE_WORDS.suspended} for ${secondsIn(ms)} so far.`,
-      memory: `${STATE_WORDS.waiting} ${secondsIn(ms)} so far for ${AWAITED_WORDS.memory}${holders}.`,
+      'other-work': `${STATE_LABELS.suspended} for ${secondsIn(ms)} so far.`,
+      memory: `${STATE_LABELS.waiting} ${secondsIn(ms)} so far for ${WAITING_FOR_LABELS.memory}${holders}.`,
       gpus: `this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`,
     }[pause!];
     if (execution.state === 'running')
@@ -95,13 +95,13 @@ export class SuspensionNotices {
   }
 
   /** Whether the notice under the cell says that the cell is suspended. */
-  isShown(cell: Cell): boolean {
+  isShown(cell: GatewayCell): boolean {
     const told = this.#told.get(cell);
     return told !== undefined && told.resumedAt === undefined;
   }
 
   /** Updates the notice under the cell, and moves it below any newer output. */
-  update(kernel: LiveKernel, cell: Cell, execution: Execution): void {
+  update(kernel: LiveKernel, cell: GatewayCell, execution: Execution): void {
     const { suspensions, turn, state } = execution;
     const isAdvised = this.#shouldStartAgain(execution);
     if (isAdvised) cell.knowsOfFreeGpu = true;
@@ -162,7 +162,7 @@ export class SuspensionNotices {
    * Shows or clears the advice to move to a free GPU, under a running cell that takes turns with a
    * suspended cell.
    */
-  #advise(kernel: LiveKernel, cell: Cell, applies: boolean): void {
+  #advise(kernel: LiveKernel, cell: GatewayCell, applies: boolean): void {
     if (applies === this.#advised.has(cell)) return;
     if (applies) this.#advised.add(cell);
     else this.#advised.delete(cell);
@@ -171,7 +171,7 @@ export class SuspensionNotices {
   }
 
   /** Call before the cell's reply. Adds a hint to an error that a suspension may have caused. */
-  ended(kernel: LiveKernel, cell: Cell): void {
+  ended(kernel: LiveKernel, cell: GatewayCell): void {
     this.#advise(kernel, cell, false);
     const told = this.#told.get(cell);
     if (told === undefined) return;
@@ -179,7 +179,7 @@ export class SuspensionNotices {
     const { id, stoppedAt, resumedAt = now } = told;
     const time = secondsIn(resumedAt - stoppedAt);
     const what = told.isForMemory ? `waited ${time} for GPU memory` : `was suspended for ${time}`;
-    const was = `this ${workOf(kernel.meta)} ${what}`;
+    const was = `this ${cellOrJobNoun(kernel.meta)} ${what}`;
     if (told.resumedAt === undefined)
       this.#send(kernel, cell, id, { kind: 'resumed', text: `${was}.` }, true);
     if (cell.decision?.type !== 'end') return;
@@ -194,9 +194,20 @@ export class SuspensionNotices {
     this.#send(kernel, cell, `nbos-resumed-${cell.cell}`, { kind: 'resumed', text: hint }, false);
   }
 
-  #send(kernel: LiveKernel, cell: Cell, id: string, note: Note, isUpdate: boolean): void {
+  #send(
+    kernel: LiveKernel,
+    cell: GatewayCell,
+    id: string,
+    note: UserNote,
+    isUpdate: boolean,
+  ): void {
     if (!isInteractive(cell.submit)) return;
-    const message = displayNote(note, { parent: headerOf(cell), session: kernel.id, id, isUpdate });
+    const message = displayNote(note, {
+      parent: requestHeaderOf(cell),
+      session: kernel.id,
+      id,
+      isUpdate,
+    });
     this.#options.delivery.broadcast(kernel, message, cell.cell);
   }
 }
@@ -205,7 +216,7 @@ export class SuspensionNotices {
  * When the cell's current suspension began. If it began under an earlier gateway, the scheduler
  * counts only from this gateway's takeover, so the earlier part is added here.
  */
-function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
+function suspendedSince({ beforeAdoption }: GatewayCell, { turn }: Execution): number {
   const isFirst = turn!.suspendedMs === 0;
   return turn!.pause!.since - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
 }
@@ -214,15 +225,20 @@ function isForMemory(execution: Execution): boolean {
   return scheduledCell(execution).pause === 'memory';
 }
 
-function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {
+function resumedText(
+  kernel: LiveKernel,
+  cell: GatewayCell,
+  execution: Execution,
+  now: number,
+): string {
   const { suspendedMs = 0, suspensionMs = 0 } = cell.beforeAdoption ?? {};
   const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
-  const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
+  const total = secondsIn(suspendedMs + totalSuspendedMs(execution, now));
   if (execution.reason === 'waited-for-memory')
-    return `this ${workOf(kernel.meta)} waited ${total} for GPU memory.`;
-  if (isLeasedLate(execution)) return `got its GPUs after ${total}.`;
-  return `this ${workOf(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
+    return `this ${cellOrJobNoun(kernel.meta)} waited ${total} for GPU memory.`;
+  if (gotGpusMidRun(execution)) return `got its GPUs after ${total}.`;
+  return `this ${cellOrJobNoun(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 
 function secondsIn(ms: number): string {

@@ -1,30 +1,31 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
-import { bitsOf } from '../../../core/state/gpu.ts';
-import { workOf } from '../../api/job-types.ts';
-import { displayNote, streamNote } from '../../jupyter/notes.ts';
+import { deviceBitsOf } from '../../../core/state/gpu.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
+import { displayNote, streamNote } from '../../jupyter/user-notes.ts';
 
-import type { AnswerTo, KernelPosition } from '../../wire/messages.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import type { Hosts } from '../hosts/hosts.ts';
-import { type Cell, headerOf } from '../kernels/cell.ts';
+import type { AnswerTo, ReplicaHeartbeat } from '../../wire/messages.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
+import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isInteractive } from '../kernels/request.ts';
-import type { Uses } from '../shared.ts';
-import type { Allowance } from './allowance.ts';
-import type { Cells } from './cells.ts';
-import { executionOf } from './core-terms.ts';
-import { claimForHost } from './host-claim.ts';
-import { needFor } from './on-demand.ts';
-import type { Prompts } from './prompts.ts';
+import type { CellEffectRunner } from './cell-effect-runner.ts';
+import type { GpuRequestLimits } from './gpu-request-limits.ts';
+import type { InputPromptTracker } from './input-prompts.ts';
+import { resourcesForGpuCount } from './on-demand-gpus.ts';
+import { schedulerExecutionOf } from './scheduler-view.ts';
+import { sharedGpuClaimFor } from './shared-gpu-claim.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 
-export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits'> {
-  hosts: Hosts;
-  delivery: Delivery;
+export interface SuspensionReconcilerOptions
+  extends PickDependencies<'loop' | 'table' | 'links' | 'log' | 'limits'> {
+  hosts: HostRegistry;
+  delivery: MessageDelivery;
   suspensionNotices: SuspensionNotices;
-  prompts: Prompts;
-  allowance: Allowance;
-  cells: Cells;
+  prompts: InputPromptTracker;
+  allowance: GpuRequestLimits;
+  cells: CellEffectRunner;
 }
 
 /**
@@ -32,15 +33,15 @@ export interface SuspensionsOptions extends Uses<'loop' | 'table' | 'links' | 'l
  * reconciles the two, so lost requests and gateway restarts need no special handling. In the
  * kernel's log, a suspended cell counts as running.
  */
-export class Suspensions {
-  readonly #options: SuspensionsOptions;
+export class SuspensionReconciler {
+  readonly #options: SuspensionReconcilerOptions;
   /** cells for which a suspend or resume request to the agent is in flight */
-  readonly #asked = new WeakSet<Cell>();
-  readonly #maxMb = new WeakMap<Cell, number>();
+  readonly #asked = new WeakSet<GatewayCell>();
+  readonly #maxMb = new WeakMap<GatewayCell, number>();
   /** cells whose user was already told that the cell could not be suspended */
-  readonly #refused = new WeakSet<Cell>();
+  readonly #refused = new WeakSet<GatewayCell>();
 
-  constructor(options: SuspensionsOptions) {
+  constructor(options: SuspensionReconcilerOptions) {
     this.#options = options;
   }
 
@@ -65,12 +66,12 @@ export class Suspensions {
    * Suspends or resumes the kernel's running cell to match the scheduler's state. `position` is
    * given when a heartbeat has reported the cell's state on its host.
    */
-  align(kernel: LiveKernel, position?: KernelPosition): void {
+  align(kernel: LiveKernel, position?: ReplicaHeartbeat): void {
     const { isSuspended, lateGpus, awaitedMb = 0 } = position ?? {};
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
     this.#options.prompts.align(kernel);
-    const execution = executionOf(this.#options.loop, cell);
+    const execution = schedulerExecutionOf(this.#options.loop, cell);
     if (lateGpus?.length && execution?.state === 'running' && execution.need.gpuMillis === 0) {
       this.#leaseLate(kernel, cell, lateGpus);
       return;
@@ -93,23 +94,27 @@ export class Suspensions {
   }
 
   /** Queues a cell that began without GPUs for those of its parked process. */
-  #leaseLate(kernel: LiveKernel, cell: Cell, gpus: readonly number[]): void {
+  #leaseLate(kernel: LiveKernel, cell: GatewayCell, gpus: readonly number[]): void {
     const { loop, allowance, cells, delivery } = this.#options;
     const { execution, ticket } = cell;
-    const need = needFor(kernel, cell, gpus.length);
-    const needs = { session: kernel.session, cell: cell.cell, need, devices: bitsOf(gpus) };
+    const need = resourcesForGpuCount(kernel, cell, gpus.length);
+    const needs = { session: kernel.session, cell: cell.cell, need, devices: deviceBitsOf(gpus) };
     const limit = allowance.whyNot(kernel, need.gpuMillis);
     cell.gpuReason = 'it called CUDA while it ran';
     // A call of CUDA cannot be interrupted, so even a cell over its quota needs the GPUs to stop.
     if (limit !== '') {
       const text = `this cell is interrupted, because it needs a GPU: ${limit}`;
-      delivery.broadcast(kernel, streamNote('limit', text, headerOf(cell), kernel.id), cell.cell);
+      delivery.broadcast(
+        kernel,
+        streamNote('limit', text, requestHeaderOf(cell), kernel.id),
+        cell.cell,
+      );
       cells.interrupt(kernel);
     }
     loop.post({ kind: 'execution-yielded', execution, ticket, needs });
   }
 
-  #suspend(kernel: LiveKernel, cell: Cell, maxMb: number): void {
+  #suspend(kernel: LiveKernel, cell: GatewayCell, maxMb: number): void {
     const { execution, ticket } = cell;
     this.#ask(kernel, cell, { t: 'suspend-cell', mostMb: maxMb }, (answer) => {
       if ('refused' in answer && answer.refused === 'unparkable')
@@ -118,28 +123,32 @@ export class Suspensions {
       this.#options.loop.post(
         'refused' in answer
           ? { kind: 'suspension-refused', ...about, why: answer.refused }
-          : { kind: 'execution-parked', ...about, devices: bitsOf(answer.devices) || undefined },
+          : {
+              kind: 'execution-parked',
+              ...about,
+              devices: deviceBitsOf(answer.devices) || undefined,
+            },
       );
       return true;
     });
   }
 
-  #notifyRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
+  #notifyRefusal(kernel: LiveKernel, cell: GatewayCell, reason: string): void {
     if (kernel.running !== cell || !isInteractive(cell.submit)) return;
-    const text = `another notebook had to wait for GPUs, because this ${workOf(kernel.meta)} could not be suspended: ${reason}.`;
+    const text = `another notebook had to wait for GPUs, because this ${cellOrJobNoun(kernel.meta)} could not be suspended: ${reason}.`;
     const id = `nbos-unsuspended-${cell.cell}`;
     const message = displayNote(
       { kind: 'gpu', text },
-      { parent: headerOf(cell), session: kernel.id, id, isUpdate: this.#refused.has(cell) },
+      { parent: requestHeaderOf(cell), session: kernel.id, id, isUpdate: this.#refused.has(cell) },
     );
     this.#refused.add(cell);
     this.#options.delivery.broadcast(kernel, message, cell.cell);
   }
 
-  #resume(kernel: LiveKernel, cell: Cell): void {
+  #resume(kernel: LiveKernel, cell: GatewayCell): void {
     const { execution, ticket } = cell;
     const { loop, table } = this.#options;
-    const claim = claimForHost(loop.core.state, executionOf(loop, cell), table);
+    const claim = sharedGpuClaimFor(loop.core.state, schedulerExecutionOf(loop, cell), table);
     this.#ask(
       kernel,
       cell,
@@ -158,7 +167,7 @@ export class Suspensions {
    */
   #ask<Kind extends 'suspend-cell' | 'resume-cell'>(
     kernel: LiveKernel,
-    cell: Cell,
+    cell: GatewayCell,
     what: { t: Kind } & ({ t: 'suspend-cell'; mostMb: number } | { t: 'resume-cell' }),
     take: (answer: AnswerTo<Kind>) => boolean,
   ): void {

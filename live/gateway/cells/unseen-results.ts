@@ -1,9 +1,9 @@
 import { outputsOf } from '../delivery/cell-outputs.ts';
 import { STORED_CELL_FORMAT, type StoredCell, type StoredCells } from '../delivery/stored-cells.ts';
-import { type Cell, newCell } from '../kernels/cell.ts';
+import { type GatewayCell, newCell } from '../kernels/cell.ts';
+import { hasExecutionCount, isInNotebook, isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isCounted, isInNotebook, isInteractive } from '../kernels/request.ts';
-import { rememberAs } from './replies.ts';
+import { markAnswered } from './replies.ts';
 
 /**
  * Keeps on disk the results that no notebook file may have yet. After a restart of the gateway,
@@ -20,7 +20,7 @@ export class UnseenResults {
   }
 
   /** Call after a cell's reply. Stores the cell if its client may have missed that reply. */
-  answered(kernel: LiveKernel, cell: Cell): void {
+  answered(kernel: LiveKernel, cell: GatewayCell): void {
     const isWatched = cell.link?.open === true && !cell.link.client.isAway;
     if (cell.outputs === 'missed' || !isWatched) this.#store(kernel, cell);
     this.tidy(kernel);
@@ -44,11 +44,11 @@ export class UnseenResults {
     if (kernel.running !== undefined) this.#store(kernel, kernel.running);
   }
 
-  #store(kernel: LiveKernel, cell: Cell): void {
+  #store(kernel: LiveKernel, cell: GatewayCell): void {
     const { submit, count, attempt, state } = cell;
     const stored = this.#storedOf(kernel);
     if (this.#files === undefined || kernel.isJob || attempt === 0 || stored.get(cell.cell)) return;
-    if (!isInteractive(submit) || !isCounted(submit)) return;
+    if (!isInteractive(submit) || !hasExecutionCount(submit)) return;
     const decision = state === 'answered' ? cell.decision : undefined;
     const isMissed = cell.outputs === 'missed';
     const record: StoredCell = {
@@ -77,7 +77,7 @@ export class UnseenResults {
       }
       const cell = known ?? Object.assign(newCell(submit, undefined), { count, attempt });
       // No host has reported the cell if its kernel is archived.
-      if (known === undefined) rememberAs(kernel, cell, decision!);
+      if (known === undefined) markAnswered(kernel, cell, decision!);
       const isOver = decision !== undefined;
       Object.assign(cell, { submit, ...(isMissed && { outputs: 'missed' }) });
       const read = () => files!.outputsOf(kernel.id, number);

@@ -1,19 +1,19 @@
 import { isDeepStrictEqual } from 'node:util';
-import { streamNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/user-notes.ts';
 import type { UserLoad } from '../../wire/user-load.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import { headerOf } from '../kernels/cell.ts';
-import type { Uses } from '../shared.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { requestHeaderOf } from '../kernels/cell.ts';
 import type { Quotas } from '../users/quotas.ts';
 
-export interface UserLoadParts extends Uses<'table' | 'links' | 'log'> {
+export interface UserLoadDependencies extends PickDependencies<'table' | 'links' | 'log'> {
   quotas: Quotas;
-  delivery: Delivery;
+  delivery: MessageDelivery;
 }
 
 /** Corrects the limits that a host applies to its users, and tells those who have lost a process. */
-export function takeUserLoads(
-  parts: UserLoadParts,
+export function handleUserLoadReport(
+  parts: UserLoadDependencies,
   host: string,
   loads: readonly UserLoad[],
 ): void {
@@ -27,7 +27,11 @@ export function takeUserLoads(
 }
 
 /** Linux does not say which kernel the process belonged to, so all of the user's notebooks are told. */
-function notifyKill({ table, delivery, log }: UserLoadParts, host: string, load: UserLoad): void {
+function notifyKill(
+  { table, delivery, log }: UserLoadDependencies,
+  host: string,
+  load: UserLoad,
+): void {
   const { user, oomKills, limits } = load;
   log.warn({ user, host, oomKills }, 'processes of a user were killed for lack of memory');
   const limit =
@@ -41,7 +45,7 @@ function notifyKill({ table, delivery, log }: UserLoadParts, host: string, load:
     if (running !== undefined)
       delivery.broadcast(
         kernel,
-        streamNote('memory', text, headerOf(running), kernel.id),
+        streamNote('memory', text, requestHeaderOf(running), kernel.id),
         running.cell,
       );
     else if (!notices.has('memory')) notices.add({ kind: 'memory', text });

@@ -1,29 +1,34 @@
-import { isApart } from '../../../core/hosts/admission.ts';
-import type { Core } from '../../../core/scheduler.ts';
+import { hasPartitionedReplica } from '../../../core/hosts/admission.ts';
+import type { SchedulerCore } from '../../../core/scheduler.ts';
 import { gpuTypeText, isOfGpuType } from '../../../core/state/gpu-types.ts';
-import { STATE_WORDS } from '../../../core/status/words.ts';
+import { STATE_LABELS } from '../../../core/status/state-labels.ts';
 import { gpusText } from '../../../core/text.ts';
-import type { Reader } from '../../../core/wait-text.ts';
+import type { ExplanationAudience } from '../../../core/wait-text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
-import { workOf } from '../../api/job-types.ts';
-import { displayNote, streamNote, type WaitKind } from '../../jupyter/notes.ts';
-import { lossesInSleep } from '../../log/losses.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import type { Hosts } from '../hosts/hosts.ts';
+import { cellOrJobNoun } from '../../api/job-types.ts';
+import { displayNote, streamNote, type WaitNoteKind } from '../../jupyter/user-notes.ts';
+import { hibernationLosses } from '../../log/losses.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
 import { shortageNotice } from '../hosts/shortage.ts';
-import { unfitNotices } from '../hosts/unfit-gpus.ts';
-import { type Cell, headerOf } from '../kernels/cell.ts';
+import { excludedGpuNotices } from '../hosts/unusable-gpus.ts';
+import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { hasExecutionCount, isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { awayNotice } from '../kernels/lifecycle/away.ts';
+import { hostOutageNotice } from '../kernels/lifecycle/host-outage.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { concernsJobs, isWarning, type KernelNotice, noteFor } from '../kernels/pending-notices.ts';
-import { isCounted, isInteractive } from '../kernels/request.ts';
-import type { Allowance } from './allowance.ts';
-import { lossesAfter } from './loss-stop.ts';
+import {
+  isNoticeForJobs,
+  isWarning,
+  type KernelNotice,
+  noteForNotice,
+} from '../kernels/pending-notices.ts';
+import type { GpuRequestLimits } from './gpu-request-limits.ts';
+import { lossNoticesAfterCell } from './state-loss.ts';
 import { waitReason } from './wait-reason.ts';
 
 const POLL_MS = 500;
-const WAITING = `${STATE_WORDS.waiting} `;
+const WAITING = `${STATE_LABELS.waiting} `;
 const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because its process must stay: ';
 const RELEASES_PIN =
@@ -46,11 +51,11 @@ interface HostNotices {
 }
 
 function backText(kernel: LiveKernel): string {
-  return `a host of this ${workOf(kernel.meta)} was out of reach for a while.`;
+  return `a host of this ${cellOrJobNoun(kernel.meta)} was out of reach for a while.`;
 }
 
 function because(why: string, hint?: string): Wait {
-  return { lead: `${STATE_WORDS.waiting}: `, why, hint };
+  return { lead: `${STATE_LABELS.waiting}: `, why, hint };
 }
 
 /**
@@ -58,27 +63,27 @@ function because(why: string, hint?: string): Wait {
  * any notebook, cells queued behind another cell of the same kernel get no message.
  */
 export class WaitNotices {
-  readonly #core: Core;
-  readonly #hosts: Hosts;
-  readonly #delivery: Delivery;
+  readonly #core: SchedulerCore;
+  readonly #hosts: HostRegistry;
+  readonly #delivery: MessageDelivery;
   readonly #afterMs: number;
-  readonly #allowance: Allowance;
+  readonly #allowance: GpuRequestLimits;
   readonly #hostNotices: HostNotices;
   readonly #secretsNotes: (kernel: LiveKernel) => readonly string[];
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
-  readonly #woke = new WeakMap<Cell, string>();
-  readonly #said = new WeakMap<Cell, { kind: WaitKind; text: string }>();
+  readonly #woke = new WeakMap<GatewayCell, string>();
+  readonly #said = new WeakMap<GatewayCell, { kind: WaitNoteKind; text: string }>();
   /** when the kernel last answered a cell: the time behind one's own cell is no wait */
   readonly #answeredAt = new WeakMap<LiveKernel, number>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
-    core: Core,
-    hosts: Hosts,
-    delivery: Delivery,
+    core: SchedulerCore,
+    hosts: HostRegistry,
+    delivery: MessageDelivery,
     afterMs: number,
-    allowance: Allowance,
+    allowance: GpuRequestLimits,
     hostNotices: HostNotices,
     secretsNotes = (_: LiveKernel): readonly string[] => [],
   ) {
@@ -111,7 +116,7 @@ export class WaitNotices {
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
       else if (running?.inputShown) this.endWait(kernel);
-      else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
+      else if (running === undefined || loadProgressText(kernel) !== '') this.#say(kernel, first);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -128,7 +133,7 @@ export class WaitNotices {
       this.#sayStarted(kernel, running);
   }
 
-  #say(kernel: LiveKernel, cell: Cell): void {
+  #say(kernel: LiveKernel, cell: GatewayCell): void {
     const waitedMs = Math.min(performance.now() - cell.arrivedAt, this.#firstForMs(kernel));
     if (waitedMs < this.#afterMs || !isInteractive(cell.submit)) return;
     // The cell before has ended, but its outputs are still on their way.
@@ -140,11 +145,11 @@ export class WaitNotices {
     const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
     const text = [this.reasonOf(kernel), advice].filter(Boolean).join('\n');
     if (this.#said.get(cell)?.text === text) return;
-    if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
+    if (!cell.noticed) this.#delivery.status(kernel, 'busy', requestHeaderOf(cell), cell.cell);
     this.#send(kernel, cell, text, 'waiting');
   }
 
-  #isCutOff(kernel: LiveKernel, { executor }: Cell): boolean {
+  #isCutOff(kernel: LiveKernel, { executor }: GatewayCell): boolean {
     const { life, members } = kernel;
     if (this.#hostNotices.outage(kernel) !== '') return true;
     const isSilent = !this.#hosts.isHeard(members.get(executor)?.host ?? '');
@@ -153,10 +158,10 @@ export class WaitNotices {
 
   /** The note under a running cell whose host is out of reach. */
   cutOffText(kernel: LiveKernel): string {
-    return `this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+    return `this ${cellOrJobNoun(kernel.meta)} may be paused, because a host is out of reach.\n${hostOutageNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
   }
 
-  #sayCutOff(kernel: LiveKernel, cell: Cell): void {
+  #sayCutOff(kernel: LiveKernel, cell: GatewayCell): void {
     const text = this.cutOffText(kernel);
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
@@ -168,14 +173,14 @@ export class WaitNotices {
   }
 
   /** How long a cell has waited. It may have been submitted to an earlier gateway. */
-  #secondsOf(kernel: LiveKernel, { submit }: Cell): number {
+  #secondsOf(kernel: LiveKernel, { submit }: GatewayCell): number {
     const ms = Math.min(Date.now() - submit.submittedAt, this.#firstForMs(kernel));
     return Math.max(1, Math.round(ms / 1000));
   }
 
   /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
-  ended(kernel: LiveKernel, cell: Cell): void {
-    this.#warn(kernel, cell, lossesAfter(kernel, cell));
+  ended(kernel: LiveKernel, cell: GatewayCell): void {
+    this.#warn(kernel, cell, lossNoticesAfterCell(kernel, cell));
     // A short cell can end before a poll has seen that its wait is over.
     if (cell.decision?.type === 'end' && this.#said.get(cell)?.kind === 'waiting')
       this.#sayStarted(kernel, cell);
@@ -184,11 +189,11 @@ export class WaitNotices {
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, backText(kernel));
   }
 
-  #send(kernel: LiveKernel, cell: Cell, text: string, kind: WaitKind = 'over'): void {
+  #send(kernel: LiveKernel, cell: GatewayCell, text: string, kind: WaitNoteKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
     const note = { kind, text: [this.#woke.get(cell), text].filter(Boolean).join('\n') };
     const message = displayNote(note, {
-      parent: headerOf(cell),
+      parent: requestHeaderOf(cell),
       session: kernel.id,
       id,
       isUpdate: cell.noticed,
@@ -199,26 +204,26 @@ export class WaitNotices {
   }
 
   /** Shows any pending notice of the kernel whose cell has started. */
-  started(kernel: LiveKernel, cell: Cell): void {
+  started(kernel: LiveKernel, cell: GatewayCell): void {
     const { notices } = kernel;
     // A cell that an earlier gateway has started may lose its host too.
     this.watch(kernel);
-    if (isCounted(cell.submit)) {
+    if (hasExecutionCount(cell.submit)) {
       for (const text of this.#secretsNotes(kernel)) notices.add({ kind: 'secrets', text });
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
       const isLossTold = notices.hasSlept && kernel.holds !== '';
       notices.cellStarts(kernel.members.get(cell.executor), isLossTold);
-      const all = notices.take().filter((each) => !kernel.isJob || concernsJobs(each));
+      const all = notices.take().filter((each) => !kernel.isJob || isNoticeForJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
-        const { kind, text } = noteFor(each);
+        const { kind, text } = noteForNotice(each);
         // A client that prints plain text would otherwise begin the cell's output on the same line.
         const message = displayNote(
           { kind, text: `${text}\n` },
           {
-            parent: headerOf(cell),
+            parent: requestHeaderOf(cell),
             session: kernel.id,
             id,
             isUpdate: false,
@@ -229,7 +234,7 @@ export class WaitNotices {
       this.#warn(kernel, cell, all.filter(isWarning));
     }
     if (notices.hasSlept && isInteractive(cell.submit)) {
-      const lost = ['', ...lossesInSleep(kernel.report)].join(' ');
+      const lost = ['', ...hibernationLosses(kernel.report)].join(' ');
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const { slept } = kernel.life;
@@ -241,66 +246,69 @@ export class WaitNotices {
     notices.slept(false);
   }
 
-  #warn(kernel: LiveKernel, cell: Cell, notices: readonly KernelNotice[]): void {
-    const shown = notices.filter((each) => !kernel.isJob || concernsJobs(each));
-    for (const { kind, text } of shown.map(noteFor))
+  #warn(kernel: LiveKernel, cell: GatewayCell, notices: readonly KernelNotice[]): void {
+    const shown = notices.filter((each) => !kernel.isJob || isNoticeForJobs(each));
+    for (const { kind, text } of shown.map(noteForNotice))
       if (text !== '')
         this.#delivery.broadcast(
           kernel,
-          streamNote(kind, text, headerOf(cell), kernel.id),
+          streamNote(kind, text, requestHeaderOf(cell), kernel.id),
           cell.cell,
         );
   }
 
-  #sayStarted(kernel: LiveKernel, cell: Cell): void {
+  #sayStarted(kernel: LiveKernel, cell: GatewayCell): void {
     this.#send(kernel, cell, `started after ${this.#secondsOf(kernel, cell)} s.`);
   }
 
   /** Why the kernel's first waiting cell waits, as text for the user. */
-  reasonOf(kernel: LiveKernel, reader: Reader = 'owner'): string {
+  reasonOf(kernel: LiveKernel, reader: ExplanationAudience = 'owner'): string {
     return [this.#headOf(kernel, reader), ...this.#outlookOf(kernel, reader)].join(' ');
   }
 
   /** The same for a place that already says that the cell waits. */
-  explanationOf(kernel: LiveKernel, reader: Reader): string {
+  explanationOf(kernel: LiveKernel, reader: ExplanationAudience): string {
     const { why, reason } = this.textsOf(kernel, reader);
     return this.#waitOf(kernel, reader).lead === WAITING ? reason : why;
   }
 
   /** The same in the forms that `KernelStatus` has, so that no client takes the text apart. */
-  textsOf(kernel: LiveKernel, reader: Reader): Record<'reason' | 'why' | 'brief' | 'more', string> {
+  textsOf(
+    kernel: LiveKernel,
+    reader: ExplanationAudience,
+  ): Record<'reason' | 'why' | 'brief' | 'more', string> {
     const { lead, why, hint } = this.#waitOf(kernel, reader);
     const more = [...(hint ? [hint] : []), ...this.#outlookOf(kernel, reader)];
     return {
       reason: this.reasonOf(kernel, reader),
       why: [why, ...more].join(' '),
-      brief: `${lead || `${STATE_WORDS.waiting}: `}${why}`,
+      brief: `${lead || `${STATE_LABELS.waiting}: `}${why}`,
       more: more.join(' '),
     };
   }
 
-  #outlookOf(kernel: LiveKernel, reader: Reader): string[] {
+  #outlookOf(kernel: LiveKernel, reader: ExplanationAudience): string[] {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[kernel.session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
     return [
       waitReason(this.#core.whyWaits(execution), kernel, this.#hosts, reader),
       this.#hostNotices.renting(),
-      ...unfitNotices(this.#hosts.all()),
+      ...excludedGpuNotices(this.#hosts.all()),
     ].filter(Boolean);
   }
 
-  #headOf(kernel: LiveKernel, reader: Reader): string {
+  #headOf(kernel: LiveKernel, reader: ExplanationAudience): string {
     const { lead, why, hint } = this.#waitOf(kernel, reader);
     return `${lead}${why}${hint ? ` ${hint}` : ''}`;
   }
 
-  #waitOf(kernel: LiveKernel, reader: Reader): Wait {
+  #waitOf(kernel: LiveKernel, reader: ExplanationAudience): Wait {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.life.awaited !== undefined) return because(awayNotice(kernel, this.#hosts));
-    if (kernel.meta.replicas > 1 && session !== undefined && isApart(state, session))
+    if (kernel.life.awaited !== undefined) return because(hostOutageNotice(kernel, this.#hosts));
+    if (kernel.meta.replicas > 1 && session !== undefined && hasPartitionedReplica(state, session))
       return because(
         'the hosts of this kernel cannot reach each other.',
         'nbos hosts shows an administrator the remedy.',
@@ -323,7 +331,7 @@ export class WaitNotices {
     if (state.up.length === 0 && state.draining.length > 0 && state.config.fixed)
       return because(
         'an operator has taken the hosts out of service.',
-        `The ${workOf(kernel.meta)} starts once they run nbos hosts enable.`,
+        `The ${cellOrJobNoun(kernel.meta)} starts once they run nbos hosts enable.`,
       );
     const shortage = shortageNotice(state, this.#hosts, kernel);
     if (shortage !== '') return because(shortage, HOST_SHORTAGE_HINT);
@@ -341,7 +349,7 @@ export class WaitNotices {
     }
     if (!kernel.life.everReady && kernel.line.count === 0 && !kernel.isJob && !kernel.isPerCell)
       return { lead: WAITING, why: 'for the kernel to start.', hint: SLOW_START };
-    const loading = loadingOf(kernel);
+    const loading = loadProgressText(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return because(`${loading}.`);
     if (kernel.notices.hasSlept && kernel.front() === undefined)
       return { lead: '', why: 'the kernel is waking up from hibernation.' };
@@ -399,7 +407,7 @@ function replicaTrouble({ members }: LiveKernel): string | undefined {
 }
 
 /** The progress text of a process that is slow to load the variables for a cell, or ''. */
-export function loadingOf({ running, members }: LiveKernel): string {
+export function loadProgressText({ running, members }: LiveKernel): string {
   const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
   const loading = awaited.map((member) => member?.position?.loading);
   return loading.find((each) => typeof each === 'string') ?? '';

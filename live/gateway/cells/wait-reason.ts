@@ -1,7 +1,7 @@
 import type { WaitReport } from '../../../core/state/plan.ts';
-import { type Reader, waitText } from '../../../core/wait-text.ts';
+import { cellWaitText, type ExplanationAudience } from '../../../core/wait-text.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
-import type { Hosts } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
 /**
@@ -10,8 +10,8 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 export function waitReason(
   report: WaitReport,
   { members }: LiveKernel,
-  hosts: Hosts,
-  reader: Reader,
+  hosts: HostRegistry,
+  reader: ExplanationAudience,
 ): string {
   const { cause, shortage } = report;
   // Report a driver failure first. No process can give way without the driver, so the scheduler's
@@ -24,5 +24,5 @@ export function waitReason(
   const use = shortage && hosts.byNumber(shortage.host)?.gpuReport?.gpus[shortage.gpu];
   const detail =
     cause === 'unshareable' && use?.whyWhole ? ` It is lent whole, because ${use.whyWhole}.` : '';
-  return waitText(report, gbText, reader) + detail;
+  return cellWaitText(report, gbText, reader) + detail;
 }

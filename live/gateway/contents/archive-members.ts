@@ -1,17 +1,23 @@
 import { constants } from 'node:fs';
 import { access, lstat, readlink } from 'node:fs/promises';
 import { succeeds } from '../../async/succeeds.ts';
-import { withFile } from '../../files/named-files.ts';
+import { withFile } from '../../files/directory-entries.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
-import { Refusal } from '../http/responses.ts';
-import { inFolder, MAX_DEPTH, namesIn, type TreeLimits, tooMany } from './held-files.ts';
-import { denied } from './walk.ts';
+import { HttpError } from '../http/responses.ts';
+import {
+  listFolderNames,
+  MAX_DEPTH,
+  type TreeLimits,
+  tooManyEntriesError,
+  withOpenFolder,
+} from './folder-trees.ts';
+import { accessDeniedError } from './path-resolver.ts';
 
 /** The trash, unfinished saves and installed packages. */
 const LEFT_OUT = /^\.nbos($|-)/;
 
 /** An entry of a directory's archive. */
-export interface Member {
+export interface ArchiveMember {
   /** its path below the directory */
   name: string;
   type: 'file' | 'directory' | 'symlink';
@@ -25,19 +31,19 @@ export interface Member {
  * Lists a tree without following its links. `path` is for error messages.
  * @throws Refusal 400, 413, and 403 for an unreadable file, which would break the download off
  */
-export async function membersOf(
+export async function listArchiveMembers(
   top: OpenFolder,
   path: string,
   { entries, check }: Pick<TreeLimits, 'entries' | 'check'>,
-): Promise<Member[]> {
-  const listed: Member[] = [];
+): Promise<ArchiveMember[]> {
+  const listed: ArchiveMember[] = [];
   const scan = async (folder: OpenFolder, above: readonly string[]): Promise<void> => {
     if (above.length > MAX_DEPTH)
-      throw new Refusal(400, `${path} has more than ${MAX_DEPTH} levels`);
+      throw new HttpError(400, `${path} has more than ${MAX_DEPTH} levels`);
     await check(await folder.stat());
-    for (const name of (await namesIn(folder, path, entries)).sort()) {
+    for (const name of (await listFolderNames(folder, path, entries)).sort()) {
       if (LEFT_OUT.test(name)) continue;
-      if (listed.length >= entries) throw tooMany(path, entries);
+      if (listed.length >= entries) throw tooManyEntriesError(path, entries);
       const at = folder.rawAt(name);
       const stats = await lstat(at);
       const names = [...above, name];
@@ -50,11 +56,11 @@ export async function membersOf(
       if (stats.isSymbolicLink())
         listed.push({ ...member, type: 'symlink', linkname: await readlink(at) });
       else if (!(await succeeds(access(at, constants.R_OK))))
-        throw denied(`${path}/${member.name}`);
+        throw accessDeniedError(`${path}/${member.name}`);
       else if (stats.isFile()) listed.push({ ...member, type: 'file', size: stats.size });
       else if (stats.isDirectory()) {
         listed.push({ ...member, type: 'directory' });
-        await inFolder({ folder, name }, (inner) => scan(inner, names));
+        await withOpenFolder({ folder, name }, (inner) => scan(inner, names));
       }
     }
   };
@@ -63,7 +69,7 @@ export async function membersOf(
 }
 
 /** Reads from a file for an archive. @throws Refusal 409 if it shrank since it was listed */
-export async function readMember(
+export async function readArchiveMember(
   folder: OpenFolder,
   [name = '', ...below]: readonly string[],
   piece: { offset: number; bytes: number },
@@ -71,12 +77,14 @@ export async function readMember(
 ): Promise<Buffer> {
   await limits.check(await folder.stat());
   if (below.length > 0)
-    return inFolder({ folder, name }, (inner) => readMember(inner, below, piece, limits));
+    return withOpenFolder({ folder, name }, (inner) =>
+      readArchiveMember(inner, below, piece, limits),
+    );
   return withFile({ folder, name }, async (file, stats) => {
     await limits.check(stats);
     const { offset, bytes } = piece;
     const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes), 0, bytes, offset);
     if (bytesRead === bytes) return buffer;
-    throw new Refusal(409, `${name} changed while it was read: download it again`);
+    throw new HttpError(409, `${name} changed while it was read: download it again`);
   });
 }

@@ -2,24 +2,24 @@ import { createRequire } from 'node:module';
 import type { Readable, Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { type ApiContext, Refusal } from '../http/responses.ts';
-import type { Member } from './archive-members.ts';
-import { attachmentHeaders, PIECE_BYTES } from './download.ts';
-import type { Files } from './user-files.ts';
+import { type ApiContext, HttpError } from '../http/responses.ts';
+import type { ArchiveMember } from './archive-members.ts';
+import { attachmentHeaders, DOWNLOAD_CHUNK_BYTES } from './download.ts';
+import type { UserWorkspace } from './user-files.ts';
 
 /** The largest size that a tar header can state. */
 const MAX_FILE_BYTES = 8 ** 11 - 1;
 
 /** The part of the package tar-stream that is used here. It comes without types. */
 interface Pack extends Readable {
-  entry(header: Member): Writable;
+  entry(header: ArchiveMember): Writable;
   finalize(): void;
 }
 
 /** Streams a directory as a .tar.gz file, with backpressure. */
 export async function downloadFolder(
   context: ApiContext,
-  files: Files,
+  files: UserWorkspace,
   path: string,
   max: number,
 ): Promise<Response> {
@@ -27,7 +27,7 @@ export async function downloadFolder(
   const members = await files.members(path, max);
   const large = members.find(({ size }) => size > MAX_FILE_BYTES);
   if (large !== undefined)
-    throw new Refusal(
+    throw new HttpError(
       413,
       `${path}/${large.name} is too large for an archive: move it out, and download it alone`,
     );
@@ -36,8 +36,8 @@ export async function downloadFolder(
   const fill = async (): Promise<void> => {
     for (const member of members) {
       const entry = pack.entry({ ...member, name: `${name}/${asLatin1(member.name)}` });
-      for (let at = 0; at < member.size; at += PIECE_BYTES) {
-        const bytes = Math.min(PIECE_BYTES, member.size - at);
+      for (let at = 0; at < member.size; at += DOWNLOAD_CHUNK_BYTES) {
+        const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, member.size - at);
         const piece = await files.readMember(path, member.name, at, bytes);
         await new Promise((written) => entry.write(piece, written));
         if (packed.destroyed) return;

@@ -1,9 +1,9 @@
 import { getMimeType, mimes } from 'hono/utils/mime';
-import { isPageOpened } from '../http/admission.ts';
-import { type ApiContext, Refusal } from '../http/responses.ts';
-import type { Files } from './user-files.ts';
+import { isBrowserNavigation } from '../http/authenticator.ts';
+import { type ApiContext, HttpError } from '../http/responses.ts';
+import type { UserWorkspace } from './user-files.ts';
 
-export const PIECE_BYTES = 1024 * 1024;
+export const DOWNLOAD_CHUNK_BYTES = 1024 * 1024;
 
 const TEXTS = ['py', 'md', 'log', 'sh', 'ts', 'toml', 'yaml', 'yml', 'json'];
 const TYPES = {
@@ -47,7 +47,7 @@ export function fileHeaders(context: ApiContext, name: string): Record<string, s
   const type = getMimeType(name.toLowerCase(), TYPES) ?? '';
   const policy = SHOWN.find(([pattern]) => pattern.test(type))?.[1];
   const isSaved = ['1', 'true'].includes(context.req.query('download') ?? '');
-  if (policy === undefined || isSaved || !isPageOpened(context.env.incoming))
+  if (policy === undefined || isSaved || !isBrowserNavigation(context.env.incoming))
     return attachmentHeaders(name, MEDIA.test(type) ? type : 'application/octet-stream');
   return {
     'content-type': type === 'text/plain' ? 'text/plain; charset=utf-8' : type,
@@ -68,19 +68,24 @@ function rangeOf(header: string, size: number): { start: number; end: number } |
   const end = first && last ? Math.min(size, Number(last) + 1) : size;
   if (start < end) return { start, end };
   const headers = { 'content-range': `bytes */${size}` };
-  throw new Refusal(416, `The range is not within the file's ${size} bytes`, { headers });
+  throw new HttpError(416, `The range is not within the file's ${size} bytes`, { headers });
 }
 
 /** Streams a file of any size, or a range of it, with backpressure. */
-export async function download(context: ApiContext, files: Files, path: string): Promise<Response> {
+export async function download(
+  context: ApiContext,
+  files: UserWorkspace,
+  path: string,
+): Promise<Response> {
   const entry = await files.entry(path);
   if (entry.directory)
-    throw new Refusal(400, `${path} is a directory: download it from /nbos/archives/${path}`);
+    throw new HttpError(400, `${path} is a directory: download it from /nbos/archives/${path}`);
   const etag = `"${entry.size}-${entry.modifiedAt.getTime()}"`;
   const { range: asked = '', 'if-range': version = etag } = context.req.header();
   const range = version === etag ? rangeOf(asked, entry.size) : undefined;
   const { start, end } = range ?? { start: 0, end: entry.size };
-  const pieceAt = (at: number) => files.readPiece(path, entry, at, Math.min(PIECE_BYTES, end - at));
+  const pieceAt = (at: number) =>
+    files.readPiece(path, entry, at, Math.min(DOWNLOAD_CHUNK_BYTES, end - at));
   // Read before the headers are sent, so that an unreadable file gets its error status.
   const first = await pieceAt(start);
   let next = start;

@@ -1,19 +1,24 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { checkParsable, fitsIndented, type JsonSize, tooLarge } from '../../notebook/json-size.ts';
+import { fingerprintNotebook, type NotebookFingerprints } from '../../notebook/fingerprints.ts';
+import {
+  checkParsable,
+  fitsWhenIndented,
+  type JsonSize,
+  notebookTooLargeError,
+} from '../../notebook/json-size.ts';
 import { mergeNotebooks } from '../../notebook/merge.ts';
 import {
-  completeCells,
-  faultOf,
-  isObject,
+  type ContentsNotebook,
+  fillMissingCellFields,
+  isJsonObject,
   joinTexts,
-  MINOR_WITH_IDS,
-  type Notebook,
+  NBFORMAT_MINOR_WITH_IDS,
+  notebookSchemaError,
   objectsIn,
   splitTexts,
   withSortedKeys,
 } from '../../notebook/model.ts';
-import { type Outline, outlineOf } from '../../notebook/outline.ts';
 
 /**
  * The key in a notebook's metadata that identifies one reading of it. Clients send it back with
@@ -30,7 +35,7 @@ const SPARE_CHARS = 1024 * 1024;
 type Fields = Record<string, unknown>;
 
 /** A file's content as it appears in a Jupyter contents model. */
-export interface ShownContent {
+export interface ModelContent {
   format: 'json' | 'text' | 'base64';
   mimetype: string | null;
   /** the value of the Jupyter model's field `content`, serialized as UTF-8 JSON */
@@ -38,7 +43,7 @@ export interface ShownContent {
   /** why a notebook is not valid */
   fault?: string;
   /** present if a notebook carries a reader's id */
-  outline?: Outline | undefined;
+  outline?: NotebookFingerprints | undefined;
 }
 
 /** A notebook's file, and whether its user lets its outputs run in the browser. */
@@ -55,11 +60,11 @@ export interface StoredNotebook extends NotebookVersion {
 
 export interface SentNotebook extends StoredNotebook {
   /** the reader's id that the notebook carried, and the notebook's outline */
-  reader?: { id: string; outline: Outline } | undefined;
+  reader?: { id: string; outline: NotebookFingerprints } | undefined;
 }
 
 /** The parsed body of a PUT request that saves a file. */
-export interface SavedContent {
+export interface SaveRequestContent {
   /** all fields of the request body except `content`, not yet validated */
   fields: unknown;
   hasContent?: boolean;
@@ -69,14 +74,14 @@ export interface SavedContent {
 }
 
 /** Converts between files and Jupyter's models. Each method takes and returns plain data. */
-export class JsonTasks {
+export class ContentsConverter {
   readonly #maxBytes: number;
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
   }
 
-  showFile({ bytes, format }: { bytes: Uint8Array; format: string | undefined }): ShownContent {
+  showFile({ bytes, format }: { bytes: Uint8Array; format: string | undefined }): ModelContent {
     const text = format === 'base64' ? undefined : asText(bytes);
     const json = text === undefined ? undefined : JSON.stringify(text);
     // JSON writes a control character as six: a large file of those is no text.
@@ -87,23 +92,23 @@ export class JsonTasks {
     return { format: 'base64', mimetype: 'application/octet-stream', data };
   }
 
-  showNotebook(version: NotebookVersion & { reader: string | undefined }): ShownContent {
+  showNotebook(version: NotebookVersion & { reader: string | undefined }): ModelContent {
     const { notebook } = opened(version);
     const outline = version.reader === undefined ? undefined : outlineIfValid(notebook);
     if (outline) (notebook['metadata'] as Fields)[READER_KEY] = version.reader;
     const data = encoded(JSON.stringify(notebook));
-    return { format: 'json', mimetype: null, data, fault: faultOf(notebook), outline };
+    return { format: 'json', mimetype: null, data, fault: notebookSchemaError(notebook), outline };
   }
 
   /** `usual` is the default type. */
-  parseSave({ body, usual }: { body: Uint8Array; usual: string }): SavedContent {
+  parseSave({ body, usual }: { body: Uint8Array; usual: string }): SaveRequestContent {
     const size = checkParsable(body);
     const request = parsed(body, 'Invalid JSON in body of request');
-    if (!isObject(request)) return { fields: request };
+    if (!isJsonObject(request)) return { fields: request };
     const { content, ...fields }: Fields = { type: usual, ...request };
     const saved = { fields, hasContent: content !== undefined };
     if (fields['type'] !== 'notebook') return { ...saved, data: fileOf(content, fields['format']) };
-    if (!isObject(content)) return saved;
+    if (!isJsonObject(content)) return saved;
     joinTexts(content['cells']);
     const id = takeReader(content);
     const outline = id === undefined ? undefined : outlineIfValid(content);
@@ -113,15 +118,15 @@ export class JsonTasks {
   }
 
   merge(input: {
-    base: Outline | undefined;
+    base: NotebookFingerprints | undefined;
     mine: NotebookVersion;
     theirs: NotebookVersion;
   }): StoredNotebook {
     const sides = [opened(input.mine), opened(input.theirs)];
-    completeCells(sides[1]!.notebook['cells']);
-    const fault = faultOf(sides[1]!.notebook);
+    fillMissingCellFields(sides[1]!.notebook['cells']);
+    const fault = notebookSchemaError(sides[1]!.notebook);
     if (fault !== '') throw new NbosError('file-corrupt', fault);
-    const [mine, theirs] = sides.map(({ notebook }) => notebook as unknown as Notebook);
+    const [mine, theirs] = sides.map(({ notebook }) => notebook as unknown as ContentsNotebook);
     const newId = (): string => randomUUID();
     const merged = mergeNotebooks({
       base: input.base,
@@ -133,7 +138,7 @@ export class JsonTasks {
     const minor = Math.max(mine!.nbformat_minor || 0, theirs!.nbformat_minor || 0);
     const cells = merged.cells.map(({ cell }) => ({
       ...cell,
-      id: minor >= MINOR_WITH_IDS ? (cell.id ?? newId()) : undefined,
+      id: minor >= NBFORMAT_MINOR_WITH_IDS ? (cell.id ?? newId()) : undefined,
     }));
     const notebook = { ...mine, cells, metadata: merged.metadata, nbformat_minor: minor };
     return this.#stored(
@@ -154,14 +159,16 @@ export class JsonTasks {
       else joinTexts(notebook['cells']);
       return encoded(`${JSON.stringify(withSortedKeys(notebook), null, Number(isIndented))}\n`);
     };
-    const mayIndent = sizes.every((size) => fitsIndented(size, this.#maxBytes));
+    const mayIndent = sizes.every((size) => fitsWhenIndented(size, this.#maxBytes));
     let data = write(mayIndent);
     if (mayIndent && data.length > this.#maxBytes) data = write(false);
     if (data.length > this.#maxBytes)
-      throw tooLarge(`it has ${data.length} bytes, and ${this.#maxBytes} are the limit`);
+      throw notebookTooLargeError(
+        `it has ${data.length} bytes, and ${this.#maxBytes} are the limit`,
+      );
     checkParsable(data);
     const hash = createHash('sha256').update(data).digest('hex');
-    return { data, hash, isTrusted, fault: faultOf(notebook) };
+    return { data, hash, isTrusted, fault: notebookSchemaError(notebook) };
   }
 }
 
@@ -198,7 +205,7 @@ function fileOf(content: unknown, format: unknown): Uint8Array | undefined {
 function opened({ data, isTrusted }: NotebookVersion): { notebook: Fields; size: JsonSize } {
   const size = checkParsable(data);
   const notebook = parsed(data);
-  if (!isObject(notebook)) throw new NbosError('request-invalid', 'it is not a JSON object');
+  if (!isJsonObject(notebook)) throw new NbosError('request-invalid', 'it is not a JSON object');
   joinTexts(notebook['cells']);
   takeReader(notebook);
   for (const { metadata } of codeCells(notebook)) metadata['trusted'] = isTrusted;
@@ -206,7 +213,7 @@ function opened({ data, isTrusted }: NotebookVersion): { notebook: Fields; size:
 }
 
 function takeReader({ metadata }: Fields): string | undefined {
-  if (!isObject(metadata)) return undefined;
+  if (!isJsonObject(metadata)) return undefined;
   const id = metadata[READER_KEY];
   delete metadata[READER_KEY];
   return typeof id === 'string' && id.length <= MAX_READER_CHARS ? id : undefined;
@@ -216,19 +223,19 @@ function digest(text: string): string {
   return createHash('sha256').update(text).digest('base64url').slice(0, DIGEST_CHARS);
 }
 
-function outlineIfValid(fields: Fields): Outline | undefined {
-  if (faultOf(fields) !== '') return undefined;
-  const notebook = fields as unknown as Notebook;
+function outlineIfValid(fields: Fields): NotebookFingerprints | undefined {
+  if (notebookSchemaError(fields) !== '') return undefined;
+  const notebook = fields as unknown as ContentsNotebook;
   const keys = [notebook, ...notebook.cells].flatMap(({ metadata }) => Object.keys(metadata));
   const isSmall =
     notebook.cells.length + keys.length <= MAX_OUTLINE_ENTRIES &&
     keys.every((key) => key.length <= MAX_KEY_CHARS);
-  return isSmall ? outlineOf(notebook, digest) : undefined;
+  return isSmall ? fingerprintNotebook(notebook, digest) : undefined;
 }
 
 function codeCells({ cells }: Fields): { metadata: Fields; outputs?: unknown }[] {
   return objectsIn(cells).flatMap(({ cell_type, metadata, outputs }) =>
-    cell_type === 'code' && isObject(metadata) ? { metadata, outputs } : [],
+    cell_type === 'code' && isJsonObject(metadata) ? { metadata, outputs } : [],
   );
 }
 

@@ -1,20 +1,20 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import type { NbosError } from '../../../core/errors.ts';
-import { JsonTasks } from './json-tasks.ts';
+import { ContentsConverter } from './json-tasks.ts';
 
 /** The thread of ContentsThread. `npm run build` bundles it into one script. */
 
-export interface TaskOrder {
-  task: keyof JsonTasks;
+export interface JsonTaskRequest {
+  task: keyof ContentsConverter;
   input: unknown;
 }
 
-export type TaskAnswer = { output: unknown } | { error: string; status: 400 | 409 | 413 };
+export type JsonTaskReply = { output: unknown } | { error: string; status: 400 | 409 | 413 };
 
-const tasks = new JsonTasks(workerData);
+const tasks = new ContentsConverter(workerData);
 
-parentPort!.on('message', ({ task, input }: TaskOrder) => {
-  const answer = (message: TaskAnswer, moved: ArrayBuffer[] = []): void =>
+parentPort!.on('message', ({ task, input }: JsonTaskRequest) => {
+  const answer = (message: JsonTaskReply, moved: ArrayBuffer[] = []): void =>
     parentPort!.postMessage(message, moved);
   try {
     const output = tasks[task](input as never);

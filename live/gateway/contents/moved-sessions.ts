@@ -1,7 +1,7 @@
 import { posix } from 'node:path';
-import { within } from '../../async/within.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
 import type { KernelService } from '../kernels/service.ts';
-import type { User } from '../users/people.ts';
+import type { User } from '../users/known-users.ts';
 
 /** How long a rename waits for kernels to log their new paths, which a silent host delays. */
 const LOGGED_MS = 2_000;
@@ -25,5 +25,5 @@ export async function moveSessions(
     await service.annotate(id, { ...session, path, name }, user);
   });
   // The file has moved, even if one of its kernels has just ended.
-  await within<unknown>(Promise.allSettled(moves), LOGGED_MS, () => undefined);
+  await withTimeout<unknown>(Promise.allSettled(moves), LOGGED_MS, () => undefined);
 }

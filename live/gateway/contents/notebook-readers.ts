@@ -2,17 +2,17 @@ import { createHash, randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { succeeds } from '../../async/succeeds.ts';
-import { writeWhole } from '../../files/write-whole.ts';
-import type { Outline } from '../../notebook/outline.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import type { NotebookFingerprints } from '../../notebook/fingerprints.ts';
 
 const VERSION = 1;
 
 /** The version of a notebook that a client last read or saved. */
-export interface Reading {
+export interface LastSeenVersion {
   path: string;
   /** finds the file again after a rename */
   identity: string;
-  outline: Outline;
+  outline: NotebookFingerprints;
   /** the file's SHA-256 then, or '' if the file had changes that the client has not seen */
   hash: string;
 }
@@ -45,7 +45,7 @@ export class NotebookReaders {
     this.#maxPerUser = maxPerUser;
   }
 
-  async get(user: string, id: string): Promise<Reading | undefined> {
+  async get(user: string, id: string): Promise<LastSeenVersion | undefined> {
     if (this.#folder === undefined) return undefined;
     const stored = await readFile(this.#pathOf(user, id), 'utf8')
       .then(JSON.parse)
@@ -53,12 +53,14 @@ export class NotebookReaders {
     return stored?.v === VERSION ? stored : undefined;
   }
 
-  async set(user: string, id: string, reading: Reading): Promise<void> {
+  async set(user: string, id: string, reading: LastSeenVersion): Promise<void> {
     if (this.#folder === undefined) return;
     const path = this.#pathOf(user, id);
     const store = async (): Promise<void> => {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-      await writeWhole(path, JSON.stringify({ v: VERSION, ...reading }), { durable: false });
+      await writeFileAtomically(path, JSON.stringify({ v: VERSION, ...reading }), {
+        durable: false,
+      });
     };
     // An outdated record would be worse than none.
     if (!(await succeeds(store()))) await succeeds(rm(path));

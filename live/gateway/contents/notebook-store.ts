@@ -1,12 +1,17 @@
 import { subtle } from 'node:crypto';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { Refusal } from '../http/responses.ts';
-import type { NotebookVersion, SentNotebook, ShownContent, StoredNotebook } from './json-tasks.ts';
+import { HttpError } from '../http/responses.ts';
+import type { ModelContent, NotebookVersion, SentNotebook, StoredNotebook } from './json-tasks.ts';
 import type { ContentsThread } from './json-thread.ts';
-import { isReaderOf, type NotebookReaders, newReaderId, type Reading } from './notebook-readers.ts';
+import {
+  isReaderOf,
+  type LastSeenVersion,
+  type NotebookReaders,
+  newReaderId,
+} from './notebook-readers.ts';
 import type { TrustedNotebooks } from './trust.ts';
-import { entryOrNone, type Files } from './user-files.ts';
-import type { Entry } from './workspace.ts';
+import { entryOrNone, type UserWorkspace } from './user-files.ts';
+import type { WorkspaceEntry } from './workspace.ts';
 
 /** How often a save is merged anew, because another program has written the file meanwhile. */
 const MAX_MERGES = 20;
@@ -21,7 +26,7 @@ interface StoreParts {
 /** Who asks for which notebook. */
 interface Access {
   user: string;
-  files: Files;
+  files: UserWorkspace;
   path: string;
 }
 
@@ -36,8 +41,8 @@ export async function sha256(bytes: Uint8Array): Promise<string> {
   return Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex');
 }
 
-function hasStatus(error: unknown, status: number): error is Refusal {
-  return error instanceof Refusal && error.status === status;
+function hasStatus(error: unknown, status: number): error is HttpError {
+  return error instanceof HttpError && error.status === status;
 }
 
 /** Opens and saves notebooks. A save is merged with what has changed since its client's read. */
@@ -51,10 +56,10 @@ export class NotebookStore {
   }
 
   /** @throws Refusal 400, 403, 404, 413 */
-  async open(access: Access, { path, identity }: Entry, willMerge: boolean) {
+  async open(access: Access, { path, identity }: WorkspaceEntry, willMerge: boolean) {
     const { thread, readers } = this.#parts;
     const reader = willMerge ? newReaderId(path) : undefined;
-    const { result: shown, hash } = await this.#withCurrent<ShownContent>(access, (version) =>
+    const { result: shown, hash } = await this.#withCurrent<ModelContent>(access, (version) =>
       thread.run('showNotebook', { ...version, reader }, `Unreadable Notebook: ${path}`),
     );
     const { outline } = shown;
@@ -99,7 +104,7 @@ export class NotebookStore {
   async #merge(
     access: Access,
     mine: SentNotebook,
-    reading: Reading | undefined,
+    reading: LastSeenVersion | undefined,
     { mode }: SaveOptions,
   ): Promise<string> {
     const isWritten = (notebook: StoredNotebook, replaces: string | undefined): Promise<boolean> =>
@@ -119,7 +124,7 @@ export class NotebookStore {
       const { result = mine, hash } = merged ?? {};
       if (await isWritten(result, hash)) return result.hash;
     }
-    throw new Refusal(409, `${access.path} keeps changing on disk: save again`);
+    throw new HttpError(409, `${access.path} keeps changing on disk: save again`);
   }
 
   async #write({ user, files, path }: Access, notebook: StoredNotebook, options: SaveOptions) {

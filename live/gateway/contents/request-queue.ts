@@ -1,6 +1,6 @@
 import { KeyedQueue } from '../../async/keyed-queue.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal } from '../http/responses.ts';
+import { type ApiContext, HttpError } from '../http/responses.ts';
 
 /**
  * Limits each user's concurrent file requests, and queues the rest. A small request can load a
@@ -24,10 +24,10 @@ export class FileRequestQueue {
     const { outgoing } = context.env;
     const { filesAtOnce, filesWaiting, stalledMs } = this.#limits;
     if (this.#queue.count(user) >= filesAtOnce + filesWaiting)
-      throw new Refusal(429, 'Too many file requests at once');
+      throw new HttpError(429, 'Too many file requests at once');
     return new Promise((resolve, reject) => {
       const task = async (): Promise<void> => {
-        if (outgoing.destroyed) throw new Refusal(400, 'The client has gone');
+        if (outgoing.destroyed) throw new HttpError(400, 'The client has gone');
         await answer().then(resolve, reject);
         if (outgoing.destroyed) return;
         // With no timeout listener, Node closes the connection of a client that stops reading.

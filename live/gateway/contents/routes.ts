@@ -1,28 +1,40 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
-import { readBody, readJson, shaped } from '../http/bodies.ts';
+import { readBody, readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import type { KernelService } from '../kernels/service.ts';
 import { downloadFolder } from './archive.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
 import { ContentsThread } from './json-thread.ts';
-import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
+import {
+  contentsModelOf,
+  contentTypeOf,
+  formatJupyterTime,
+  locationHeaderOf,
+  respondWithContent,
+  validationMessageField,
+} from './models.ts';
 import { moveSessions } from './moved-sessions.ts';
 import { NotebookReaders } from './notebook-readers.ts';
 import { NotebookStore, sha256 } from './notebook-store.ts';
+import { isHidden, splitWorkspacePath } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { Uploads } from './uploads.ts';
-import { entryOrNone, type Files, TRASH_ROUNDS, type UserFiles } from './user-files.ts';
-import { isHidden, partsOf } from './walk.ts';
-import type { Entry } from './workspace.ts';
+import {
+  entryOrNone,
+  MAX_EMPTY_TRASH_CALLS,
+  type UserFiles,
+  type UserWorkspace,
+} from './user-files.ts';
+import type { WorkspaceEntry } from './workspace.ts';
 
 const TYPE = z.enum(['notebook', 'file', 'directory']);
 const FORMAT = z.enum(['json', 'text', 'base64']);
 const SHA256 = z.string().regex(/^[0-9a-f]{64}$/);
-export const SAVE = z.object({
+export const SAVE_FILE_BODY = z.object({
   type: TYPE,
   format: FORMAT.nullish(),
   chunk: z.int().nullish(),
@@ -33,7 +45,7 @@ export const SAVE = z.object({
   path: z.string().nullish(),
   copy_from: z.null('Cannot copy with PUT, only POST').optional(),
 });
-export const NEW = z.object({
+export const NEW_FILE_BODY = z.object({
   type: TYPE.or(z.literal('')).nullish(),
   ext: z
     .string()
@@ -41,9 +53,9 @@ export const NEW = z.object({
     .nullish(),
   copy_from: z.string().nullish(),
 });
-export const RENAME = z.object({ path: z.string() });
+export const RENAME_FILE_BODY = z.object({ path: z.string() });
 /** A new version of a notebook, which is trusted if the version `from` is, or without `from`. */
-export const TRUST = z.object({ from: SHA256.optional(), to: SHA256 });
+export const TRUST_NOTEBOOK_BODY = z.object({ from: SHA256.optional(), to: SHA256 });
 const QUERY = z.object({
   type: TYPE.optional(),
   format: FORMAT.optional(),
@@ -60,7 +72,7 @@ const EMPTY_NOTEBOOK = Buffer.from(
 const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 
 /** Dependencies of the routes that serve users' files. */
-export interface ContentsParts {
+export interface ContentsDependencies {
   files: UserFiles;
   service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate' | 'checkNotebook'>;
   limits: HttpLimits;
@@ -75,8 +87,8 @@ interface Asked {
   context: ApiContext;
   user: string;
   path: string;
-  files: Files;
-  service: ContentsParts['service'];
+  files: UserWorkspace;
+  service: ContentsDependencies['service'];
   limits: HttpLimits;
   thread: ContentsThread;
   trust: TrustedNotebooks;
@@ -85,7 +97,7 @@ interface Asked {
 }
 
 /** /api/contents and /files on the workspace folder, for clients that connect directly. */
-export function contentsRoutes(parts: ContentsParts): Route[] {
+export function contentsRoutes(parts: ContentsDependencies): Route[] {
   const { files, service, limits, trustFile, readersFolder } = parts;
   const thread = new ContentsThread(limits.contentsBytes);
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
@@ -137,7 +149,7 @@ export function contentsRoutes(parts: ContentsParts): Route[] {
     path: '/nbos/trash/restore',
     handle: (context) =>
       queue.take(context, async () => {
-        const { path } = await readJson(context, RENAME, limits.bodyBytes);
+        const { path } = await readJsonBody(context, RENAME_FILE_BODY, limits.bodyBytes);
         const own = await files.of(context.get('user'));
         return context.json({ path: await own.restore(path, limits.folderEntries) });
       }),
@@ -146,7 +158,7 @@ export function contentsRoutes(parts: ContentsParts): Route[] {
     method: 'POST',
     path: '/nbos/trust',
     handle: async (context) => {
-      const { from, to } = await readJson(context, TRUST, limits.bodyBytes);
+      const { from, to } = await readJsonBody(context, TRUST_NOTEBOOK_BODY, limits.bodyBytes);
       const user = context.get('user').id;
       if (from === undefined || (await trust.has(user, from))) await trust.add(user, to);
       return context.body(null, 204);
@@ -175,12 +187,20 @@ function isWhole(context: ApiContext): boolean {
   return context.req.query('whole') === '1';
 }
 
-async function answerOfTrash(context: ApiContext, files: Files, max: number): Promise<Response> {
+async function answerOfTrash(
+  context: ApiContext,
+  files: UserWorkspace,
+  max: number,
+): Promise<Response> {
   if (context.req.method !== 'DELETE') return context.json(await files.listTrash(max));
-  for (let round = 0; round < TRASH_ROUNDS; round++) if (!(await files.emptyTrash(max))) break;
+  for (let round = 0; round < MAX_EMPTY_TRASH_CALLS; round++)
+    if (!(await files.emptyTrash(max))) break;
   const [left] = await files.listTrash(max);
   if (left === undefined) return context.body(null, 204);
-  throw new Refusal(409, `${left.path} could not be deleted: check its permissions in a terminal`);
+  throw new HttpError(
+    409,
+    `${left.path} could not be deleted: check its permissions in a terminal`,
+  );
 }
 
 /**
@@ -194,12 +214,16 @@ async function answerOfFile(asked: Asked): Promise<Response | undefined> {
   const entry = await files.entry(path).catch(() => undefined);
   if (entry?.directory !== false) return undefined;
   const modelsOf = (made: Date | undefined) =>
-    made === undefined ? [] : [{ id: CHECKPOINT_ID, last_modified: stamp(made) }];
+    made === undefined ? [] : [{ id: CHECKPOINT_ID, last_modified: formatJupyterTime(made) }];
   const action = `${context.req.method} ${trusts ?? (id === undefined ? 'all' : 'one')}`;
   if (action === 'GET all') return context.json(modelsOf(await files.checkpoint(path)));
   if (action === 'POST all') {
     const [model] = modelsOf(await files.makeCheckpoint(path));
-    return context.json(model ?? {}, 201, locationOf(`${entry.path}/checkpoints/${CHECKPOINT_ID}`));
+    return context.json(
+      model ?? {},
+      201,
+      locationHeaderOf(`${entry.path}/checkpoints/${CHECKPOINT_ID}`),
+    );
   }
   if (action === 'POST trust') {
     await trust.add(user, await files.hash(path));
@@ -207,7 +231,7 @@ async function answerOfFile(asked: Asked): Promise<Response | undefined> {
   }
   if (action !== 'POST one' && action !== 'DELETE one') return undefined;
   if (id !== CHECKPOINT_ID || (await files.checkpoint(path)) === undefined)
-    throw new Refusal(404, `Checkpoint does not exist: ${path}@${id}`);
+    throw new HttpError(404, `Checkpoint does not exist: ${path}@${id}`);
   await (action === 'POST one' ? files.restoreCheckpoint(path) : files.removeCheckpoint(path));
   return context.body(null, 204);
 }
@@ -215,43 +239,47 @@ async function answerOfFile(asked: Asked): Promise<Response | undefined> {
 async function get(asked: Asked): Promise<Response> {
   const { context, files, limits, thread } = asked;
   const query = QUERY.safeParse(context.req.query());
-  if (!query.success) throw new Refusal(400, `Wrong query: ${query.error.issues[0]?.message}`);
+  if (!query.success) throw new HttpError(400, `Wrong query: ${query.error.issues[0]?.message}`);
   const { type, format, content } = query.data;
   const entry = await files.entry(asked.path);
   const { path, directory } = entry;
   if (directory && type !== undefined && type !== 'directory')
-    throw new Refusal(400, `${path} is a directory, not a ${type}`);
-  if (!directory && type === 'directory') throw new Refusal(400, `${path} is not a directory`);
-  const as = type ?? typeOf(entry);
+    throw new HttpError(400, `${path} is a directory, not a ${type}`);
+  if (!directory && type === 'directory') throw new HttpError(400, `${path} is not a directory`);
+  const as = type ?? contentTypeOf(entry);
   const wantsHash = query.data.hash === '1' && !directory;
-  const forCopy = ({ mode, identity }: Entry) => isWhole(context) && { mode, identity };
+  const forCopy = ({ mode, identity }: WorkspaceEntry) => isWhole(context) && { mode, identity };
   if (content === '0') {
     const hash = wantsHash ? await files.hash(path) : null;
-    return context.json({ ...modelOf(entry, as, hash), ...forCopy(entry) });
+    return context.json({ ...contentsModelOf(entry, as, hash), ...forCopy(entry) });
   }
   if (directory) {
     const entries = await files.list(path, limits.folderEntries, isWhole(context));
-    const content = entries.map((each) => ({ ...modelOf(each), ...forCopy(each) }));
-    return context.json({ ...modelOf(entry, as), content, format: 'json' });
+    const content = entries.map((each) => ({ ...contentsModelOf(each), ...forCopy(each) }));
+    return context.json({ ...contentsModelOf(entry, as), content, format: 'json' });
   }
   if (as === 'notebook') {
     const { shown, hash } = await asked.notebooks.open(asked, entry, query.data.merge !== '0');
     // After reading a notebook, JupyterLab connects to the session that has the same path. End that
     // session first if it belongs to an earlier file, or this notebook would get the wrong kernel.
     await asked.service.checkNotebook(path, context.get('user'));
-    return withContent(context, modelOf(entry, as, wantsHash ? hash : null), shown);
+    return respondWithContent(context, contentsModelOf(entry, as, wantsHash ? hash : null), shown);
   }
   const bytes = await files.read(path, limits.contentsBytes);
   const shown = await thread.run('showFile', { bytes, format }, `Unreadable file: ${path}`);
-  return withContent(context, modelOf(entry, as, wantsHash ? await sha256(bytes) : null), shown);
+  return respondWithContent(
+    context,
+    contentsModelOf(entry, as, wantsHash ? await sha256(bytes) : null),
+    shown,
+  );
 }
 
 async function save(asked: Asked): Promise<Response> {
   const { context, path, files, limits, thread } = asked;
   const body = await readBody(context, limits.contentsBytes);
-  const usual = typeOf({ name: path, directory: false });
+  const usual = contentTypeOf({ name: path, directory: false });
   const saved = await thread.run('parseSave', { body, usual }, `${path} was not saved`);
-  const { type, chunk, mode, replaces, path: named } = shaped(saved.fields, SAVE);
+  const { type, chunk, mode, replaces, path: named } = validateShape(saved.fields, SAVE_FILE_BODY);
   refuseHidden(files, 'create', path, named ?? '');
   if (type === 'directory')
     return created(context, await files.makeFolder(path, mode), await files.entry(path));
@@ -259,7 +287,7 @@ async function save(asked: Asked): Promise<Response> {
   const isEmpty = !saved.hasContent && (await entryOrNone(files, path)) === undefined;
   const data = isEmpty ? empty : saved.data;
   if (data === undefined)
-    throw new Refusal(
+    throw new HttpError(
       400,
       type === 'notebook'
         ? 'Wrong field in JSON data: content: a notebook is an object'
@@ -271,34 +299,37 @@ async function save(asked: Asked): Promise<Response> {
     ? files.write(path, data, mode, replaces)
     : asked.notebooks.save(asked, { ...notebook, data }, { mode, replaces }));
   const hash = replaces === undefined ? null : (notebook?.hash ?? (await sha256(data)));
-  const model = { ...modelOf(await files.entry(path), type, hash), ...messageOf(notebook?.fault) };
-  return context.json(model, isNew ? 201 : 200, locationOf(model.path));
+  const model = {
+    ...contentsModelOf(await files.entry(path), type, hash),
+    ...validationMessageField(notebook?.fault),
+  };
+  return context.json(model, isNew ? 201 : 200, locationHeaderOf(model.path));
 }
 
 async function saveChunk(
   asked: Asked,
-  { type, mode }: Pick<z.infer<typeof SAVE>, 'type' | 'mode'>,
+  { type, mode }: Pick<z.infer<typeof SAVE_FILE_BODY>, 'type' | 'mode'>,
   number: number,
   data: Uint8Array,
 ) {
   const { context, files, limits, uploads, user } = asked;
   if (type !== 'file')
-    throw new Refusal(400, `File type "${type}" is not supported for large file transfer`);
-  const path = partsOf(asked.path).join('/');
+    throw new HttpError(400, `File type "${type}" is not supported for large file transfer`);
+  const path = splitWorkspacePath(asked.path).join('/');
   const { entry, isNew } = await uploads.take(user, path, { number, bytes: data.length }, (chunk) =>
     files.upload(path, data, chunk, limits.folderEntries, mode),
   );
-  return context.json(modelOf(entry, 'file'), isNew ? 201 : 200, locationOf(path));
+  return context.json(contentsModelOf(entry, 'file'), isNew ? 201 : 200, locationHeaderOf(path));
 }
 
 async function make({ context, user, path, files, service, limits }: Asked): Promise<Response> {
   const { bodyBytes, folderEntries: entries, copyBytes } = limits;
-  const { type, ext, copy_from: from } = await readJson(context, NEW, bodyBytes);
+  const { type, ext, copy_from: from } = await readJsonBody(context, NEW_FILE_BODY, bodyBytes);
   if (from) refuseHidden(files, 'copy', path, from);
   const folder = path || files.home;
   const there = from ? await entryOrNone(files, folder) : await files.entry(folder);
   if (there?.directory === false)
-    throw new Refusal(400, `${folder} is not a directory: cannot POST to files, use PUT instead`);
+    throw new HttpError(400, `${folder} is not a directory: cannot POST to files, use PUT instead`);
   let made: string;
   if (from) {
     const name = posix.basename(from).replace(/-Copy\d*\./, '.');
@@ -325,7 +356,7 @@ async function make({ context, user, path, files, service, limits }: Asked): Pro
 }
 
 async function rename({ context, path, files, service, limits }: Asked): Promise<Response> {
-  const { path: to } = await readJson(context, RENAME, limits.bodyBytes);
+  const { path: to } = await readJsonBody(context, RENAME_FILE_BODY, limits.bodyBytes);
   refuseHidden(files, 'rename', path, to);
   await files.move(path, to);
   await moveSessions(service, context.get('user'), path, to);
@@ -338,12 +369,12 @@ async function remove({ context, path, files, limits }: Asked): Promise<Response
   return context.body(null, 204);
 }
 
-function refuseHidden({ showsHidden }: Files, verb: string, ...paths: string[]): void {
+function refuseHidden({ showsHidden }: UserWorkspace, verb: string, ...paths: string[]): void {
   const hidden = paths.find(isHidden);
   if (hidden !== undefined && !showsHidden)
-    throw new Refusal(400, `Cannot ${verb} hidden file or directory ${hidden.slice(0, 200)}`);
+    throw new HttpError(400, `Cannot ${verb} hidden file or directory ${hidden.slice(0, 200)}`);
 }
 
-function created(context: ApiContext, isNew: boolean, entry: Entry): Response {
-  return context.json(modelOf(entry), isNew ? 201 : 200, locationOf(entry.path));
+function created(context: ApiContext, isNew: boolean, entry: WorkspaceEntry): Response {
+  return context.json(contentsModelOf(entry), isNew ? 201 : 200, locationHeaderOf(entry.path));
 }

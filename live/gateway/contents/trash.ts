@@ -2,14 +2,14 @@ import { rename, rmdir, unlink } from 'node:fs/promises';
 import { z } from 'zod';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
-import { create, type Named, withFile } from '../../files/named-files.ts';
+import { createFile, type DirectoryEntryRef, withFile } from '../../files/directory-entries.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
-import { Refusal } from '../http/responses.ts';
-import { eachName, inFolder, namesIn } from './held-files.ts';
-import { inOwn } from './trash-places.ts';
+import { HttpError } from '../http/responses.ts';
+import { iterateFolderNames, listFolderNames, withOpenFolder } from './folder-trees.ts';
+import { withOwnedFolder } from './trash-folders.ts';
 
 /** How long a deleted file or directory is kept. */
-export const KEPT_MS = 7 * 86_400_000;
+export const TRASH_RETENTION_MS = 7 * 86_400_000;
 /** Name prefix of a deleted entry that could not be moved to a trash. */
 const HIDDEN = '.nbos-deleted-';
 /** Name prefix of the record of a deletion, in its user's own trash. The time follows. */
@@ -20,14 +20,14 @@ const MAX_RECORD_BYTES = 8_192;
 /** Leaves room for the prefixes within Linux's 255 bytes. */
 const MAX_NAME_BYTES = 220;
 
-/** A deleted entry's former path, and the directory or TrashPlace in which `forDeleted` finds it. */
+/** A deleted entry's former path, and the directory or TrashFolder in which `forEachDeletedEntry` finds it. */
 const DELETION = z.object({ from: z.string(), holder: z.string() });
 export type Deletion = z.infer<typeof DELETION>;
 
 let lastTime = 0;
 
 /** Each Unix user has a trash, because several may write in one folder. */
-function trashIn(folder: OpenFolder): Named {
+function trashIn(folder: OpenFolder): DirectoryEntryRef {
   return { folder, name: `.nbos-trash-${process.getuid?.() ?? 0}` };
 }
 
@@ -42,26 +42,26 @@ function deletedName(name: string, time: number): string {
 }
 
 function inTrash(top: OpenFolder, use: (trash: OpenFolder) => Promise<void>): Promise<void> {
-  return inOwn(top, [trashIn(top).name], true, async (trash) => {
+  return withOwnedFolder(top, [trashIn(top).name], true, async (trash) => {
     await hideFromGit(trash);
     await use(trash);
   });
 }
 
 async function hideFromGit(folder: OpenFolder): Promise<void> {
-  await succeeds(create({ folder, name: GITIGNORE }, Buffer.from('*\n')));
+  await succeeds(createFile({ folder, name: GITIGNORE }, Buffer.from('*\n')));
 }
 
 /** Removes the trash of `top` if it is empty, and otherwise sees that git ignores it. */
 export async function tidyTrash(top: OpenFolder): Promise<void> {
   const { name } = trashIn(top);
   const tidy = async (trash: OpenFolder): Promise<void> => {
-    const names = await namesIn(trash, name, 1).catch(() => undefined);
+    const names = await listFolderNames(trash, name, 1).catch(() => undefined);
     if (names?.every((each) => each === GITIGNORE) !== true) return hideFromGit(trash);
     await succeeds(unlink(trash.at(GITIGNORE)));
     await rmdir(top.at(name));
   };
-  await succeeds(inOwn(top, [name], false, tidy));
+  await succeeds(withOwnedFolder(top, [name], false, tidy));
 }
 
 /**
@@ -69,7 +69,7 @@ export async function tidyTrash(top: OpenFolder): Promise<void> {
  * example because it is on another file system.
  */
 export async function moveToTrash(
-  place: Named,
+  place: DirectoryEntryRef,
   time: number,
   top: OpenFolder,
   former = place.name,
@@ -77,20 +77,21 @@ export async function moveToTrash(
   const { folder, name } = place;
   // Check first, so that no empty trash is left behind.
   if ((await top.stat()).dev !== (await folder.stat()).dev)
-    throw new Refusal(400, `${name} is on another file system than this trash`);
+    throw new HttpError(400, `${name} is on another file system than this trash`);
   const move = (trash: OpenFolder) =>
     rename(folder.rawAt(name), trash.rawAt(deletedName(former, time)));
   return inTrash(top, move).catch((error) => {
     // A full disk has no room for a new trash, and emptying the trash must still find the entry.
-    if (error.code === 'ENOSPC' || error.code === 'EDQUOT') return hideIn(top, place, time, former);
+    if (error.code === 'ENOSPC' || error.code === 'EDQUOT')
+      return renameToHidden(top, place, time, former);
     throw error;
   });
 }
 
 /** Gives an entry a hidden name in `holder`. The fallback if no trash can be used. */
-export function hideIn(
+export function renameToHidden(
   holder: OpenFolder,
-  { folder, name }: Named,
+  { folder, name }: DirectoryEntryRef,
   time: number,
   former = name,
 ): Promise<void> {
@@ -99,20 +100,20 @@ export function hideIn(
 
 export function recordDeletion(top: OpenFolder, time: number, deletion: Deletion): Promise<void> {
   const content = Buffer.from(JSON.stringify(deletion));
-  return inTrash(top, (folder) => create({ folder, name: RECORD + time }, content));
+  return inTrash(top, (folder) => createFile({ folder, name: RECORD + time }, content));
 }
 
 /** The readable records in the trash of `top`, by time. */
 export async function deletionsIn(top: OpenFolder, max: number): Promise<Map<number, Deletion>> {
   const all = new Map<number, Deletion>();
-  const read = (place: Named) =>
+  const read = (place: DirectoryEntryRef) =>
     withFile(place, async (file) => {
       const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_RECORD_BYTES));
       const deletion = DELETION.parse(JSON.parse(buffer.toString('utf8', 0, bytesRead)));
       all.set(Number(place.name.slice(RECORD.length)), deletion);
     });
   await succeeds(
-    inFolder(trashIn(top), async (folder) => {
+    withOpenFolder(trashIn(top), async (folder) => {
       for (const name of await oldestNames(folder, RECORD, max))
         await succeeds(read({ folder, name }));
     }),
@@ -121,7 +122,7 @@ export async function deletionsIn(top: OpenFolder, max: number): Promise<Map<num
 }
 
 export async function forgetDeletion(top: OpenFolder, time: number): Promise<void> {
-  await succeeds(inFolder(trashIn(top), (folder) => unlink(folder.at(RECORD + time))));
+  await succeeds(withOpenFolder(trashIn(top), (folder) => unlink(folder.at(RECORD + time))));
 }
 
 /**
@@ -131,7 +132,7 @@ export async function forgetDeletion(top: OpenFolder, time: number): Promise<voi
 async function oldestNames(folder: OpenFolder, prefix: string, max: number): Promise<string[]> {
   const names: string[] = [];
   let seen = 0;
-  for await (const name of eachName(folder)) {
+  for await (const name of iterateFolderNames(folder)) {
     if (name.startsWith(prefix) && /\d/.test(name.charAt(prefix.length))) names.push(name);
     if (++seen >= MAX_SCANNED) break;
   }
@@ -142,10 +143,10 @@ async function oldestNames(folder: OpenFolder, prefix: string, max: number): Pro
  * Calls `visit` for each deleted entry in `folder` and in its trash, with its path relative to
  * `folder`. Never rejects.
  */
-export async function forDeleted(
+export async function forEachDeletedEntry(
   folder: OpenFolder,
   max: number,
-  visit: (deleted: Named, entry: TrashEntry) => Promise<unknown>,
+  visit: (deleted: DirectoryEntryRef, entry: TrashEntry) => Promise<unknown>,
 ): Promise<void> {
   const scan = async (holder: OpenFolder, prefix: string, below: string): Promise<void> => {
     for (const name of await oldestNames(holder, prefix, max)) {
@@ -161,5 +162,5 @@ export async function forDeleted(
   };
   const trash = trashIn(folder);
   await succeeds(scan(folder, HIDDEN, ''));
-  await succeeds(inFolder(trash, (inner) => scan(inner, '', `${trash.name}/`)));
+  await succeeds(withOpenFolder(trash, (inner) => scan(inner, '', `${trash.name}/`)));
 }

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { appendFile, readFile } from 'node:fs/promises';
 import pLimit from 'p-limit';
-import { writeWhole } from '../../files/write-whole.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
 
 /**
  * Records which notebook versions each user trusts. Clients run HTML and JavaScript only in the
@@ -40,7 +40,7 @@ export class TrustedNotebooks {
     if (file === undefined) return;
     await this.#queue(() =>
       isFull
-        ? writeWhole(file, `${[...marks].join('\n')}\n`, { durable: false })
+        ? writeFileAtomically(file, `${[...marks].join('\n')}\n`, { durable: false })
         : appendFile(file, `${mark}\n`, { mode: 0o600 }),
     ).catch(() => undefined);
   }

@@ -1,4 +1,4 @@
-import { brokenUpload, type Chunk } from './workspace.ts';
+import { brokenUploadError, type UploadChunk } from './workspace.ts';
 
 const LAST = -1;
 
@@ -20,14 +20,15 @@ export class Uploads {
     user: string,
     path: string,
     { number, bytes }: { number: number; bytes: number },
-    write: (chunk: Chunk) => Promise<T>,
+    write: (chunk: UploadChunk) => Promise<T>,
   ): Promise<T> {
     const key = `${user}\0${path}`;
     const isAlone = number === LAST && !this.#open.has(key);
     const known = number === 1 || isAlone ? { next: 1, offset: 0 } : this.#open.get(key);
     // Refuse further chunks while this one is being written, and after a failure.
     this.#open.delete(key);
-    if (known === undefined || (number !== LAST && number !== known.next)) throw brokenUpload(path);
+    if (known === undefined || (number !== LAST && number !== known.next))
+      throw brokenUploadError(path);
     const written = await write({ offset: known.offset, isLast: number === LAST, isAlone });
     if (number !== LAST) this.#open.set(key, { next: number + 1, offset: known.offset + bytes });
     if (this.#open.size > this.#max) this.#open.delete(this.#open.keys().next().value!);

@@ -1,23 +1,28 @@
 import { basename, join, resolve } from 'node:path';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { holdsFolders } from '../../files/open-folder.ts';
-import type { Account } from '../../grants/grant.ts';
-import { Refusal } from '../http/responses.ts';
-import { type Locate, locateIn } from '../kernels/notebook.ts';
-import type { KernelSpec, SpecAsker } from '../kernels/service.ts';
-import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../users/folders.ts';
-import type { User } from '../users/people.ts';
+import { supportsFolderHandles } from '../../files/open-folder.ts';
+import type { UnixAccount } from '../../grants/grant.ts';
+import { HttpError } from '../http/responses.ts';
+import { createNotebookLocator, type NotebookLocator } from '../kernels/notebook.ts';
+import type { KernelSpec, KernelSpecRequester } from '../kernels/service.ts';
+import {
+  accessibleFoldersOf,
+  makeFolders,
+  SHARED_FOLDER,
+  type WorkspaceSettings,
+} from '../users/folders.ts';
+import type { User } from '../users/known-users.ts';
 import { hasOwnFolder } from './accounts/channel.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
-import { findOwnSpecs } from './own-specs.ts';
-import { trashPlacesOf } from './trash-places.ts';
-import { partsOf } from './walk.ts';
-import { type Entry, Workspace } from './workspace.ts';
+import { splitWorkspacePath } from './path-resolver.ts';
+import { trashFoldersOf } from './trash-folders.ts';
+import { findUserKernelSpecs } from './user-kernelspecs.ts';
+import { Workspace, type WorkspaceEntry } from './workspace.ts';
 
 type Operations = { [Name in keyof Workspace]: Workspace[Name] };
 
 /** The workspace as one user sees it. `home` is the default folder for new files. */
-export type Files = Operations & { home: string; showsHidden: boolean };
+export type UserWorkspace = Operations & { home: string; showsHidden: boolean };
 
 const OPERATIONS = Object.getOwnPropertyNames(Workspace.prototype).filter(
   (name) => name !== 'constructor',
@@ -42,14 +47,17 @@ const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
  * Most calls made to empty one user's trash. A large trash takes several calls, because each call
  * to an account's process has a timeout.
  */
-export const TRASH_ROUNDS = 1_000;
+export const MAX_EMPTY_TRASH_CALLS = 1_000;
 
 /** How many of a user's latest notebook directories are searched for a `.venv`. */
 const RECENT_FOLDERS = 20;
 
-export function entryOrNone(files: Files, path: string): Promise<Entry | undefined> {
+export function entryOrNone(
+  files: UserWorkspace,
+  path: string,
+): Promise<WorkspaceEntry | undefined> {
   return files.entry(path).catch((error: unknown) => {
-    if (error instanceof Refusal && error.status === 404) return undefined;
+    if (error instanceof HttpError && error.status === 404) return undefined;
     throw error;
   });
 }
@@ -57,7 +65,7 @@ export function entryOrNone(files: Files, path: string): Promise<Entry | undefin
 /** What file access needs if users have Unix accounts. */
 export interface FileAccounts {
   /** @throws NbosError account-refused */
-  accountOf(user: string): Promise<Account>;
+  accountOf(user: string): Promise<UnixAccount>;
   processes: Pick<AccountProcesses, 'call'>;
 }
 
@@ -85,15 +93,15 @@ export class UserFiles {
    * With `isWhole`, they serve hidden files too, as the user's kernels could.
    * @throws Refusal 501, NbosError account-refused, file-unwritable
    */
-  async of(user: User, isWhole = false): Promise<Files> {
-    refuseUnheld(this.#settings);
+  async of(user: User, isWhole = false): Promise<UserWorkspace> {
+    assertSafePathSupport(this.#settings);
     const { reached, isShared, hidden } = this.#settings;
-    const folders = foldersOf(user, isShared);
+    const folders = accessibleFoldersOf(user, isShared);
     if (this.#accounts === undefined) {
       if (folders !== undefined) await makeFolders(this.#settings, folders);
       const isOfOthers = this.#othersOf(user);
       const home = folders?.[0] ?? '';
-      const trashPlaces = trashPlacesOf(this.#settings, home);
+      const trashPlaces = trashFoldersOf(this.#settings, home);
       const view = { folders, hidden, isOfOthers, trashPlaces, showsHidden: isWhole };
       const workspace = new Workspace(reached, view);
       return this.#filesOver(home, isWhole, (name, args) =>
@@ -120,12 +128,12 @@ export class UserFiles {
     home: string,
     showsHidden: boolean,
     call: (name: string, args: unknown[]) => Promise<unknown>,
-  ): Files {
+  ): UserWorkspace {
     const operations = OPERATIONS.map((name) => [
       name,
       async (...args: unknown[]) =>
         ON_CONTENT.has(name)
-          ? this.#queue.run(partsOf(String(args[0])).join('/'), () => call(name, args))
+          ? this.#queue.run(splitWorkspacePath(String(args[0])).join('/'), () => call(name, args))
           : call(name, args),
     ]);
     return { ...(Object.fromEntries(operations) as Operations), home, showsHidden };
@@ -137,39 +145,42 @@ export class UserFiles {
    */
   async expireTrash(users: readonly User[], max: number): Promise<void> {
     for (const user of users)
-      for (let round = 0; round < TRASH_ROUNDS; round++) {
+      for (let round = 0; round < MAX_EMPTY_TRASH_CALLS; round++) {
         const hasMore = this.of(user).then((files) => files.expireTrash(max));
         if (!(await hasMore.catch(() => false))) break;
       }
   }
 
-  readonly locate: Locate = async (request) => {
-    if (this.#accounts === undefined) return locateIn(this.#settings)(request);
+  readonly locate: NotebookLocator = async (request) => {
+    if (this.#accounts === undefined) return createNotebookLocator(this.#settings)(request);
     const { user, env, path, type } = request;
     const account = await this.#accounts.accountOf(user.id);
-    const seesAll = foldersOf(user, this.#settings.isShared) === undefined;
+    const seesAll = accessibleFoldersOf(user, this.#settings.isShared) === undefined;
     const call = { name: 'locate', args: [{ user, env, path, type }], seesAll };
-    return this.#accounts.processes.call(account, call) as ReturnType<Locate>;
+    return this.#accounts.processes.call(account, call) as ReturnType<NotebookLocator>;
   };
 
   /** The user's own virtual environments and kernelspecs. */
-  readonly ownSpecs = async ({ user, near: latest }: SpecAsker): Promise<KernelSpec[]> => {
+  readonly ownSpecs = async ({
+    user,
+    near: latest,
+  }: KernelSpecRequester): Promise<KernelSpec[]> => {
     const workspace = this.#settings;
     const recent = new Set([latest ?? [], this.#recentFolders.get(user.id) ?? []].flat());
     const paths = [...recent].slice(0, RECENT_FOLDERS);
     this.#recentFolders.set(user.id, paths);
-    const own = foldersOf(user, workspace.isShared)?.[0];
+    const own = accessibleFoldersOf(user, workspace.isShared)?.[0];
     if (this.#accounts !== undefined) {
       const account = await this.#accounts.accountOf(user.id);
       if (account.folder === '') return [];
       const call = { name: 'ownSpecs', args: paths, seesAll: own === undefined };
       return this.#accounts.processes.call(account, call) as Promise<KernelSpec[]>;
     }
-    if (!holdsFolders && workspace.isContained) return [];
+    if (!supportsFolderHandles && workspace.isContained) return [];
     const top = join(workspace.folder, own ?? '');
     const near = paths.map((path) => resolve(workspace.folder, path));
     const others = own === undefined && { isOfOthers: this.#othersOf(user) };
-    return findOwnSpecs({ workspace, top, homes: [top], near, ...others });
+    return findUserKernelSpecs({ workspace, top, homes: [top], near, ...others });
   };
 
   /**
@@ -188,7 +199,7 @@ export class UserFiles {
    */
   async welcome(user: User): Promise<{ folders: string[]; isFolderFound: boolean } | undefined> {
     const account = await this.#accounts?.accountOf(user.id);
-    if (foldersOf(user, this.#settings.isShared) === undefined) return undefined;
+    if (accessibleFoldersOf(user, this.#settings.isShared) === undefined) return undefined;
     // Ignore a failure to open the user's files here: the user's first request reports it.
     const files = await this.of(user).catch(() => undefined);
     const home = basename(account?.folder ?? user.id);
@@ -204,9 +215,12 @@ export class UserFiles {
  * gateway outside the workspace. Other kernels have that access anyway.
  * @throws Refusal 501
  */
-export function refuseUnheld({ isContained }: WorkspaceSettings, holds = holdsFolders): void {
+export function assertSafePathSupport(
+  { isContained }: WorkspaceSettings,
+  holds = supportsFolderHandles,
+): void {
   if (holds || !isContained) return;
-  throw new Refusal(501, 'Files are not served: this system cannot hold folders open', {
+  throw new HttpError(501, 'Files are not served: this system cannot hold folders open', {
     reason: 'Run the gateway on Linux, or use the files of a Jupyter server in gateway mode.',
   });
 }

@@ -4,50 +4,57 @@ import { chmod, type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 
 import { posix } from 'node:path';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
-import { backupOf, changeInPlace, withWholeFile } from '../../files/in-place.ts';
+import { randomTemporaryName } from '../../files/atomic-write.ts';
 import {
-  type Content,
-  create,
-  fill,
+  createFile,
+  type DirectoryEntryRef,
+  type FileContent,
   isWritable,
   KEEP_PRIVATE,
-  type Named,
-  piecesOf,
+  permissionsOfCopy,
   readAll,
-  replace,
-  rightsOfCopy,
-  sameRightsAs,
+  readChunks,
+  replaceFile,
+  samePermissionsAs,
   withFile,
-} from '../../files/named-files.ts';
+  writeContent,
+} from '../../files/directory-entries.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
-import { partName } from '../../files/write-whole.ts';
-import { Refusal } from '../http/responses.ts';
-import { type Member, membersOf, readMember } from './archive-members.ts';
-import { atCheckpoint, checkpointTime, makeCheckpointFolder } from './checkpoints.ts';
-import { copyTree, deleteTree, inFolder, namesIn, type TreeLimits, treeOf } from './held-files.ts';
+import { backupFileOf, changeInPlace, withIntactFile } from '../../files/write-in-place.ts';
+import { HttpError } from '../http/responses.ts';
+import { type ArchiveMember, listArchiveMembers, readArchiveMember } from './archive-members.ts';
+import { checkpointTime, makeCheckpointFolder, withCheckpointLocation } from './checkpoints.ts';
+import {
+  copyTree,
+  deleteTree,
+  listFolderNames,
+  scanFolderTree,
+  type TreeLimits,
+  withOpenFolder,
+} from './folder-trees.ts';
+import {
+  accessDeniedError,
+  ConfinedPathResolver,
+  containsAnyFolder,
+  fileIdentityOf,
+  type NameInFolder,
+  pathNotFoundError,
+  splitWorkspacePath,
+  type WorkspaceView,
+} from './path-resolver.ts';
 import {
   type Deletion,
   deletionsIn,
   deletionTime,
-  forDeleted,
+  forEachDeletedEntry,
   forgetDeletion,
-  hideIn,
-  KEPT_MS,
   moveToTrash,
   recordDeletion,
+  renameToHidden,
+  TRASH_RETENTION_MS,
   tidyTrash,
 } from './trash.ts';
-import { inTrashPlace } from './trash-places.ts';
-import {
-  denied,
-  holdsAny,
-  identityOf,
-  missing,
-  type Place,
-  partsOf,
-  type View,
-  Walk,
-} from './walk.ts';
+import { withTrashFolder } from './trash-folders.ts';
 
 const UPLOAD = '.nbos-upload-';
 /** An upload that is idle this long is removed when another begins in its folder. */
@@ -56,7 +63,7 @@ const ABANDONED_MS = 86_400_000;
 const SET_GROUP_ID = 0o2000;
 
 /** The metadata of a file or directory in the workspace. */
-export interface Entry {
+export interface WorkspaceEntry {
   /** last component of `path`; '' for the workspace itself */
   name: string;
   /** the file's or directory's path relative to the workspace, with "/" as separator */
@@ -73,7 +80,7 @@ export interface Entry {
 }
 
 /** A piece of an upload. */
-export interface Chunk {
+export interface UploadChunk {
   /** the chunk's byte offset in the uploaded file */
   offset: number;
   isLast: boolean;
@@ -87,36 +94,37 @@ export interface Chunk {
  */
 export class Workspace {
   readonly #folders: readonly string[] | undefined;
-  readonly #view: View;
-  readonly #walk: Walk;
+  readonly #view: WorkspaceView;
+  readonly #walk: ConfinedPathResolver;
 
-  constructor(root: string, view: View) {
+  constructor(root: string, view: WorkspaceView) {
     this.#folders = view.folders;
     this.#view = view;
-    this.#walk = new Walk(root, view);
+    this.#walk = new ConfinedPathResolver(root, view);
   }
 
   /** @throws Refusal 403, 404 */
-  async entry(path: string): Promise<Entry> {
-    const parts = partsOf(path);
+  async entry(path: string): Promise<WorkspaceEntry> {
+    const parts = splitWorkspacePath(path);
     return this.#walk.to(parts, true, (place) => entryOf(parts, place, place.found));
   }
 
   /**
    * Lists a folder, sorted by name. Omits special files, and links that lead outside.
-   * @throws Refusal 403, 404, 409 if `isWhole` and an entry would be omitted, and 413 for more than `most` entries
+   * @throws Refusal 403, 404, 409 if `isWhole` and an entry would be omitted, and 413 for more than
+   * `most` entries
    */
-  async list(path: string, max: number, isWhole = false): Promise<Entry[]> {
-    const parts = partsOf(path);
+  async list(path: string, max: number, isWhole = false): Promise<WorkspaceEntry[]> {
+    const parts = splitWorkspacePath(path);
     return this.#inFolder(path, async (folder, isTop) => {
-      const names = (isTop && this.#folders) || (await namesIn(folder, path, max));
-      const entries: Entry[] = [];
+      const names = (isTop && this.#folders) || (await listFolderNames(folder, path, max));
+      const entries: WorkspaceEntry[] = [];
       const unlisted = this.#view.showsHidden ? '.nbos-' : '.';
       for (const name of names.filter((each) => !each.startsWith(unlisted)).sort()) {
         const entry = await this.#entryIn(folder, [...parts, name]).catch(() => {
           if (!isWhole) return undefined;
           const why = 'it is no ordinary file, or a link to nothing that you may read here';
-          throw new Refusal(409, `${[...parts, name].join('/')} cannot be copied: ${why}`);
+          throw new HttpError(409, `${[...parts, name].join('/')} cannot be copied: ${why}`);
         });
         if (entry !== undefined) entries.push(entry);
       }
@@ -126,10 +134,13 @@ export class Workspace {
 
   /** Whether a folder has anything in it, hidden or not. */
   async isFilled(path: string): Promise<boolean> {
-    return this.#inFolder(path, async (folder) => !(await succeeds(namesIn(folder, path, 0))));
+    return this.#inFolder(
+      path,
+      async (folder) => !(await succeeds(listFolderNames(folder, path, 0))),
+    );
   }
 
-  async #entryIn(folder: OpenFolder, parts: readonly string[]): Promise<Entry> {
+  async #entryIn(folder: OpenFolder, parts: readonly string[]): Promise<WorkspaceEntry> {
     if (parts.length === 1 && this.#view.home !== undefined) return this.entry(parts[0]!);
     const name = parts.at(-1)!;
     const found = await this.#walk.stat(folder, name, parts);
@@ -146,14 +157,19 @@ export class Workspace {
    * Reads up to `most` bytes at `offset`.
    * @throws Refusal 403, 404, and 409 if the file has changed since `version`
    */
-  async readPiece(path: string, version: Entry, offset: number, max: number): Promise<Buffer> {
+  async readPiece(
+    path: string,
+    version: WorkspaceEntry,
+    offset: number,
+    max: number,
+  ): Promise<Buffer> {
     return this.#withFile(path, async (file) => {
       const piece = Buffer.alloc(Math.min(max, version.size - offset));
       const { bytesRead } = await file.read(piece, 0, piece.length, offset);
       const { size, mtime } = await file.stat();
       const isUnchanged = size === version.size && mtime.getTime() === version.modifiedAt.getTime();
       if (isUnchanged && bytesRead === piece.length) return piece;
-      throw new Refusal(409, `${path} changed while it was read: download it again`);
+      throw new HttpError(409, `${path} changed while it was read: download it again`);
     });
   }
 
@@ -163,7 +179,7 @@ export class Workspace {
    */
   async readBackup(path: string, limit: number): Promise<Buffer> {
     return this.#at(path, true, (place) =>
-      withFile(backupOf(place), (file, { size }) => readWhole(path, file, size, limit)),
+      withFile(backupFileOf(place), (file, { size }) => readWhole(path, file, size, limit)),
     );
   }
 
@@ -191,19 +207,19 @@ export class Workspace {
   async upload(
     path: string,
     bytes: Uint8Array,
-    { offset, isLast, isAlone }: Chunk,
+    { offset, isLast, isAlone }: UploadChunk,
     max: number,
     mode?: number,
-  ): Promise<{ entry: Entry; isNew: boolean }> {
+  ): Promise<{ entry: WorkspaceEntry; isNew: boolean }> {
     return this.#changed(path, true, async (place) => {
       const { folder, name, found } = place;
       await refuseUnwritable(path, place);
       const digest = createHash('sha256').update(name).digest('hex').slice(0, 16);
       const part = { folder, name: `${UPLOAD}${digest}` };
       const append = async (file: FileHandle, { size }: Stats): Promise<void> => {
-        if (size !== offset) throw brokenUpload(path);
+        if (size !== offset) throw brokenUploadError(path);
         try {
-          await fill(file, bytes);
+          await writeContent(file, bytes);
           if (isLast) await file.sync();
         } catch (error) {
           // Free the space, but keep the empty partial file. Without it, the upload's last chunk
@@ -213,27 +229,34 @@ export class Workspace {
         }
       };
       if (isAlone && (found || (await succeeds(lstat(folder.at(part.name))))))
-        throw brokenUpload(path);
+        throw brokenUploadError(path);
       if (offset === 0) {
         await removeAbandoned(part, max);
-        await create(part, bytes, found || mode !== undefined ? KEEP_PRIVATE : undefined);
+        await createFile(part, bytes, found || mode !== undefined ? KEEP_PRIVATE : undefined);
       } else
         await withFile(part, append, constants.O_WRONLY | constants.O_APPEND).catch((error) => {
-          throw error.code === 'ENOENT' ? brokenUpload(path) : error;
+          throw error.code === 'ENOENT' ? brokenUploadError(path) : error;
         });
       if (isLast) await this.#putInPlace(path, part, place, mode);
       const now = isLast ? place : part;
-      const entry = await entryOf(partsOf(path), now, await lstat(folder.at(now.name)));
+      const entry = await entryOf(splitWorkspacePath(path), now, await lstat(folder.at(now.name)));
       return { entry, isNew: found === undefined && offset === 0 };
     });
   }
 
-  async #putInPlace(path: string, part: Named, place: Place, mode?: number): Promise<void> {
+  async #putInPlace(
+    path: string,
+    part: DirectoryEntryRef,
+    place: NameInFolder,
+    mode?: number,
+  ): Promise<void> {
     const { folder, name, found } = place;
     if (found === undefined && mode !== undefined) await setMode(part, mode);
     if (found === undefined) return rename(folder.at(part.name), folder.at(name));
     try {
-      await withFile(part, (file, { size }) => this.#save(path, place, piecesOf(file, size), mode));
+      await withFile(part, (file, { size }) =>
+        this.#save(path, place, readChunks(file, size), mode),
+      );
     } finally {
       await unlink(folder.at(part.name));
     }
@@ -245,18 +268,23 @@ export class Workspace {
    */
   async #save(
     path: string,
-    place: Place,
-    content: Content,
+    place: NameInFolder,
+    content: FileContent,
     mode?: number,
     replaces?: string,
   ): Promise<void> {
     if (place.found === undefined)
-      return replace(place, content, mode === undefined ? undefined : (file) => file.chmod(mode));
+      return replaceFile(
+        place,
+        content,
+        mode === undefined ? undefined : (file) => file.chmod(mode),
+      );
     const { hasAccount, folders, isOfOthers } = this.#view;
-    const keepsLinks = hasAccount || (folders === undefined && !isOfOthers(partsOf(path)[0]!));
+    const keepsLinks =
+      hasAccount || (folders === undefined && !isOfOthers(splitWorkspacePath(path)[0]!));
     await changeInPlace(place, { keepsLinks }, async (file, { size }) => {
       if (replaces === undefined || replaces === (await hashOf(file, size))) return content;
-      throw new Refusal(412, `${path} has changed since it was read: read it again`);
+      throw new HttpError(412, `${path} has changed since it was read: read it again`);
     });
     if (mode !== undefined) await setMode(place, mode);
   }
@@ -265,11 +293,11 @@ export class Workspace {
   async makeFolder(path: string, mode?: number): Promise<boolean> {
     return this.#changed(path, true, async ({ folder, name, found }) => {
       if (found !== undefined && !found.isDirectory())
-        throw new Refusal(400, `${path} is not a directory`);
+        throw new HttpError(400, `${path} is not a directory`);
       if (found !== undefined) return false;
       await mkdir(folder.at(name), mode === undefined ? undefined : 0o700);
       if (mode !== undefined)
-        await inFolder({ folder, name }, async (made) =>
+        await withOpenFolder({ folder, name }, async (made) =>
           chmod(made.here, ((await made.stat()).mode & SET_GROUP_ID) | mode | 0o700),
         );
       return true;
@@ -288,7 +316,7 @@ export class Workspace {
         const { folder, name, found } = target;
         // On case-insensitive file systems, the target may be the source itself.
         if (found !== undefined && (old === undefined || !isSame(old, found)))
-          throw new Refusal(409, `File already exists: ${to}`);
+          throw new HttpError(409, `File already exists: ${to}`);
         await rename(source.folder.at(source.name), folder.at(name));
         // The move has succeeded even if the checkpoint cannot follow.
         await succeeds(moveCheckpoint(source, target));
@@ -302,20 +330,25 @@ export class Workspace {
    */
   async copy(from: string, to: string, limits: { entries: number; bytes: number }): Promise<void> {
     const { directory } = await this.entry(from);
-    const toNew = (put: (target: Place) => Promise<void>): Promise<void> =>
+    const toNew = (put: (target: NameInFolder) => Promise<void>): Promise<void> =>
       this.#changed(to, false, (target) => {
-        if (target.found !== undefined) throw new Refusal(409, `File already exists: ${to}`);
+        if (target.found !== undefined) throw new HttpError(409, `File already exists: ${to}`);
         return put(target);
       });
     if (!directory)
       return this.#withFile(from, (file, stats) =>
-        toNew((target) => replace(target, piecesOf(file, stats.size), rightsOfCopy(stats))),
+        toNew((target) =>
+          replaceFile(target, readChunks(file, stats.size), permissionsOfCopy(stats)),
+        ),
       );
     await this.#at(from, true, async (source) => {
-      if (source.name === '') throw new Refusal(400, 'The workspace itself cannot be copied');
-      const tree = await treeOf(source, from, { ...limits, ...this.#budget(from, limits.entries) });
+      if (source.name === '') throw new HttpError(400, 'The workspace itself cannot be copied');
+      const tree = await scanFolderTree(source, from, {
+        ...limits,
+        ...this.#budget(from, limits.entries),
+      });
       await toNew(async ({ folder, name }) => {
-        const part = { folder, name: partName() };
+        const part = { folder, name: randomTemporaryName() };
         try {
           await copyTree(source.folder, tree, part);
           await rename(folder.at(part.name), folder.at(name));
@@ -331,18 +364,18 @@ export class Workspace {
    * What an archive of a directory holds.
    * @throws Refusal 400, 403, 404, 413
    */
-  async members(path: string, max: number): Promise<Member[]> {
+  async members(path: string, max: number): Promise<ArchiveMember[]> {
     return this.#inFolder(path, (folder, isTop) => {
-      if (isTop) throw new Refusal(400, 'The workspace itself cannot be downloaded');
-      return membersOf(folder, path, this.#budget(path, max));
+      if (isTop) throw new HttpError(400, 'The workspace itself cannot be downloaded');
+      return listArchiveMembers(folder, path, this.#budget(path, max));
     });
   }
 
   /** Reads from a file that `members` has listed. */
   async readMember(path: string, member: string, offset: number, bytes: number): Promise<Buffer> {
     return this.#inFolder(path, (folder, isTop) => {
-      if (isTop) throw denied(path);
-      return readMember(folder, member.split('/'), { offset, bytes }, this.#budget(path, 0));
+      if (isTop) throw accessDeniedError(path);
+      return readArchiveMember(folder, member.split('/'), { offset, bytes }, this.#budget(path, 0));
     });
   }
 
@@ -351,20 +384,21 @@ export class Workspace {
    * at once.
    */
   async remove(path: string, max: number): Promise<void> {
-    if (partsOf(path).length === 0)
-      throw new Refusal(400, 'The workspace itself cannot be deleted');
+    if (splitWorkspacePath(path).length === 0)
+      throw new HttpError(400, 'The workspace itself cannot be deleted');
     // Gives 404 for hidden files, and for links that lead outside.
     await this.entry(path);
     await this.#changed(path, false, async (place) => {
       // Check the parent first, so that a folder is not emptied and then left behind.
-      if (!(await isWritable({ ...place, name: '' }))) throw denied(path);
+      if (!(await isWritable({ ...place, name: '' }))) throw accessDeniedError(path);
       const { folder, name, found } = place;
-      if (found === undefined) throw missing([path]);
-      if (await holdsAny(found, this.#view.hidden)) throw denied(path);
+      if (found === undefined) throw pathNotFoundError([path]);
+      if (await containsAnyFolder(found, this.#view.hidden)) throw accessDeniedError(path);
       if (found.isSymbolicLink()) await unlink(folder.at(name));
-      else if (!(await succeeds(rmdir(folder.at(name))))) await this.#discard(place, partsOf(path));
+      else if (!(await succeeds(rmdir(folder.at(name)))))
+        await this.#discard(place, splitWorkspacePath(path));
       await this.#expireIn(place.folder, max);
-      await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
+      await succeeds(withCheckpointLocation(place, ({ folder, name }) => unlink(folder.at(name))));
     });
   }
 
@@ -378,14 +412,14 @@ export class Workspace {
     return [...(this.#view.trashPlaces ?? []).map(({ id }) => id), this.#home];
   }
 
-  /** Opens a directory that may hold a trash: a TrashPlace by its id, or else one of the workspace. */
+  /** Opens a directory that may hold a trash: a TrashFolder by its id, or else one of the workspace. */
   #inHolder<T>(
     holder: string,
     use: (folder: OpenFolder) => Promise<T>,
     device?: number,
   ): Promise<T> {
     const place = this.#view.trashPlaces?.find(({ id }) => id === holder);
-    return place ? inTrashPlace(place, use, device) : this.#inFolder(holder, use);
+    return place ? withTrashFolder(place, use, device) : this.#inFolder(holder, use);
   }
 
   /**
@@ -393,19 +427,19 @@ export class Workspace {
    * goes to a trash in the user's directory, or in the highest directory above the entry that can
    * take it, such as `shared/` or a linked disk. If all fail, it gets a hidden name.
    */
-  async #discard(place: Named, parts: readonly string[]): Promise<void> {
+  async #discard(place: DirectoryEntryRef, parts: readonly string[]): Promise<void> {
     const time = deletionTime();
     const above = parts.slice(0, -1);
     const ancestors = above.map((_, at) => above.slice(0, at + 1).join('/'));
     const holder = await this.#moveToFirst([...this.#ownHolders, ...ancestors], place, time);
-    if (holder === undefined) await hideIn(place.folder, place, time);
+    if (holder === undefined) await renameToHidden(place.folder, place, time);
     await this.#record(time, { from: parts.join('/'), holder: holder ?? above.join('/') });
   }
 
   /** Returns the first of `holders` whose trash has taken the entry. */
   async #moveToFirst(
     holders: readonly string[],
-    place: Named,
+    place: DirectoryEntryRef,
     time: number,
     former?: string,
   ): Promise<string | undefined> {
@@ -425,7 +459,11 @@ export class Workspace {
   /** Visits what this user has deleted, also on other disks. Skips the entries of other users. */
   async #forOwnDeleted(
     max: number,
-    visit: (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => Promise<unknown>,
+    visit: (
+      deleted: DirectoryEntryRef,
+      entry: TrashEntry,
+      forget: () => Promise<void>,
+    ) => Promise<unknown>,
     own = this.#ownHolders,
   ): Promise<void> {
     for (const keeper of own) {
@@ -433,7 +471,7 @@ export class Workspace {
         const records = await deletionsIn(top, max);
         const named = Array.from(records.values(), ({ holder }) => holder);
         for (const holder of new Set([keeper, ...named])) {
-          const visitOwn = async (deleted: Named, entry: TrashEntry): Promise<void> => {
+          const visitOwn = async (deleted: DirectoryEntryRef, entry: TrashEntry): Promise<void> => {
             const time = Date.parse(entry.deletedAt);
             const record = records.get(time);
             if ((record?.holder ?? keeper) !== holder) return;
@@ -442,10 +480,12 @@ export class Workspace {
             const known = { ...entry, path, ...(record && { from: record.from }) };
             await visit(deleted, known, () => forgetDeletion(top, time));
           };
-          await succeeds(this.#inHolder(holder, (folder) => forDeleted(folder, max, visitOwn)));
+          await succeeds(
+            this.#inHolder(holder, (folder) => forEachDeletedEntry(folder, max, visitOwn)),
+          );
         }
         for (const time of records.keys())
-          if (time < Date.now() - KEPT_MS) await forgetDeletion(top, time);
+          if (time < Date.now() - TRASH_RETENTION_MS) await forgetDeletion(top, time);
       };
       // A place exists only once it was needed.
       const visited = this.#inHolder(keeper, visitAll);
@@ -456,7 +496,11 @@ export class Workspace {
   /** Moves what releases up to 0.8.0 have left in a trash among the user's files to one outside. */
   async #moveTrashOut(max: number): Promise<void> {
     const places = this.#ownHolders.slice(0, -1);
-    const moveOut = async (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => {
+    const moveOut = async (
+      deleted: DirectoryEntryRef,
+      entry: TrashEntry,
+      forget: () => Promise<void>,
+    ) => {
       const time = Date.parse(entry.deletedAt);
       const holder = await this.#moveToFirst(places, deleted, time, entry.name);
       if (holder === undefined) return;
@@ -474,7 +518,7 @@ export class Workspace {
     const tops = this.#folders ?? ['', ...(await this.list('', max)).map(({ name }) => name)];
     const budget = this.#budget('', max);
     await this.#forOwnDeleted(max, async (deleted, { deletedAt }, forget) => {
-      if (Date.parse(deletedAt) < Date.now() - KEPT_MS)
+      if (Date.parse(deletedAt) < Date.now() - TRASH_RETENTION_MS)
         await deleteTree(deleted, budget).then(forget);
     });
     await this.#moveTrashOut(max);
@@ -485,8 +529,9 @@ export class Workspace {
   }
 
   #expireIn(folder: OpenFolder, max: number, budget = this.#budget('', max)): Promise<void> {
-    return forDeleted(folder, max, async (deleted, { deletedAt }) => {
-      if (Date.parse(deletedAt) < Date.now() - KEPT_MS) await deleteTree(deleted, budget);
+    return forEachDeletedEntry(folder, max, async (deleted, { deletedAt }) => {
+      if (Date.parse(deletedAt) < Date.now() - TRASH_RETENTION_MS)
+        await deleteTree(deleted, budget);
     });
   }
 
@@ -503,13 +548,16 @@ export class Workspace {
    * @throws Refusal 403, 404
    */
   async restore(path: string, max: number): Promise<string> {
-    const moveBack = async (deleted: Named, { name, from }: TrashEntry): Promise<string> => {
+    const moveBack = async (
+      deleted: DirectoryEntryRef,
+      { name, from }: TrashEntry,
+    ): Promise<string> => {
       const unusedIn = (folder: string) => this.unusedName(folder, name, '-Restored', max);
       const to = await unusedIn(from ? posix.dirname(from) : this.#home).catch(() =>
         unusedIn(this.#home),
       );
       await this.#changed(to, false, (target) => {
-        if (target.found !== undefined) throw new Refusal(409, `File already exists: ${to}`);
+        if (target.found !== undefined) throw new HttpError(409, `File already exists: ${to}`);
         return rename(deleted.folder.at(deleted.name), target.folder.at(target.name));
       });
       return to;
@@ -520,7 +568,7 @@ export class Workspace {
       restored = moveBack(deleted, entry);
       await restored.then(forget);
     });
-    if (restored === undefined) throw missing([path]);
+    if (restored === undefined) throw pathNotFoundError([path]);
     return restored;
   }
 
@@ -536,7 +584,7 @@ export class Workspace {
   /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */
   #budget(path: string, entries: number): Pick<TreeLimits, 'entries' | 'check'> {
     const check = async (stats: Stats): Promise<void> => {
-      if (await this.#walk.hides(stats)) throw denied(path);
+      if (await this.#walk.hides(stats)) throw accessDeniedError(path);
     };
     return { entries, check };
   }
@@ -549,9 +597,9 @@ export class Workspace {
   async makeCheckpoint(path: string): Promise<Date | undefined> {
     return this.#changed(path, true, async (place) => {
       await makeCheckpointFolder(place);
-      await withWholeFile(place, (file, stats) =>
-        atCheckpoint(place, (kept) =>
-          replace(kept, piecesOf(file, stats.size), sameRightsAs(file, stats)),
+      await withIntactFile(place, (file, stats) =>
+        withCheckpointLocation(place, (kept) =>
+          replaceFile(kept, readChunks(file, stats.size), samePermissionsAs(file, stats)),
         ),
       );
       return checkpointTime(place);
@@ -561,15 +609,15 @@ export class Workspace {
   async restoreCheckpoint(path: string): Promise<void> {
     await this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
-      await atCheckpoint(place, (kept) =>
-        withFile(kept, (file, { size }) => this.#save(path, place, piecesOf(file, size))),
+      await withCheckpointLocation(place, (kept) =>
+        withFile(kept, (file, { size }) => this.#save(path, place, readChunks(file, size))),
       );
     });
   }
 
   async removeCheckpoint(path: string): Promise<void> {
     await this.#changed(path, true, (place) =>
-      atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))),
+      withCheckpointLocation(place, ({ folder, name }) => unlink(folder.at(name))),
     );
   }
 
@@ -581,44 +629,54 @@ export class Workspace {
     max: number,
     reserved: readonly string[] = [],
   ): Promise<string> {
-    const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, max)));
+    const taken = new Set(
+      await this.#inFolder(folder, (held) => listFolderNames(held, folder, max)),
+    );
     const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^(\.?[^.]*)(.*)$/s.exec(name)!;
     for (let number = 0; ; number++) {
       const next = number === 0 ? name : `${stem}${insert}${number}${extension}`;
-      const path = [...partsOf(folder), next].join('/');
+      const path = [...splitWorkspacePath(folder), next].join('/');
       if (!taken.has(next) && !reserved.includes(path)) return path;
     }
   }
 
   /** Calls `use` in the path's parent folder, and converts OS errors to HTTP refusals. */
-  async #at<T>(path: string, follow: boolean, use: (place: Place) => Promise<T>): Promise<T> {
+  async #at<T>(
+    path: string,
+    follow: boolean,
+    use: (place: NameInFolder) => Promise<T>,
+  ): Promise<T> {
     try {
-      return await this.#walk.to(partsOf(path), follow, use);
+      return await this.#walk.to(splitWorkspacePath(path), follow, use);
     } catch (error) {
-      throw error instanceof Refusal ? error : refusalFor(path, error);
+      throw error instanceof HttpError ? error : refusalFor(path, error);
     }
   }
 
-  #changed<T>(path: string, follow: boolean, change: (place: Place) => Promise<T>): Promise<T> {
+  #changed<T>(
+    path: string,
+    follow: boolean,
+    change: (place: NameInFolder) => Promise<T>,
+  ): Promise<T> {
     return this.#at(path, follow, (place) => {
       const home = this.#folders?.[0];
       if (place.name !== '' && !(place.isTop && home !== undefined)) return change(place);
-      throw denied(path, home === undefined ? '' : `: choose a path below ${home}/`);
+      throw accessDeniedError(path, home === undefined ? '' : `: choose a path below ${home}/`);
     });
   }
 
   #withFile<T>(path: string, use: (file: FileHandle, stats: Stats) => Promise<T>): Promise<T> {
     return this.#at(path, true, (place) => {
-      if (!place.found?.isFile()) throw missing(partsOf(path));
-      return withWholeFile(place, use);
+      if (!place.found?.isFile()) throw pathNotFoundError(splitWorkspacePath(path));
+      return withIntactFile(place, use);
     });
   }
 
   #inFolder<T>(path: string, use: (folder: OpenFolder, isTop: boolean) => Promise<T>): Promise<T> {
     return this.#at(path, true, async ({ folder, name, found }) => {
       if (name === '') return use(folder, true);
-      if (!found?.isDirectory()) throw missing(partsOf(path));
-      const inner = await this.#walk.enter(folder, name, partsOf(path));
+      if (!found?.isDirectory()) throw pathNotFoundError(splitWorkspacePath(path));
+      const inner = await this.#walk.enter(folder, name, splitWorkspacePath(path));
       try {
         return await use(inner, false);
       } finally {
@@ -630,7 +688,7 @@ export class Workspace {
 
 async function readWhole(path: string, file: FileHandle, size: number, limit: number) {
   if (size > limit)
-    throw new Refusal(
+    throw new HttpError(
       413,
       `${path} has ${size} bytes, ${limit} are the limit: download it from /files/${path}`,
     );
@@ -639,80 +697,88 @@ async function readWhole(path: string, file: FileHandle, size: number, limit: nu
 
 async function hashOf(file: FileHandle, size: number): Promise<string> {
   const hash = createHash('sha256');
-  for await (const piece of piecesOf(file, size)) hash.update(piece);
+  for await (const piece of readChunks(file, size)) hash.update(piece);
   return hash.digest('hex');
 }
 
 /** Only its owner may change a file's mode, so an equal mode is left alone. */
-function setMode(place: Named, mode: number): Promise<void> {
+function setMode(place: DirectoryEntryRef, mode: number): Promise<void> {
   return withFile(place, async (file, stats) => {
     if ((stats.mode & 0o777) !== mode) await file.chmod(mode);
   });
 }
 
-async function refuseUnwritable(path: string, place: Place): Promise<void> {
-  if (place.found?.isDirectory()) throw new Refusal(400, `${path} is a directory`);
-  if (place.found !== undefined && !(await isWritable(place))) throw denied(path);
+async function refuseUnwritable(path: string, place: NameInFolder): Promise<void> {
+  if (place.found?.isDirectory()) throw new HttpError(400, `${path} is a directory`);
+  if (place.found !== undefined && !(await isWritable(place))) throw accessDeniedError(path);
 }
 
-async function moveCheckpoint(source: Named, target: Named): Promise<void> {
+async function moveCheckpoint(source: DirectoryEntryRef, target: DirectoryEntryRef): Promise<void> {
   if ((await checkpointTime(source)) === undefined) return;
   await makeCheckpointFolder(target);
-  await atCheckpoint(source, (from) =>
-    atCheckpoint(target, (to) => rename(from.folder.at(from.name), to.folder.at(to.name))),
+  await withCheckpointLocation(source, (from) =>
+    withCheckpointLocation(target, (to) =>
+      rename(from.folder.at(from.name), to.folder.at(to.name)),
+    ),
   );
 }
 
-async function removeAbandoned({ folder, name: own }: Named, max: number): Promise<void> {
+async function removeAbandoned(
+  { folder, name: own }: DirectoryEntryRef,
+  max: number,
+): Promise<void> {
   await rm(folder.at(own), { force: true });
-  const names = await namesIn(folder, '', max).catch(() => []);
+  const names = await listFolderNames(folder, '', max).catch(() => []);
   for (const name of names.filter((each) => each.startsWith(UPLOAD))) {
     const found = await lstat(folder.at(name)).catch(() => undefined);
     if (found && found.mtimeMs < Date.now() - ABANDONED_MS) await succeeds(unlink(folder.at(name)));
   }
 }
 
-export function brokenUpload(path: string): Refusal {
-  return new Refusal(400, `A chunk of ${path} is missing or came twice: upload the file again`);
+export function brokenUploadError(path: string): HttpError {
+  return new HttpError(400, `A chunk of ${path} is missing or came twice: upload the file again`);
 }
 
 /** Whether two names are the same directory entry, as opposed to two hard links. */
 function isSame(a: Stats, b: Stats): boolean {
-  return identityOf(a) === identityOf(b) && (a.isDirectory() || a.nlink === 1);
+  return fileIdentityOf(a) === fileIdentityOf(b) && (a.isDirectory() || a.nlink === 1);
 }
 
-function refusalFor(path: string, error: unknown): Refusal {
+function refusalFor(path: string, error: unknown): HttpError {
   const { code = '' } = error as NodeJS.ErrnoException;
-  if (code === 'EEXIST') return new Refusal(409, `File already exists: ${path}`);
-  if (['ENOENT', 'ENOTDIR', 'ELOOP', 'ENXIO'].includes(code)) return missing([path]);
-  if (code === 'data-locked') return new Refusal(423, (error as Error).message);
-  if (code === 'ENOTEMPTY') return new Refusal(400, `Directory ${path} not empty`);
-  if (code === 'EINVAL') return new Refusal(400, `${path} cannot be moved into itself`);
+  if (code === 'EEXIST') return new HttpError(409, `File already exists: ${path}`);
+  if (['ENOENT', 'ENOTDIR', 'ELOOP', 'ENXIO'].includes(code)) return pathNotFoundError([path]);
+  if (code === 'data-locked') return new HttpError(423, (error as Error).message);
+  if (code === 'ENOTEMPTY') return new HttpError(400, `Directory ${path} not empty`);
+  if (code === 'EINVAL') return new HttpError(400, `${path} cannot be moved into itself`);
   if (code === 'EXDEV')
-    return new Refusal(
+    return new HttpError(
       400,
       `${path} is on another file system: copy instead, or use mv in a terminal`,
     );
   if (code === 'ENOSPC' || code === 'EDQUOT')
-    return new Refusal(507, `No space is left to save ${path}. Delete files, and empty the trash.`);
+    return new HttpError(
+      507,
+      `No space is left to save ${path}. Delete files, and empty the trash.`,
+    );
   if (['EIO', 'ESTALE', 'EMFILE', 'ENFILE'].includes(code))
-    return new Refusal(503, `The file system failed for ${path}: ${code}`);
-  return denied(path);
+    return new HttpError(503, `The file system failed for ${path}: ${code}`);
+  return accessDeniedError(path);
 }
 
 async function entryOf(
   parts: readonly string[],
-  place: Named,
+  place: DirectoryEntryRef,
   found: Stats | undefined,
-): Promise<Entry> {
-  if (!found?.isFile() && !found?.isDirectory()) throw missing(parts);
+): Promise<WorkspaceEntry> {
+  if (!found?.isFile() && !found?.isDirectory()) throw pathNotFoundError(parts);
   return {
     name: parts.at(-1) ?? '',
     path: parts.join('/'),
     directory: found.isDirectory(),
     size: found.size,
     mode: found.mode & 0o777,
-    identity: identityOf(found),
+    identity: fileIdentityOf(found),
     writable: (found.mode & 0o222) !== 0 && (await isWritable(place)),
     modifiedAt: found.mtime,
     createdAt: found.birthtime,

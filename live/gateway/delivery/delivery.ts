@@ -2,21 +2,21 @@ import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { noteKindOf, streamNote } from '../../jupyter/notes.ts';
+import { noteKindOf, streamNote } from '../../jupyter/user-notes.ts';
 import type { KernelReport } from '../../wire/messages.ts';
-import { type Cell, headerOf } from '../kernels/cell.ts';
+import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
-import type { ClientLink, KernelClient } from '../kernels/service.ts';
-import type { Agents } from '../links.ts';
-import { type ExecutionState, statusMessage } from './answers.ts';
-import { droppedNote, missedBy } from './missed.ts';
-import { inOneSession } from './one-session.ts';
+import type { AttachedClient, ClientTransport } from '../kernels/service.ts';
+import type { AgentConnections } from '../links.ts';
+import { replayEarlierOutputs } from './earlier-outputs.ts';
+import { withFixedSessionId } from './fixed-session-id.ts';
+import { type JupyterExecutionState, statusMessage } from './jupyter-replies.ts';
+import { droppedMessagesNote, messagesMissedBy } from './missed-messages.ts';
 import { ReplayBudget, type ReplayLimits } from './replay-budget.ts';
-import { shownAgain } from './shown-again.ts';
 
 export interface DeliveryOptions extends ReplayLimits {
-  links: Agents;
+  links: AgentConnections;
   isUp: (host: string) => boolean;
   log: Logger;
   /** how long to wait for missing outputs after their host has answered a resend request */
@@ -29,7 +29,7 @@ export interface DeliveryOptions extends ReplayLimits {
  * Identifies a kernel output: the replica (`member`) and cell that produced it, its sequence number
  * (`seq`), and that of the replica's previous output (`after`).
  */
-export interface NumberedOutput {
+export interface OutputPosition {
   member: number;
   seq: number;
   after: number;
@@ -38,7 +38,7 @@ export interface NumberedOutput {
 }
 
 interface Waiter {
-  cell: Cell;
+  cell: GatewayCell;
   member: number;
   lastOutput: number;
   done: () => void;
@@ -64,7 +64,7 @@ const UNHEARD: ReadonlySet<string> = new Set(['link-lost', 'link-timeout']);
  * Delivers kernels' messages to clients: outputs to all clients, in order and exactly once, replies
  * to the requester, and missed messages to a client that reconnects.
  */
-export class Delivery {
+export class MessageDelivery {
   readonly #options: DeliveryOptions;
   readonly #waiters = new Map<LiveKernel, Waiter[]>();
   /** delivered outputs that are not yet acknowledged to their agents */
@@ -97,7 +97,7 @@ export class Delivery {
     this.#waiters.clear();
   }
 
-  output(kernel: LiveKernel, output: NumberedOutput, message: JupyterMessage): void {
+  output(kernel: LiveKernel, output: OutputPosition, message: JupyterMessage): void {
     const { member, seq, after, cell } = output;
     // Drop the output of a replica that neither ran the latest cell nor serves the clients, unless
     // a finished cell still waits for this replica's outputs.
@@ -121,7 +121,7 @@ export class Delivery {
   #show(
     kernel: LiveKernel,
     message: JupyterMessage,
-    { member, seq, cell, attempt }: NumberedOutput,
+    { member, seq, cell, attempt }: OutputPosition,
   ): void {
     const started = kernel.cells.get(cell);
     // The agent sends notes while it prepares a cell. Any other message comes from the cell's code.
@@ -142,7 +142,7 @@ export class Delivery {
     // They may arrive while the first cell is running.
     if (isOfOthers && kernel.running && readField(message.parent, 'session') === kernel.id) return;
     const isAsked = type === 'nbos_output';
-    for (const each of isAsked ? shownAgain(kernel, message, cell) : [message])
+    for (const each of isAsked ? replayEarlierOutputs(kernel, message, cell) : [message])
       this.broadcast(kernel, each, cell, isKnown);
     // Clients take the `idle` status of any request for the kernel's state. If a cell is running or
     // has shown its wait notice, send `busy` again after it.
@@ -152,7 +152,7 @@ export class Delivery {
   }
 
   /** Asks the agent to resend the outputs missing before this one, and skips them on timeout. */
-  #gap(kernel: LiveKernel, { member, seq, cell }: NumberedOutput): void {
+  #gap(kernel: LiveKernel, { member, seq, cell }: OutputPosition): void {
     const from = kernel.audience.streams.expected(member)!;
     const now = performance.now();
     let gap = this.#gaps.get(kernel);
@@ -253,12 +253,12 @@ export class Delivery {
     for (const link of kernel.audience.links) this.#give(kernel, link, entry);
   }
 
-  status(kernel: LiveKernel, state: ExecutionState, parent?: Uint8Array, cell = -1): void {
+  status(kernel: LiveKernel, state: JupyterExecutionState, parent?: Uint8Array, cell = -1): void {
     this.broadcast(kernel, statusMessage(kernel.id, state, parent), cell);
   }
 
   /** Sends the `idle` that clients expect after a request that the gateway answered itself. */
-  idle(kernel: LiveKernel, link: ClientLink, parent: Uint8Array): void {
+  idle(kernel: LiveKernel, link: AttachedClient, parent: Uint8Array): void {
     link.client.send('iopub', statusMessage(kernel.id, 'idle', parent));
     sayState(kernel, link);
   }
@@ -270,7 +270,7 @@ export class Delivery {
    */
   answer(
     kernel: LiveKernel,
-    asker: { link: ClientLink | undefined; session: string },
+    asker: { link: AttachedClient | undefined; session: string },
     channel: Channel,
     message: JupyterMessage,
     cell = -1,
@@ -294,14 +294,14 @@ export class Delivery {
     else if (cell !== -1) for (const each of kernel.audience.links) this.#give(kernel, each, entry);
   }
 
-  #give(kernel: LiveKernel, link: ClientLink, entry: ReplayEntry): void {
+  #give(kernel: LiveKernel, link: AttachedClient, entry: ReplayEntry): void {
     if (!link.open || (entry.known && link.isTakenOver)) return;
     if (link.client.send(entry.channel, entry.message)) link.position = entry.index;
     else this.detach(kernel, link);
   }
 
-  attach(kernel: LiveKernel, connection: KernelClient): ClientLink {
-    const client = inOneSession(kernel, connection);
+  attach(kernel: LiveKernel, connection: ClientTransport): AttachedClient {
+    const client = withFixedSessionId(kernel, connection);
     const { session } = client;
     for (const other of [...kernel.audience.links]) {
       if (session === '' || other.session !== session) continue;
@@ -312,23 +312,25 @@ export class Delivery {
     const returns = connection.reconnects || kernel.meta.followers?.includes(session);
     if (returns && session !== '' && !positions.has(session)) positions.set(session, -1);
     const isTakenOver = positions.get(session) === -1;
-    const link: ClientLink = {
+    const link: AttachedClient = {
       client,
       session,
       isTakenOver,
       open: true,
       position: replay.next - 1,
     };
-    const missed = missedBy(kernel, connection).filter(({ channel }) => channel !== 'stdin');
+    const missed = messagesMissedBy(kernel, connection).filter(
+      ({ channel }) => channel !== 'stdin',
+    );
     kernel.own.audience.links.add(link);
     for (const cell of kernel.cells.values())
       if (cell.submit.session === session && cell.link?.open !== true) cell.link = link;
     const { state } = kernel;
     if (state !== 'idle') {
-      const parent = kernel.running && headerOf(kernel.running);
+      const parent = kernel.running && requestHeaderOf(kernel.running);
       client.send('iopub', statusMessage(kernel.id, state, parent));
     }
-    const dropped = droppedNote(kernel, session);
+    const dropped = droppedMessagesNote(kernel, session);
     if (dropped !== undefined) client.send('iopub', dropped);
     for (const entry of missed) if (!this.#replayed(kernel, link, entry)) return link;
     if (kernel.routing.pendingInput !== undefined)
@@ -337,14 +339,14 @@ export class Delivery {
     return link;
   }
 
-  #replayed(kernel: LiveKernel, link: ClientLink, entry: ReplayEntry): boolean {
+  #replayed(kernel: LiveKernel, link: AttachedClient, entry: ReplayEntry): boolean {
     if (link.client.send(entry.channel, entry.message)) return true;
     this.detach(kernel, link);
     return false;
   }
 
   /** Disconnects a client. If it reconnects, it gets the replay entries after `received`. */
-  detach(kernel: LiveKernel, link: ClientLink, received = link.position): void {
+  detach(kernel: LiveKernel, link: AttachedClient, received = link.position): void {
     if (!link.open) return;
     link.open = false;
     kernel.own.audience.links.delete(link);
@@ -363,7 +365,7 @@ export class Delivery {
   }
 
   /** Calls back once all outputs of the cell are delivered, or cannot come any more. */
-  afterOutputs(kernel: LiveKernel, cell: Cell, lastOutput: number, done: () => void): void {
+  afterOutputs(kernel: LiveKernel, cell: GatewayCell, lastOutput: number, done: () => void): void {
     const { executor: member } = cell;
     kernel.audience.streams.last = Math.max(kernel.audience.streams.last, lastOutput);
     const waiter: Waiter = { cell, member, lastOutput, done, timer: undefined };
@@ -443,9 +445,13 @@ export class Delivery {
     done();
   }
 
-  #sayLost(kernel: LiveKernel, cell: Cell, count: number): void {
+  #sayLost(kernel: LiveKernel, cell: GatewayCell, count: number): void {
     const text = `${count} messages of output were lost here.`;
-    this.broadcast(kernel, streamNote('output-lost', text, headerOf(cell), kernel.id), cell.cell);
+    this.broadcast(
+      kernel,
+      streamNote('output-lost', text, requestHeaderOf(cell), kernel.id),
+      cell.cell,
+    );
   }
 
   /** Schedules a batched acknowledgement to the agent that clients have this replica's outputs. */
@@ -497,9 +503,10 @@ function repliedUpTo({ line }: LiveKernel): number {
 }
 
 /** Repeats the kernel's state, because clients treat the `idle` of any request as that state. */
-function sayState({ id, state, cells }: LiveKernel, { client }: ClientLink): void {
+function sayState({ id, state, cells }: LiveKernel, { client }: AttachedClient): void {
   const [first] = cells.values();
-  if (state !== 'idle') client.send('iopub', statusMessage(id, state, first && headerOf(first)));
+  if (state !== 'idle')
+    client.send('iopub', statusMessage(id, state, first && requestHeaderOf(first)));
 }
 
 /** Whether the kernel has a connected client that is responsive. */

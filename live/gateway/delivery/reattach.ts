@@ -1,12 +1,12 @@
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import type { CellOutputs, RecentCell } from '../../api/notebook-status.ts';
-import { plainPath } from '../../api/session-path.ts';
-import { signed } from '../../jupyter/notes.ts';
-import { isFailure } from '../../log/queue-stop.ts';
-import { type Cell, isUnstarted } from '../kernels/cell.ts';
-import { cellTitle } from '../kernels/detached.ts';
+import { withoutVsCodeIds } from '../../api/session-path.ts';
+import { withSenderPrefix } from '../../jupyter/user-notes.ts';
+import { isErrorReply } from '../../log/stop-on-error.ts';
+import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
+import { cellTitle } from '../kernels/detached-cells.ts';
+import { cellSourceOf, isInNotebook, isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isInNotebook, isInteractive, sourceOf } from '../kernels/request.ts';
 import { outputsOf } from './cell-outputs.ts';
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
@@ -20,7 +20,7 @@ const CELLS_NAMED = 5;
 const FOLLOWERS_KEPT = 8;
 const SESSION_CHARS = 128;
 
-function notebookCells({ cells, line: { decided } }: LiveKernel): Cell[] {
+function notebookCells({ cells, line: { decided } }: LiveKernel): GatewayCell[] {
   return [...decided.values(), ...cells.values()].filter(({ submit }) => isInNotebook(submit));
 }
 
@@ -29,11 +29,18 @@ export function reattachCells(kernel: LiveKernel, session: string | undefined): 
   kernel.own.audience.reattached = session;
   return notebookCells(kernel)
     .filter(({ outputs }) => outputs !== 'saved')
-    .map(({ submit }) => ({ msgId: submit.msgId, session: submit.session, ...sourceOf(submit) }));
+    .map(({ submit }) => ({
+      msgId: submit.msgId,
+      session: submit.session,
+      ...cellSourceOf(submit),
+    }));
 }
 
 /** The kernel's followers after a page has reattached; undefined if they stay the same. */
-export function followersWith({ cells, meta }: LiveKernel, session = ''): string[] | undefined {
+export function followersAfterReattach(
+  { cells, meta }: LiveKernel,
+  session = '',
+): string[] | undefined {
   const { followers = [] } = meta;
   const isNew = session !== '' && session.length <= SESSION_CHARS && !followers.includes(session);
   const follows = [...cells.values()].some(({ submit }) => submit.session !== session);
@@ -47,7 +54,7 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
   const messages = outputsOf(kernel, cell).messages();
   const loss = cell.attempt > 0 && cell.decision?.type === 'abort' ? cell.decision : undefined;
   if (loss !== undefined && messages.at(-1)?.type !== 'error') {
-    const text = `\n${signed(`this cell was lost, because ${loss.entry.message}.`)}\n`;
+    const text = `\n${withSenderPrefix(`this cell was lost, because ${loss.entry.message}.`)}\n`;
     messages.push({ type: 'stream', content: { name: 'stderr', text }, note: 'kernel' });
   }
   const count = cell.attempt > 0 ? cell.count : null;
@@ -57,7 +64,7 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
 }
 
 /** Records whether the page that started the cell may have missed its end. */
-export function noteAnswered({ audience: { links } }: LiveKernel, cell: Cell): void {
+export function recordIfReplyMissed({ audience: { links } }: LiveKernel, cell: GatewayCell): void {
   if (links.size === 0 || performance.now() - cell.arrivedAt > LONG_CELL_MS)
     cell.outputs = 'missed';
 }
@@ -66,12 +73,12 @@ export function noteAnswered({ audience: { links } }: LiveKernel, cell: Cell): v
  * Handles a newly connected browser page: marks the unfinished cells of other client sessions as
  * missed, because the new page does not show their outputs.
  */
-export function notePage({ cells }: LiveKernel, session: string): void {
+export function handlePageConnected({ cells }: LiveKernel, session: string): void {
   for (const cell of cells.values()) if (cell.submit.session !== session) cell.outputs = 'missed';
 }
 
 /** Notes for the next cell that a browser page runs, about cells that ended while it was away. */
-export function missedNotes(kernel: LiveKernel, { submit }: Cell): string[] {
+export function missedCellNotes(kernel: LiveKernel, { submit }: GatewayCell): string[] {
   const missed = [...kernel.line.known.values()].filter(({ outputs }) => outputs === 'missed');
   if (missed.length === 0 || !isInNotebook(submit)) return [];
   for (const cell of missed) cell.outputs = 'sent';
@@ -83,7 +90,7 @@ export function missedNotes(kernel: LiveKernel, { submit }: Cell): string[] {
  * Hosts do not report the source of a cell that has ended. So no page can show the error under a
  * cell that was lost before this gateway started, as in a reboot.
  */
-function lostNote({ submit, decision, attempt, count }: Cell): string {
+function lostNote({ submit, decision, attempt, count }: GatewayCell): string {
   if (isInteractive(submit) || attempt === 0 || decision?.type !== 'abort') return '';
   return `cell [${count}] failed while you were away, with this error: ${decision.entry.message}`;
 }
@@ -93,13 +100,13 @@ function lostNote({ submit, decision, attempt, count }: Cell): string {
  * the cells started before the page was loaded, and how to fetch their outputs. '' if there is
  * nothing to tell.
  */
-function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string): string {
+function fetchNote(kernel: LiveKernel, missed: readonly GatewayCell[], session: string): string {
   const told = notebookCells(kernel).filter((cell) => missed.includes(cell));
   const reattached = [kernel.audience.reattached, ...(kernel.meta.followers ?? [])];
   if (told.length === 0 || reattached.includes(session)) return '';
   const lines = told.slice(0, CELLS_NAMED).map((cell) => `  ${outcome(cell)}: ${cellTitle(cell)}`);
   if (told.length > CELLS_NAMED) lines.push(`  and ${told.length - CELLS_NAMED} more`);
-  const name = plainPath(kernel.meta.path).split('/').at(-1) || 'NOTEBOOK.ipynb';
+  const name = withoutVsCodeIds(kernel.meta.path).split('/').at(-1) || 'NOTEBOOK.ipynb';
   const id = kernel.id.slice(0, 8);
   if (told.some((cell) => cell === kernel.running))
     lines.push(
@@ -109,15 +116,15 @@ function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string)
     'this page may lack the outputs of cells that ran while you were away:',
     ...lines,
     'To fetch the outputs, save the notebook, run this command, and reload the notebook from disk:',
-    `  nbos output ${id} --into ${shellWord(name)}`,
+    `  nbos output ${id} --into ${shellQuote(name)}`,
   ].join('\n');
 }
 
-function outcome(cell: Cell): string {
+function outcome(cell: GatewayCell): string {
   const { decision, attempt } = cell;
   if (decision === undefined) return isUnstarted(cell) ? 'queued' : 'running';
   if (decision.type !== 'end') return attempt > 0 ? 'lost' : 'not run';
   const { content } = decision.reply;
-  if (!isFailure(content)) return 'finished';
+  if (!isErrorReply(content)) return 'finished';
   return JSON.parse(content).ename === 'KeyboardInterrupt' ? 'interrupted' : 'failed';
 }

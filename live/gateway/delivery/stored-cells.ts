@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import { inBackground } from '../../async/background.ts';
-import { parseStored } from '../../files/format-version.ts';
-import { writeWhole } from '../../files/write-whole.ts';
-import { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
+import { runInBackground } from '../../async/background.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { parseVersionedJson } from '../../files/format-version.ts';
+import { CellOutputCollector } from '../../jupyter/output-collector.ts';
 import type { SubmitEntry } from '../../log/entries.ts';
 import { isEntry } from '../../log/entry-shapes.ts';
-import type { DecidedEntry } from '../kernels/cell.ts';
+import type { CellFinalEntry } from '../kernels/cell.ts';
 
 export const STORED_CELL_FORMAT = 1;
 
@@ -21,7 +21,7 @@ const STORED_CELL = z.object({
   count: z.int(),
   attempt: z.int(),
   /** Absent if the cell was still running, so that its outputs are not complete. */
-  decision: z.custom<DecidedEntry>((value) => typeof value === 'object').optional(),
+  decision: z.custom<CellFinalEntry>((value) => typeof value === 'object').optional(),
   /** Whether the notebook's page may have missed the cell's end. */
   isMissed: z.boolean(),
 });
@@ -62,10 +62,10 @@ export class StoredCells {
   }
 
   /** Undefined if the outputs gave way to newer ones, or cannot be read. */
-  outputsOf(kernel: string, cell: number): FoldedOutputs | undefined {
+  outputsOf(kernel: string, cell: number): CellOutputCollector | undefined {
     return this.#read(`${kernel}/${cell}${OUTPUTS}`, (value) => {
-      const folded = new FoldedOutputs();
-      for (const { type, content, note } of value as ReturnType<FoldedOutputs['messages']>)
+      const folded = new CellOutputCollector();
+      for (const { type, content, note } of value as ReturnType<CellOutputCollector['messages']>)
         folded.addOutput(type, content, note);
       return folded;
     });
@@ -75,7 +75,7 @@ export class StoredCells {
     if (!this.#sizes.has(path)) return undefined;
     const file = join(this.#folder, path);
     try {
-      return parse(parseStored(file, readFileSync(file, 'utf8'), STORED_CELL_FORMAT));
+      return parse(parseVersionedJson(file, readFileSync(file, 'utf8'), STORED_CELL_FORMAT));
     } catch (err) {
       this.#log.warn({ err, file }, "a cell's stored outputs cannot be read");
       return undefined;
@@ -83,7 +83,7 @@ export class StoredCells {
   }
 
   /** Writes in the background. The record comes first, because it can report missing outputs. */
-  write(kernel: string, cell: StoredCell, outputs: () => FoldedOutputs): void {
+  write(kernel: string, cell: StoredCell, outputs: () => CellOutputCollector): void {
     const name = `${kernel}/${cell.submit.cell}`;
     this.#later(async () => {
       await mkdir(join(this.#folder, kernel), { recursive: true, mode: 0o700 });
@@ -114,7 +114,7 @@ export class StoredCells {
   }
 
   async #put(path: string, text: string): Promise<void> {
-    await writeWhole(join(this.#folder, path), text);
+    await writeFileAtomically(join(this.#folder, path), text);
     this.#sizes.delete(path);
     this.#sizes.set(path, Buffer.byteLength(text));
     let excess = [...this.#sizes.values()].reduce((sum, bytes) => sum + bytes, -this.#maxBytes);
@@ -132,6 +132,6 @@ export class StoredCells {
   }
 
   #later(work: () => Promise<void>): void {
-    inBackground(this.#log, "a cell's outputs are not on disk", this.#queue(work));
+    runInBackground(this.#log, "a cell's outputs are not on disk", this.#queue(work));
   }
 }

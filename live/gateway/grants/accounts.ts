@@ -2,13 +2,13 @@ import { basename, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { within } from '../../async/within.ts';
-import type { Directory, SystemUser } from '../../grants/directory.ts';
-import { type Account, HIGHEST_ID } from '../../grants/grant.ts';
-import { ACCOUNT_NAME, type AccountSettings } from '../../grants/settings.ts';
+import { withTimeout } from '../../async/with-timeout.ts';
+import { HIGHEST_ID, type UnixAccount } from '../../grants/grant.ts';
+import { ACCOUNT_NAME_PATTERN, type AccountSettings } from '../../grants/settings.ts';
+import type { SystemUser, UserDirectory } from '../../grants/user-directory.ts';
 import type { StateFile } from '../state-file.ts';
-import { isIn, SHARED_FOLDER } from '../users/folders.ts';
-import { foldedName } from '../users/names.ts';
+import { isInsideFolder, SHARED_FOLDER } from '../users/folders.ts';
+import { lowerCaseUserName } from '../users/names.ts';
 import { FIRST_USER } from '../users/users.ts';
 
 /** The uid of `nobody`, and -1 as a 16-bit uid. */
@@ -18,16 +18,16 @@ const NO_SHELL = /\/(nologin|false)$/;
 const ADMISSION_MS = 1_000;
 
 const IDS = z.object({ uid: z.int(), gid: z.int(), groups: z.array(z.int()) });
-export const CLAIMED = z.object({ users: z.array(z.tuple([z.string(), IDS])) });
+export const CLAIMED_ACCOUNTS_SCHEMA = z.object({ users: z.array(z.tuple([z.string(), IDS])) });
 /** A uid or gid in a login's claims. Identity providers send it as a number or as a string. */
 const CLAIMED_ID = z
   .union([z.number(), z.string().regex(/^\d+$/).transform(Number)])
   .pipe(z.int().min(0).max(HIGHEST_ID));
 
-/** The settings and data sources from which `Accounts` finds a user's Unix account. */
-export interface AccountsParts {
+/** The settings and data sources from which `UnixAccounts` finds a user's Unix account. */
+export interface UnixAccountsDependencies {
   settings: () => AccountSettings;
-  directory: Directory;
+  directory: UserDirectory;
   workspace: string;
   /**
    * Whether the account owns a directory of its name at the top of the workspace, which is then
@@ -35,29 +35,29 @@ export interface AccountsParts {
    */
   hasSecondHome?: (user: SystemUser) => Promise<boolean>;
   /** the account that the gateway runs as; see gatewayAccount */
-  own: Account;
+  own: UnixAccount;
   /**
    * Stores the uid and gids that the identity provider sent at each user's last login. They are
    * needed later, when the user comes with a token or a hibernated kernel wakes.
    */
-  file: StateFile<z.output<typeof CLAIMED>>;
+  file: StateFile<z.output<typeof CLAIMED_ACCOUNTS_SCHEMA>>;
 }
 
 /** The system's directory has answered that there is no such account. */
 class UnknownAccount extends NbosError {}
 
 /** Maps users to Unix accounts. */
-export class Accounts {
-  readonly #parts: AccountsParts;
+export class UnixAccounts {
+  readonly #parts: UnixAccountsDependencies;
   readonly #claimed: Map<string, z.output<typeof IDS>>;
 
-  constructor(parts: AccountsParts) {
+  constructor(parts: UnixAccountsDependencies) {
     this.#parts = parts;
     this.#claimed = new Map(parts.file.read()?.users);
   }
 
   /** @throws NbosError account-refused */
-  async of(user: string): Promise<Account> {
+  async of(user: string): Promise<UnixAccount> {
     const { own } = this.#parts;
     const { users, minUid, minGid, systemGroups } = this.#parts.settings();
     // Many systems have an unrelated "admin" account with sudo rights. Never map to it.
@@ -95,12 +95,14 @@ export class Accounts {
     const hint = 'Ask an administrator for a token, and run nbos login URL.';
     if (!localLogin) throw refused('this site has not set accounts.localLogin', hint);
     // The name is only a claim, so it is checked before it chooses among users.
-    const found = ACCOUNT_NAME.test(name) ? await this.#parts.directory.user(name) : undefined;
+    const found = ACCOUNT_NAME_PATTERN.test(name)
+      ? await this.#parts.directory.user(name)
+      : undefined;
     if (found?.uid !== uid) throw refused(`the uid ${uid} is not that of ${name}`, hint);
     const listed = Object.entries(users).flatMap(([user, account]) =>
       (typeof account === 'string' ? account === found.name : account.uid === uid) ? [user] : [],
     );
-    const [user = foldedName(found.name), ...others] = listed;
+    const [user = lowerCaseUserName(found.name), ...others] = listed;
     if (others.length > 0 || (await this.of(user)).uid !== uid)
       throw refused(`the account ${name} does not belong to exactly one user`, hint);
     return user;
@@ -109,8 +111,8 @@ export class Accounts {
   async #folderOf(user: SystemUser): Promise<string> {
     const { workspace, hasSecondHome } = this.#parts;
     const { name, home } = user;
-    if (!ACCOUNT_NAME.test(name)) return '';
-    const path = home !== '' && isIn(home, workspace) ? relative(workspace, home) : '';
+    if (!ACCOUNT_NAME_PATTERN.test(name)) return '';
+    const path = home !== '' && isInsideFolder(home, workspace) ? relative(workspace, home) : '';
     if (path === basename(path)) return path || name;
     const isUsable = path.split('/').every(isFolderName);
     return isUsable && !(await hasSecondHome?.(user)) ? path : name;
@@ -127,7 +129,7 @@ export class Accounts {
     const asked = this.#find(user).catch((error) =>
       error instanceof UnknownAccount ? error : undefined,
     );
-    const found = await within(asked, ADMISSION_MS, () => undefined);
+    const found = await withTimeout(asked, ADMISSION_MS, () => undefined);
     if (found instanceof UnknownAccount) throw found;
     if (found !== undefined) this.#refuseDisabled(user, found);
   }
@@ -152,7 +154,7 @@ export class Accounts {
     if (typeof listed === 'object') return { ...listed, name: listed.name ?? name, home: '' };
     if (listed !== undefined || from === 'system') {
       const wanted = listed ?? name;
-      const found = ACCOUNT_NAME.test(wanted) && (await this.#parts.directory.user(wanted));
+      const found = ACCOUNT_NAME_PATTERN.test(wanted) && (await this.#parts.directory.user(wanted));
       if (found) return found;
       throw new UnknownAccount(
         'account-refused',
@@ -215,7 +217,7 @@ export class Accounts {
 }
 
 function isFolderName(name: string): boolean {
-  return ACCOUNT_NAME.test(name) && name !== SHARED_FOLDER;
+  return ACCOUNT_NAME_PATTERN.test(name) && name !== SHARED_FOLDER;
 }
 
 function withoutDomain(user: string, domain: string | undefined): string {
@@ -228,7 +230,10 @@ function withoutDomain(user: string, domain: string | undefined): string {
  * `accounts.domain`, for the first administrator, and if `accounts.users` gives the two names
  * different accounts.
  */
-export function twinOf(user: string, settings: AccountSettings | undefined): string | undefined {
+export function domainAliasOf(
+  user: string,
+  settings: AccountSettings | undefined,
+): string | undefined {
   if (settings?.domain === undefined) return undefined;
   const { domain, users, from } = settings;
   const short = withoutDomain(user, domain);
@@ -252,8 +257,8 @@ function refused(message: string, hint: string): NbosError {
  */
 export async function gatewayAccount(
   { gatewayUser }: AccountSettings,
-  directory: Directory,
-): Promise<Account> {
+  directory: UserDirectory,
+): Promise<UnixAccount> {
   const found = gatewayUser
     ? await directory.user(gatewayUser)
     : ((await directory.user('nbos')) ?? (await directory.user('nobody')));

@@ -1,17 +1,19 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { ContainerChoice, HostEnvironment } from '../../grants/grant.ts';
+import type { ContainerOverrides, HostEnvironment } from '../../grants/grant.ts';
 import type { EnvironmentSettings, GrantSettings } from '../../grants/settings.ts';
 import type { KernelSpec, KernelSpecs } from '../kernels/service.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;
 
 /** The command line that starts ipykernel with the environment's Python. */
-export function argvOf({ python = 'python3' }: EnvironmentSettings): string[] {
+export function ipykernelArgvOf({ python = 'python3' }: EnvironmentSettings): string[] {
   return [python, '-m', 'ipykernel_launcher', '-f', '{connection_file}'];
 }
 
 /** The environment's container settings; undefined if it has none. */
-export function containerOf(environment: EnvironmentSettings): ContainerChoice | undefined {
+export function containerSettingsOf(
+  environment: EnvironmentSettings,
+): ContainerOverrides | undefined {
   const { image, cpus, memoryMb, shmMb, pids } = environment;
   const given = Object.entries({ image, cpus, memoryMb, shmMb, pids }).filter(
     ([, value]) => value !== undefined,
@@ -20,11 +22,11 @@ export function containerOf(environment: EnvironmentSettings): ContainerChoice |
 }
 
 /** Converts environments to kernelspecs. One named python3 replaces the default kernelspec. */
-export function specsOf(environments: Environments): KernelSpecs['specs'] {
+export function environmentKernelSpecs(environments: Environments): KernelSpecs['specs'] {
   const specs = Object.entries(environments).map(([name, environment]) => {
     const { displayName = name, env, gpus, gpuType, image, prewarm } = environment;
     const spec = {
-      argv: argvOf(environment),
+      argv: ipykernelArgvOf(environment),
       env,
       display_name: displayName,
       language: 'python',
@@ -39,10 +41,10 @@ export function specsOf(environments: Environments): KernelSpecs['specs'] {
 /**
  * Converts the site's kernel environments to what hosts need to pull images and prewarm processes.
  */
-export function forHosts(environments: Environments): HostEnvironment[] {
+export function environmentsForHosts(environments: Environments): HostEnvironment[] {
   return Object.entries(environments).map(([spec, environment]) => {
     const { image, prewarm, env } = environment;
-    return { spec, argv: argvOf(environment), env, prewarm, ...(image && { image }) };
+    return { spec, argv: ipykernelArgvOf(environment), env, prewarm, ...(image && { image }) };
   });
 }
 
@@ -70,7 +72,7 @@ export function specForImage({ specs, default: usual }: KernelSpecs, name: strin
  * Adds a user's kernelspecs to the site's. A name of the site decides a kernel's image, so a user's
  * kernelspec of that name gets a suffix. Python kernels get the site's logos, not a user's files.
  */
-export function withOwnSpecs(site: KernelSpecs, own: readonly KernelSpec[]): KernelSpecs {
+export function withUserKernelSpecs(site: KernelSpecs, own: readonly KernelSpec[]): KernelSpecs {
   const specs = new Map(Object.entries(site.specs));
   const commandOf = (each?: KernelSpec): string => JSON.stringify(each?.spec['argv']);
   for (const each of own) {

@@ -1,27 +1,27 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Account, Dataset, Grant, GrantRequest } from '../../grants/grant.ts';
+import type { Dataset, GrantRequest, KernelGrant, UnixAccount } from '../../grants/grant.ts';
 import type { DatasetSettings, GrantSettings } from '../../grants/settings.ts';
-import type { AgentHello, AgentNotice, GatewayNotice } from '../../wire/messages.ts';
-import { type Accounts, twinOf } from './accounts.ts';
-import { containerOf, forHosts } from './environments.ts';
+import type { AgentHello, AgentNotification, GatewayNotification } from '../../wire/messages.ts';
+import { domainAliasOf, type UnixAccounts } from './accounts.ts';
+import { containerSettingsOf, environmentsForHosts } from './environments.ts';
 import type { Secrets } from './secrets.ts';
 
-/** The sources from which `Grants` takes a kernel's account, container, data sets and secrets. */
-export interface GrantsParts {
+/** The sources from which `KernelGrantIssuer` takes a kernel's account, container, data sets and secrets. */
+export interface GrantIssuerDependencies {
   settings: () => GrantSettings;
   /** maps users to Unix accounts; undefined if all kernels run as one Unix user */
-  accounts: Accounts | undefined;
+  accounts: UnixAccounts | undefined;
   secrets: Secrets;
-  gatewayUser?: Grant['gatewayUser'];
+  gatewayUser?: KernelGrant['gatewayUser'];
   /** Maps a user name in a kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
 }
 
 /** Decides the account, container, data sets and secrets for each start of a kernel process. */
-export class Grants {
-  readonly #parts: GrantsParts;
+export class KernelGrantIssuer {
+  readonly #parts: GrantIssuerDependencies;
 
-  constructor(parts: GrantsParts) {
+  constructor(parts: GrantIssuerDependencies) {
     this.#parts = parts;
   }
 
@@ -29,7 +29,7 @@ export class Grants {
    * The Unix account, container, data sets and secrets with which a user's kernel process starts.
    * @throws NbosError account-refused, spec-unknown
    */
-  async of({ user: named, spec, isEnvironment, kernel }: GrantRequest): Promise<Grant> {
+  async of({ user: named, spec, isEnvironment, kernel }: GrantRequest): Promise<KernelGrant> {
     const { settings, accounts, secrets, gatewayUser, ownerOf } = this.#parts;
     const user = ownerOf?.(named) ?? named;
     const { environments = {}, datasets: all = {} } = settings();
@@ -40,7 +40,7 @@ export class Grants {
         `the environment ${spec} is not offered any more`,
         'Choose another kernelspec, or have the operator put it back.',
       );
-    const container = environment && containerOf(environment);
+    const container = environment && containerSettingsOf(environment);
     const account = await accounts?.of(user);
     const datasets: Dataset[] = [];
     for (const [name, dataset] of Object.entries(all)) {
@@ -56,8 +56,8 @@ export class Grants {
     };
   }
 
-  async #isFor({ users, groups }: DatasetSettings, user: string, account: Account | undefined) {
-    const names = [user, twinOf(user, this.#parts.settings().accounts)];
+  async #isFor({ users, groups }: DatasetSettings, user: string, account: UnixAccount | undefined) {
+    const names = [user, domainAliasOf(user, this.#parts.settings().accounts)];
     if (users === undefined && groups === undefined) return true;
     if (users?.some((name) => names.includes(name))) return true;
     for (const group of groups ?? [])
@@ -72,7 +72,9 @@ export class Grants {
   async answer({
     id,
     wish,
-  }: Extract<AgentNotice, { t: 'want-grant' }>): Promise<Extract<GatewayNotice, { t: 'grant' }>> {
+  }: Extract<AgentNotification, { t: 'want-grant' }>): Promise<
+    Extract<GatewayNotification, { t: 'grant' }>
+  > {
     try {
       return { t: 'grant', id, grant: await this.of(wish) };
     } catch (error) {
@@ -82,8 +84,11 @@ export class Grants {
   }
 
   /** The notice that tells hosts which environments to pull and prewarm. */
-  environments(): GatewayNotice {
-    return { t: 'environments', all: forHosts(this.#parts.settings().environments ?? {}) };
+  environments(): GatewayNotification {
+    return {
+      t: 'environments',
+      all: environmentsForHosts(this.#parts.settings().environments ?? {}),
+    };
   }
 
   /** Why a host cannot enforce the site's accounts, environments or data sets; '' if it can. */

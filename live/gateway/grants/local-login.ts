@@ -3,15 +3,15 @@ import { lstat, rmdir } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import {
-  LINK_MINUTES,
   LOGIN_FOLDER,
+  LOGIN_LINK_MINUTES,
   type LoginAnswer,
   type LoginRequest,
   proofPath,
 } from '../../grants/login-proof.ts';
 import { TOKEN_LIMITS } from '../users/limits.ts';
-import { type Pass, UNIX_LOGIN, type Users } from '../users/users.ts';
-import type { Accounts } from './accounts.ts';
+import { type AuthResult, UNIX_LOGIN, type Users } from '../users/users.ts';
+import type { UnixAccounts } from './accounts.ts';
 
 const TOKEN_LABEL = 'nbos login';
 /** A browser's login lasts at least half of this time. */
@@ -20,12 +20,12 @@ const LOGIN_DAYS = 14;
 /** Signs in people who have proved their Unix account on this machine; see login-proof.ts. */
 export class LocalLogin {
   readonly #users: Users;
-  readonly #accounts: Pick<Accounts, 'localUser'>;
+  readonly #accounts: Pick<UnixAccounts, 'localUser'>;
   readonly #folder: string;
   /** Unused links by their secret, at most one for each user. */
   readonly #links = new Map<string, { user: string; cookie: string; endsAt: number }>();
 
-  constructor(users: Users, accounts: Pick<Accounts, 'localUser'>, folder = LOGIN_FOLDER) {
+  constructor(users: Users, accounts: Pick<UnixAccounts, 'localUser'>, folder = LOGIN_FOLDER) {
     this.#users = users;
     this.#accounts = accounts;
     this.#folder = folder;
@@ -46,7 +46,7 @@ export class LocalLogin {
     const link = randomBytes(24).toString('hex');
     this.spend(pass);
     // The cookie ties the link to the login, so removing the user ends the link too.
-    const endsAt = Date.now() + LINK_MINUTES * 60_000;
+    const endsAt = Date.now() + LOGIN_LINK_MINUTES * 60_000;
     this.#links.set(link, { user, cookie: users.cookieFor(pass), endsAt });
     if (!needsToken) return { user, link };
     if (users.list().some((each) => each.name === user && each.label === TOKEN_LABEL))
@@ -56,13 +56,13 @@ export class LocalLogin {
   }
 
   /** Authenticates the secret of a link. */
-  passOf(secret: string): Pass | undefined {
+  passOf(secret: string): AuthResult | undefined {
     const link = this.#links.get(secret);
     return link && link.endsAt > Date.now() ? this.#users.withCookie(link.cookie) : undefined;
   }
 
   /** Ends the link that gives this pass. */
-  spend({ user, label }: Pass): void {
+  spend({ user, label }: AuthResult): void {
     if (label !== UNIX_LOGIN) return;
     for (const [secret, link] of this.#links) if (link.user === user.id) this.#links.delete(secret);
   }

@@ -1,18 +1,23 @@
 import { lstat, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { cached, SYSTEM_DIRECTORY, type SystemUser, withExpiry } from '../../grants/directory.ts';
-import type { Account } from '../../grants/grant.ts';
+import type { UnixAccount } from '../../grants/grant.ts';
 import type { GrantSettings } from '../../grants/settings.ts';
+import {
+  SYSTEM_DIRECTORY,
+  type SystemUser,
+  withExpiry,
+  withLookupCache,
+} from '../../grants/user-directory.ts';
 import type { KeyPair } from '../../keys/keys.ts';
 import type { AccountProcesses } from '../contents/accounts/processes.ts';
 import { UserFiles } from '../contents/user-files.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { stateFile } from '../state-file.ts';
-import { isIn, type WorkspaceSettings } from '../users/folders.ts';
+import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
 import type { Users } from '../users/users.ts';
-import { Accounts, CLAIMED } from './accounts.ts';
-import { Grants } from './grants.ts';
+import { CLAIMED_ACCOUNTS_SCHEMA, UnixAccounts } from './accounts.ts';
+import { KernelGrantIssuer } from './grants.ts';
 import { LocalLogin } from './local-login.ts';
 import { Secrets } from './secrets.ts';
 
@@ -21,7 +26,7 @@ export interface GrantOptions {
   /** Settings may change at run time, except that accounts cannot be switched on or off. */
   settings: () => GrantSettings;
   /** if users have accounts: the gateway's own account, and the processes that access files */
-  unix?: { own: Account; processes: AccountProcesses } | undefined;
+  unix?: { own: UnixAccount; processes: AccountProcesses } | undefined;
 }
 
 interface Gateway {
@@ -42,7 +47,7 @@ function secondHomes({ folder, reached }: WorkspaceSettings, log: Logger) {
   return async ({ name, uid, home }: SystemUser): Promise<boolean> => {
     const found = await lstat(join(reached, name)).catch(() => undefined);
     if (!found?.isDirectory() || found.uid !== uid) return false;
-    if (!told.has(name) && !isIn(home, join(folder, name)))
+    if (!told.has(name) && !isInsideFolder(home, join(folder, name)))
       log.error(
         `${name} works in ${join(folder, name)}, and not in the home ${home}: move the files ` +
           'to the home and delete that directory',
@@ -66,16 +71,16 @@ export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) 
   const secrets = await Secrets.open(join(folder, 'secrets.json'), keys, limits, log);
   const accounts =
     unix &&
-    new Accounts({
+    new UnixAccounts({
       settings: () => settings().accounts!,
-      directory: cached(
+      directory: withLookupCache(
         withExpiry(SYSTEM_DIRECTORY, (name) => unix.processes.expiryOf(name)),
         limits.accountCacheMs,
       ),
       workspace: workspace.folder,
       hasSecondHome: secondHomes(workspace, log),
       own: unix.own,
-      file: stateFile(join(folder, 'accounts.json'), CLAIMED, (fields) =>
+      file: stateFile(join(folder, 'accounts.json'), CLAIMED_ACCOUNTS_SCHEMA, (fields) =>
         log.error(fields, 'the accounts of earlier sign-ins are lost: users must sign in again'),
       ),
     });
@@ -86,7 +91,7 @@ export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) 
   );
   const [uid, gid] = [process.getuid?.() ?? 0, process.getgid?.() ?? 0];
   const gatewayUser = workspace.isContained && uid !== 0 ? { uid, gid } : undefined;
-  const grants = new Grants({
+  const grants = new KernelGrantIssuer({
     settings,
     accounts,
     secrets,

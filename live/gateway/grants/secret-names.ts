@@ -9,25 +9,25 @@ const NAME = z.object({
   /** When the secret was removed or found missing, in ms since the epoch. */
   goneAt: z.number().optional(),
 });
-export const SECRET_NAMES = z.object({ v: z.literal(1), names: z.array(NAME) });
+export const SECRET_NAMES_SCHEMA = z.object({ v: z.literal(1), names: z.array(NAME) });
 type Name = z.infer<typeof NAME>;
 
 /** The kernel fields that `noteFor` reads. */
-export type SecretsKernel = Pick<LiveKernel, 'meta' | 'notices'>;
+export type KernelSecretFields = Pick<LiveKernel, 'meta' | 'notices'>;
 
 /**
  * Which secrets users have and had, without the values. Backups hold this list, so that after a
  * restore the operator and the kernels can be told which secrets are missing.
  */
 export class SecretNames {
-  readonly #file: StateFile<z.infer<typeof SECRET_NAMES>>;
+  readonly #file: StateFile<z.infer<typeof SECRET_NAMES_SCHEMA>>;
   readonly #maxGone: number;
-  readonly #told = new WeakMap<SecretsKernel, Set<string>>();
+  readonly #told = new WeakMap<KernelSecretFields, Set<string>>();
   #names: readonly Name[];
 
   /** `maxGone`: how many former secrets are remembered for each user */
   constructor(path: string, maxGone: number, log: Logger) {
-    this.#file = stateFile(path, SECRET_NAMES, (fields) =>
+    this.#file = stateFile(path, SECRET_NAMES_SCHEMA, (fields) =>
       log.error(fields, 'kernels cannot be told which secrets they lack'),
     );
     this.#maxGone = maxGone;
@@ -62,7 +62,7 @@ export class SecretNames {
    * The note for a kernel's next cell about secrets that have gone since the kernel was created,
    * or ''. A kernel is told once, and again after its next sleep, when it surely lacks them.
    */
-  notesFor(kernel: SecretsKernel): string[] {
+  notesFor(kernel: KernelSecretFields): string[] {
     const { userId, createdAt } = kernel.meta;
     const gone = this.#names.filter(
       ({ user, goneAt = 0 }) => goneAt > createdAt && user === userId,

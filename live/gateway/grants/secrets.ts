@@ -5,11 +5,11 @@ import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { SecretRecord } from '../../api/admin-types.ts';
-import { parseStored } from '../../files/format-version.ts';
-import { writeWhole } from '../../files/write-whole.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { parseVersionedJson } from '../../files/format-version.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
 import type { KeyPair } from '../../keys/keys.ts';
-import { Seal } from '../../stores/seal.ts';
+import { StoreCipher } from '../../stores/encryption.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { SecretNames } from './secret-names.ts';
 
@@ -34,7 +34,7 @@ type Limits = Pick<HttpLimits, 'secretsPerUser' | 'secretBytes'>;
  */
 export class Secrets {
   readonly #file: string;
-  readonly #seal: Seal;
+  readonly #seal: StoreCipher;
   readonly #limits: Limits;
   readonly #queue = pLimit(1);
   /** the names of current and former secrets */
@@ -45,7 +45,7 @@ export class Secrets {
     const namesFile = join(dirname(file), 'secret-names.json');
     this.names = new SecretNames(namesFile, limits.secretsPerUser, log);
     this.#file = file;
-    this.#seal = new Seal(createHmac('sha256', secretKey).update('nbos secrets 1').digest());
+    this.#seal = new StoreCipher(createHmac('sha256', secretKey).update('nbos secrets 1').digest());
     this.#limits = limits;
   }
 
@@ -67,7 +67,7 @@ export class Secrets {
       throw new NbosError('file-not-found', `${file} cannot be read: ${error.message}`);
     });
     if (text === undefined) return [];
-    const { sealed } = Object(parseStored(file, text, FORMAT)) as { sealed?: unknown };
+    const { sealed } = Object(parseVersionedJson(file, text, FORMAT)) as { sealed?: unknown };
     const opened = this.#seal.open(SEALED_AS, Buffer.from(String(sealed), 'base64'));
     if (opened === undefined)
       throw new NbosError(
@@ -93,7 +93,7 @@ export class Secrets {
   /** @throws NbosError request-invalid, quota, file-unwritable */
   async set(user: string, name: string, value: string): Promise<SecretRecord> {
     const { secretBytes, secretsPerUser } = this.#limits;
-    if (!VARIABLE_NAME.test(name))
+    if (!VARIABLE_NAME_PATTERN.test(name))
       throw invalid('a secret has the name of an environment variable, such as HF_TOKEN');
     if (RESERVED_VARIABLES.test(name) || OF_KERNELS.test(name))
       throw invalid(`${name} is set by NotebookOS, and cannot be a secret`);
@@ -149,9 +149,11 @@ export class Secrets {
       const all = change(this.#all);
       const pieces = this.#seal.close(SEALED_AS, [Buffer.from(JSON.stringify(all))]);
       const sealed = Buffer.concat([...pieces]).toString('base64');
-      await writeWhole(this.#file, `${JSON.stringify({ v: FORMAT, sealed })}\n`).catch((error) => {
-        throw new NbosError('file-unwritable', `${this.#file}: ${error.message}`);
-      });
+      await writeFileAtomically(this.#file, `${JSON.stringify({ v: FORMAT, sealed })}\n`).catch(
+        (error) => {
+          throw new NbosError('file-unwritable', `${this.#file}: ${error.message}`);
+        },
+      );
       this.#all = all;
       this.names.update(all);
     });

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import type { CoreLoop } from '../core-loop.ts';
+import type { SchedulerLoop } from '../scheduler-loop.ts';
 import { stateFile } from '../state-file.ts';
 import type { LiveHost } from './hosts.ts';
 
@@ -17,13 +17,13 @@ export type OnDrained = (hosts: readonly string[]) => void;
  * again if they reconnect. A host whose agent is shutting down is drained too, until an agent
  * connects from it again.
  */
-export class Drains {
+export class DrainedHosts {
   readonly #ids = new Set<string>();
   readonly #leaving = new Set<string>();
-  readonly #loop: CoreLoop;
+  readonly #loop: SchedulerLoop;
   readonly #onChanged: OnDrained;
 
-  constructor(loop: CoreLoop, onChanged: OnDrained) {
+  constructor(loop: SchedulerLoop, onChanged: OnDrained) {
     this.#loop = loop;
     this.#onChanged = onChanged;
   }
@@ -104,7 +104,7 @@ export class Drains {
  * Loads the drained hosts from a file. If the file is lost, all hosts return to service. Returns
  * the function that saves each change.
  */
-export function rememberDrains(folder: string, drains: Drains, log: Logger): OnDrained {
+export function persistDrainedHosts(folder: string, drains: DrainedHosts, log: Logger): OnDrained {
   const file = stateFile(join(folder, FILE), DRAINED, (fields) =>
     log.warn(fields, 'hosts out of service are not known'),
   );

@@ -1,20 +1,26 @@
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { SHARED_KEYS } from '../../keys/host-keys.ts';
+import { SHARED_KEY_PAIR_NAME } from '../../keys/host-keys.ts';
 import {
   certificateProof,
-  endOfInvitation,
-  hasTicket,
+  hasRejoinTicket,
+  invitationExpiry,
   type JoinAnswer,
   type JoinRequest,
-  revoked,
-  ticketOf,
+  keyRevokedError,
+  signRejoinTicket,
 } from '../../keys/invitation.ts';
 import { InvitationList } from '../../keys/invitation-list.ts';
-import { type AllowList, allow, type KeyPair, replaceKey, revokedKeys } from '../../keys/keys.ts';
-import { sealKeyOf } from '../../stores/seal.ts';
-import type { Rentals } from './rentals.ts';
+import {
+  type AllowList,
+  allowKey,
+  type KeyPair,
+  replaceKey,
+  revokedKeys,
+} from '../../keys/keys.ts';
+import { loadEncryptionKey } from '../../stores/encryption.ts';
+import type { MachineRentals } from './rentals.ts';
 
 export interface EnrolmentOptions {
   keysFolder: string;
@@ -24,7 +30,7 @@ export interface EnrolmentOptions {
   /** largest number of hosts whose keys may be on the allow list */
   max: number;
   site: () => Record<string, unknown>;
-  rentals?: Pick<Rentals, 'hasInvited' | 'claim'> | undefined;
+  rentals?: Pick<MachineRentals, 'hasInvited' | 'claim'> | undefined;
   log: Logger;
 }
 
@@ -49,7 +55,11 @@ export class Enrolment {
    * gateway. `pin` is the SHA-256 of the certificate's public key.
    */
   proofOf(pin: string, request: JoinRequest): string {
-    return certificateProof(ticketOf(this.#options.keys, request), pin, request.challenge ?? '');
+    return certificateProof(
+      signRejoinTicket(this.#options.keys, request),
+      pin,
+      request.challenge ?? '',
+    );
   }
 
   /**
@@ -58,20 +68,20 @@ export class Enrolment {
    */
   async answer(request: JoinRequest): Promise<JoinAnswer> {
     const { keysFolder, keys, allowed, site } = this.#options;
-    if (!hasTicket(keys, request)) await this.#queue(() => this.#allow(request));
-    if (allowed.keyOf(request.host) !== request.key) throw revoked(request.host);
+    if (!hasRejoinTicket(keys, request)) await this.#queue(() => this.#allow(request));
+    if (allowed.keyOf(request.host) !== request.key) throw keyRevokedError(request.host);
     const others = [...allowed.names()].filter(([name]) => name !== request.host);
     return {
       gateway: keys.publicKey,
       hosts: Object.fromEntries(others),
-      seal: await sealKeyOf(keysFolder),
+      seal: await loadEncryptionKey(keysFolder),
       site: site(),
-      ticket: ticketOf(keys, request),
+      ticket: signRejoinTicket(keys, request),
     };
   }
 
   #checkInvitation(secret: string): void {
-    const endsAt = endOfInvitation(this.#options.keys, secret);
+    const endsAt = invitationExpiry(this.#options.keys, secret);
     if (endsAt === undefined)
       throw new NbosError('token-invalid', "this invitation is not this gateway's", INVITE);
     const when = new Date(endsAt).toISOString();
@@ -87,7 +97,7 @@ export class Enrolment {
     const isOneTime = rentals?.hasInvited(host, secret) === true;
     if (!isOneTime) this.#checkInvitation(secret);
     const known = allowed.names();
-    if (revokedKeys(keysFolder).includes(key)) throw revoked(host);
+    if (revokedKeys(keysFolder).includes(key)) throw keyRevokedError(host);
     // A rented machine has a fresh disk, and so another key than the last one with its id.
     if ((allowed.nameOf(key) ?? host) === host && rentals?.claim(host, key)) {
       await replaceKey(keysFolder, host, key);
@@ -101,7 +111,7 @@ export class Enrolment {
         'Each rented machine needs a data directory of its own.',
       );
     if (known.get(host) === key) return;
-    if (host === SHARED_KEYS || host === 'gateway')
+    if (host === SHARED_KEY_PAIR_NAME || host === 'gateway')
       throw new NbosError('change-refused', `${host} cannot be the id of a host`, `${ANOTHER_ID}.`);
     const holder = known.has(host) ? host : allowed.nameOf(key);
     if (holder !== undefined)
@@ -112,14 +122,14 @@ export class Enrolment {
           : `this machine has joined as ${holder}`,
         `${holder === host ? ANOTHER_ID : 'Leave --host out'}, or free the id: nbos hosts revoke ${holder}.`,
       );
-    known.delete(SHARED_KEYS);
+    known.delete(SHARED_KEY_PAIR_NAME);
     if (known.size >= max)
       throw new NbosError(
         'change-refused',
         `${known.size} hosts have keys already`,
         'Raise gateway.hosts in the site file, or remove a host with nbos hosts remove.',
       );
-    await allow(keysFolder, host, key);
+    await allowKey(keysFolder, host, key);
     log.info({ host }, 'a host has joined by invitation');
   }
 }

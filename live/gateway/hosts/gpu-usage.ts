@@ -1,25 +1,25 @@
 import { clusterUsage, sumMb } from '../../../core/gpus/usage.ts';
 import type { NotebookState } from '../../../core/status/notebook-state.ts';
 import {
+  addNamesToUsage,
   type NamedGpu,
-  type NamedHolder,
-  type NamedUsage,
-  namedUsage,
+  type NamedGpuHolder,
+  type NamedGpuUsage,
 } from '../../api/gpu-usage.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Uses } from '../shared.ts';
-import type { User } from '../users/people.ts';
-import type { Hosts } from './hosts.ts';
+import type { User } from '../users/known-users.ts';
+import type { HostRegistry } from './hosts.ts';
 
 /** Who is on the GPUs now. Only administrators get the names of other users' work and programs. */
-export function liveUsage(
-  { loop, table, hosts }: Uses<'loop' | 'table'> & { hosts: Hosts },
+export function currentGpuUsage(
+  { loop, table, hosts }: PickDependencies<'loop' | 'table'> & { hosts: HostRegistry },
   viewer: User,
   states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
-): NamedUsage {
+): NamedGpuUsage {
   const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
-  const usage = namedUsage(
+  const usage = addNamesToUsage(
     clusterUsage(loop.core.state, loop.now()),
     {
       host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
@@ -48,7 +48,7 @@ function withReport(gpu: NamedGpu, report: GpuReport | undefined, viewer: User):
     kernels[0] = { ...kernels[0]!, memoryMb: use.runningMb + use.idleMb };
   const listed = (viewer.admin && report.outsiders?.[gpu.gpu]) || [];
   const outside = listed.map(
-    ({ mb, ...names }): NamedHolder => ({ ...names, state: 'outside', memoryMb: mb }),
+    ({ mb, ...names }): NamedGpuHolder => ({ ...names, state: 'outside', memoryMb: mb }),
   );
   const restMb = use.outsideMb - sumMb(outside);
   if (restMb > 0) outside.push({ state: 'outside', memoryMb: restMb });

@@ -1,11 +1,11 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { KnownHosts, Provisioner } from './provisioner.ts';
+import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
 
 /** A provisioner for hosts whose agents are always connected: spare ones wait until needed. */
 export class HostPool implements Provisioner {
-  readonly #hosts: KnownHosts;
+  readonly #hosts: ProvisionerHostView;
 
-  constructor(hosts: KnownHosts) {
+  constructor(hosts: ProvisionerHostView) {
     this.#hosts = hosts;
   }
 

@@ -1,31 +1,31 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
-import { hostsInAll } from '../../../core/hosts/demand.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { totalHostCount } from '../../../core/hosts/provisioning.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
 import type {
   AgentHello,
-  HostMemory,
+  HostMemoryReport,
   HostOptions,
   HostVitals,
-  KernelPosition,
+  ReplicaHeartbeat,
 } from '../../wire/messages.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
-import type { Agents } from '../links.ts';
-import { describedType } from './description.ts';
+import type { AgentConnections } from '../links.ts';
+import type { SchedulerLoop } from '../scheduler-loop.ts';
 import { DiskForecast } from './disk-forecast.ts';
-import { type HostNote, noteText } from './note.ts';
+import { hostTypeFromReport } from './host-type.ts';
+import { type HostSchedulingStatus, schedulingStatusText } from './scheduling-status.ts';
 
 const FAILURE_CHARS = 300;
 /** How long after the gateway's start a host that it has never heard of counts as retired. */
 const UNKNOWN_HOST_MS = 60_000;
 
-export interface HostsOptions
+export interface HostRegistryOptions
   extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
-  loop: CoreLoop;
-  links: Agents;
+  loop: SchedulerLoop;
+  links: AgentConnections;
   log: Logger;
   /** ids of the configured hosts; a host's index is its preferred host number in the scheduler */
   expected: readonly string[];
@@ -81,13 +81,13 @@ export interface LiveHost {
    * or released after sending it.
    */
   stale: boolean;
-  note: HostNote;
+  note: HostSchedulingStatus;
   /** why a kernel last failed to start on the host, on one line */
   startFailure?: string;
   /** health figures, such as free disk space, from the host's latest heartbeat */
   vitals: HostVitals | undefined;
   /** the host's memory as last reported, and when, on the monotonic clock */
-  memory?: HostMemory & { at: number };
+  memory?: HostMemoryReport & { at: number };
   /** the memory of the host's real GPUs, from its latest heartbeat */
   gpuReport?: GpuReport | undefined;
   /** the GPU driver's error, while the host's agent cannot query the driver */
@@ -101,12 +101,13 @@ export interface LiveHost {
 }
 
 /**
- * Callbacks by which `Hosts` tells the rest of the gateway about hosts, and asks how to treat them.
+ * Callbacks by which `HostRegistry` tells the rest of the gateway about hosts, and asks how to
+ * treat them.
  */
 export interface HostEvents {
   /** The agent has reported, and the scheduler uses the host. */
   reported(host: LiveHost, hello: AgentHello): void;
-  positions(host: LiveHost, positions: readonly KernelPosition[]): void;
+  positions(host: LiveHost, positions: readonly ReplicaHeartbeat[]): void;
   /** The agent has reported, but the scheduler does not need the host now. */
   idle(host: LiveHost, hello: AgentHello): void;
   /** Whether any kernel is still within its grace period for this silent host. */
@@ -133,19 +134,19 @@ export interface HostEvents {
  * Maps agents' host ids to the scheduler's host numbers, and detects failures by heartbeat. A
  * silent host is first suspect, then lost. A lost host that returns is a new host to the scheduler.
  */
-export class Hosts {
-  readonly #options: HostsOptions;
+export class HostRegistry {
+  readonly #options: HostRegistryOptions;
   readonly #hosts = new Map<string, LiveHost>();
   readonly #byNumber = new Map<number, LiveHost>();
   /** host numbers that the scheduler has requested, and that no host has been assigned yet */
   readonly #wanted: number[] = [];
   /** hosts with a report request in flight */
   readonly #asked = new Set<string>();
-  #timer: Periodic | undefined;
+  #timer: PeriodicTimer | undefined;
   #closed = false;
   #checkedAt: number;
 
-  constructor(options: HostsOptions) {
+  constructor(options: HostRegistryOptions) {
     this.#options = options;
     this.#checkedAt = options.monotone();
     for (const id of options.expected) this.#add(id);
@@ -188,7 +189,7 @@ export class Hosts {
   }
 
   start(): void {
-    this.#timer = new Periodic(this.#options.beatMs, () => this.#check());
+    this.#timer = new PeriodicTimer(this.#options.beatMs, () => this.#check());
   }
 
   close(): void {
@@ -297,9 +298,9 @@ export class Hosts {
 
   heartbeat(
     id: string,
-    positions: readonly KernelPosition[],
+    positions: readonly ReplicaHeartbeat[],
     vitals?: HostVitals,
-    memory?: HostMemory,
+    memory?: HostMemoryReport,
   ): void {
     const host = this.#hosts.get(id);
     if (host === undefined || host.hello === undefined) return;
@@ -394,7 +395,7 @@ export class Hosts {
 
   get #hasRoom(): boolean {
     const { state } = this.#options.loop.core;
-    return hostsInAll(state) < state.bounds.max;
+    return totalHostCount(state) < state.bounds.max;
   }
 
   /** Puts a connected, unused host into service, unless the site is at its limit of hosts. */
@@ -426,7 +427,7 @@ export class Hosts {
     const isLimited = state.config.fixed && state.config.gpusPerHost > 0;
     const requested = state.hostTypes[state.hosts[number]!.type]!;
     const lendsAll = isOwn && !isLimited;
-    const described = describedType(state, requested, host.hello!, lendsAll);
+    const described = hostTypeFromReport(state, requested, host.hello!, lendsAll);
     host.gpuLabel = described?.gpuLabel;
     loop.post({
       kind: 'host-up',
@@ -451,7 +452,7 @@ export class Hosts {
       loop.post({ kind: 'device-excluded', host: at, device, reason: 'operator' });
     if (gpus <= counted) return;
     host.note = { kind: 'partly-used', counted, gpus };
-    log.warn({ host: id }, noteText(host.note));
+    log.warn({ host: id }, schedulingStatusText(host.note));
   }
 
   /**

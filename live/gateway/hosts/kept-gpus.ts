@@ -1,14 +1,14 @@
-import { agreesWithState } from '../../../core/gpus/processes.ts';
-import type { KernelPosition } from '../../wire/messages.ts';
-import type { CoreLoop } from '../core-loop.ts';
+import { gpuReportMatchesState } from '../../../core/gpus/processes.ts';
+import type { ReplicaHeartbeat } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { SchedulerLoop } from '../scheduler-loop.ts';
 
 /** Tells the scheduler which GPUs a process keeps according to a heartbeat, if that has changed. */
-export function reportKept(
-  loop: CoreLoop,
+export function reportKeptGpus(
+  loop: SchedulerLoop,
   kernel: LiveKernel,
   host: string,
-  { member, kept, exhaustedCell }: KernelPosition,
+  { member, kept, exhaustedCell }: ReplicaHeartbeat,
 ): void {
   const { running } = kernel;
   if (running !== undefined && kept !== undefined) running.usesCuda = true;
@@ -17,6 +17,7 @@ export function reportKept(
     loop.post({ kind: 'memory-exhausted', session: kernel.session });
   }
   const replica = kernel.members.get(member);
-  if (replica?.host !== host || agreesWithState(loop.core.state, replica.container, kept)) return;
+  if (replica?.host !== host || gpuReportMatchesState(loop.core.state, replica.container, kept))
+    return;
   loop.post({ kind: 'cards-kept', container: replica.container, kept });
 }

@@ -1,4 +1,4 @@
-import { byEndOrder } from '../../../core/gpus/end-order.ts';
+import { byTerminationOrder } from '../../../core/gpus/termination-order.ts';
 import { reserveMb as reserveOf, spareMb } from '../../wire/memory-reserve.ts';
 
 /** Chooses the processes that end when memory is short. All sizes are in MB. */
@@ -17,7 +17,7 @@ const MIN_GAIN_SHARE = 0.5;
 const LAST_RESERVE_SHARE = 0.25;
 
 /** Processes that can end together. */
-export interface Candidate {
+export interface EvictionCandidate {
   readonly mb: number;
   readonly idleMs: number;
   /** Lower levels end first. */
@@ -25,35 +25,35 @@ export interface Candidate {
 }
 
 /** A process whose GPU memory could move to host memory. */
-export interface Parking {
+export interface ParkingCandidate {
   readonly mb: number;
   /** True if the process is idle, and has no other way to free its GPUs. */
   readonly isOnlyWay: boolean;
 }
 
-export interface MemoryState {
+export interface HostMemoryState {
   readonly totalMb: number;
   /** Includes the memory of processes that are ending. */
   readonly availableMb: number;
   /** The size of each kernel that will soon be loaded into a second process for verification. */
   readonly verifyMb: readonly number[];
   /** The processes that are on GPUs while a cell waits for GPUs. */
-  readonly toPark?: readonly Parking[];
+  readonly toPark?: readonly ParkingCandidate[];
 }
 
-export function isShort(memory: Omit<MemoryState, 'verifyMb'>): boolean {
+export function isShortOfMemory(memory: Omit<HostMemoryState, 'verifyMb'>): boolean {
   return spareMb(memory) < 0;
 }
 
 /** The candidates that should end now. */
-export function chooseToEnd<Each extends Candidate>(
-  { totalMb, availableMb, verifyMb, toPark = [] }: MemoryState,
+export function chooseEvictions<Each extends EvictionCandidate>(
+  { totalMb, availableMb, verifyMb, toPark = [] }: HostMemoryState,
   candidates: readonly Each[],
 ): Each[] {
   const idleFor = (ms: number): Each[] =>
     candidates
       .filter(({ idleMs }) => idleMs >= ms)
-      .sort((a, b) => byEndOrder(placeOf(a), placeOf(b)));
+      .sort((a, b) => byTerminationOrder(placeOf(a), placeOf(b)));
   const reserveMb = reserveOf({ totalMb });
   const idle = idleFor(MIN_IDLE_MS);
   const longIdle = idleFor(MIN_LONG_IDLE_MS);
@@ -78,20 +78,23 @@ export function chooseToEnd<Each extends Candidate>(
  * The candidates that should end although a new process would differ, because Linux would otherwise
  * kill one without saving it. `ending` are those that end anyway.
  */
-export function chooseBeforeKill<Each extends Candidate>(
-  { totalMb, availableMb }: MemoryState,
+export function chooseEmergencyEvictions<Each extends EvictionCandidate>(
+  { totalMb, availableMb }: HostMemoryState,
   candidates: readonly Each[],
-  ending: readonly Candidate[],
+  ending: readonly EvictionCandidate[],
 ): Each[] {
   const lackingMb = LAST_RESERVE_SHARE * reserveOf({ totalMb }) - availableMb - sizeOf(ending);
   const idle = candidates
     .filter(({ idleMs }) => idleMs >= MIN_IDLE_MS)
-    .sort((a, b) => byEndOrder(placeOf(a), placeOf(b)));
+    .sort((a, b) => byTerminationOrder(placeOf(a), placeOf(b)));
   return lackingMb > 0 && lackingMb <= sizeOf(idle) ? fewest(idle, lackingMb) : [];
 }
 
 /** Chooses candidates that free `lackingMb`. Spares unneeded candidates, starting from the last. */
-function fewest<Each extends Candidate>(ordered: readonly Each[], lackingMb: number): Each[] {
+function fewest<Each extends EvictionCandidate>(
+  ordered: readonly Each[],
+  lackingMb: number,
+): Each[] {
   let excessMb = sizeOf(ordered) - lackingMb;
   const chosen: Each[] = [];
   for (const each of ordered.toReversed())
@@ -101,10 +104,10 @@ function fewest<Each extends Candidate>(ordered: readonly Each[], lackingMb: num
 }
 
 /** A candidate's place in the order that also decides which process ends for a GPU. */
-function placeOf({ keepLevel, idleMs }: Candidate) {
+function placeOf({ keepLevel, idleMs }: EvictionCandidate) {
   return { keepLevel, turn: -idleMs };
 }
 
-function sizeOf(candidates: readonly Candidate[]): number {
+function sizeOf(candidates: readonly EvictionCandidate[]): number {
   return candidates.reduce((sum, { mb }) => sum + mb, 0);
 }

@@ -1,22 +1,23 @@
 import type { StartContainer, StopContainer } from '../../../core/effects.ts';
 import type { Container } from '../../../core/state/container.ts';
-import { inBackground } from '../../async/background.ts';
-import type { Uses } from '../shared.ts';
-import type { Hosts } from './hosts.ts';
+import { runInBackground } from '../../async/background.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { HostRegistry } from './hosts.ts';
 
-export interface PoolsOptions extends Uses<'loop' | 'links' | 'log' | 'limits' | 'specs'> {
-  hosts: Hosts;
+export interface PrewarmPoolsOptions
+  extends PickDependencies<'loop' | 'links' | 'log' | 'limits' | 'specs'> {
+  hosts: HostRegistry;
 }
 
 /**
  * Starts and stops the prewarmed processes of the scheduler's pool, all of the default kernelspec.
  */
-export class Pools {
-  readonly #options: PoolsOptions;
+export class PrewarmPools {
+  readonly #options: PrewarmPoolsOptions;
   /** the scheduler's ids of the prewarmed kernel processes that are running or starting */
   readonly #started = new Set<number>();
 
-  constructor(options: PoolsOptions) {
+  constructor(options: PrewarmPoolsOptions) {
     this.#options = options;
   }
 
@@ -92,7 +93,7 @@ export class Pools {
   #end(host: string, pooled: string): void {
     const { links, log } = this.#options;
     const stopped = links.request(host, { t: 'stop-pooled', pooled });
-    inBackground(log, 'a pooled process was not stopped', stopped, { host });
+    runInBackground(log, 'a pooled process was not stopped', stopped, { host });
   }
 
   ready(host: string, pooled: string): void {

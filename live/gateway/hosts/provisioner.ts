@@ -17,7 +17,7 @@ export interface Provisioner {
 }
 
 /** A provisioner's view of the hosts. */
-export interface KnownHosts {
+export interface ProvisionerHostView {
   /** ids of connected hosts that are unused and could take work */
   free(): string[];
   /** ids of hosts that are neither connected nor drained */

@@ -1,21 +1,22 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../core/backoff.ts';
 import { matchingGpus } from '../../../core/state/gpu-types.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import type { Uses } from '../shared.ts';
-import { gpuListOf, gpuListText, isLabel } from './description.ts';
-import type { Drains } from './drains.ts';
+import type { DrainedHosts } from './drains.ts';
 import { HostPool } from './host-pool.ts';
-import type { Hosts, LiveHost } from './hosts.ts';
-import { noteText } from './note.ts';
-import type { KnownHosts, Provisioner } from './provisioner.ts';
-import { Rentals } from './rentals.ts';
+import { gpuListOf, gpuListText, isGpuTypeLabel } from './host-type.ts';
+import type { HostRegistry, LiveHost } from './hosts.ts';
+import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
+import { MachineRentals } from './rentals.ts';
+import { schedulingStatusText } from './scheduling-status.ts';
 
-export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
-  hosts: Hosts;
-  drains: Drains;
+export interface ProvisioningOptions
+  extends PickDependencies<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
+  hosts: HostRegistry;
+  drains: DrainedHosts;
   /** undefined if the set of hosts is fixed: the gateway then just waits for hosts to connect */
-  provisioner: ((hosts: KnownHosts) => Provisioner) | undefined;
+  provisioner: ((hosts: ProvisionerHostView) => Provisioner) | undefined;
   /** largest number of hosts that the system may have at once */
   max: number;
   /** resolves when it is known which hosts have kernels */
@@ -67,7 +68,7 @@ export class Provisioning {
           .all()
           .map(
             ({ id, number, note }) =>
-              `${id} ${number === -1 ? `(${noteText(note)})` : 'is in use'}`,
+              `${id} ${number === -1 ? `(${schedulingStatusText(note)})` : 'is in use'}`,
           )
           .join(', '),
     });
@@ -78,8 +79,8 @@ export class Provisioning {
     this.#closing.abort();
   }
 
-  get rentals(): Rentals | undefined {
-    return this.#provisioner instanceof Rentals ? this.#provisioner : undefined;
+  get rentals(): MachineRentals | undefined {
+    return this.#provisioner instanceof MachineRentals ? this.#provisioner : undefined;
   }
 
   /** Ids of the kernels that would lose variables or a running cell if the host never returned. */
@@ -112,7 +113,7 @@ export class Provisioning {
       loop.core.state.config.hostTypes.find((each) => each.name === name) ?? {};
     const hello = hosts.get(id)?.hello;
     const real = hello && gpuListOf(hello);
-    if (isLabel(gpuType)) return '';
+    if (isGpuTypeLabel(gpuType)) return '';
     if (!real || matchingGpus(real, gpuType) !== 0) return '';
     return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
   }

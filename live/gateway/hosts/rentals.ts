@@ -3,21 +3,21 @@ import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostDifference } from '../../api/admin-types.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { GatewayLimits } from '../limits.ts';
-import type { KnownHosts, Provisioner } from './provisioner.ts';
+import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
 import type { Rental, RentalsFile } from './rental-list.ts';
 
 /** Starts and stops machines. Both calls reject on failure, and promptly after `signal` aborts. */
-export interface Cloud {
+export interface CloudProvider {
   /** Starts a machine. `secret` is the secret of the machine's one-time invitation. */
   up(host: string, order: { type: string; secret: string }, signal: AbortSignal): Promise<void>;
   down(host: string, signal: AbortSignal): Promise<void>;
 }
 
 export interface RentalsOptions {
-  cloud: Cloud;
-  hosts: KnownHosts;
+  cloud: CloudProvider;
+  hosts: ProvisionerHostView;
   file: RentalsFile;
   /** hosts that have joined before; those without a rental record are the site's own */
   joined: readonly string[];
@@ -50,11 +50,11 @@ const MAX_ORPHAN_WAIT_MS = 900_000;
  * Rents machines, and sees to it that each is given back. A machine is stored before it is asked
  * for, and counts as rented until a `down` has succeeded. No other host is ever stopped.
  */
-export class Rentals implements Provisioner {
+export class MachineRentals implements Provisioner {
   readonly #options: RentalsOptions;
   readonly #machines = new Map<string, Machine>();
   readonly #closing = new AbortController();
-  readonly #timer: Periodic;
+  readonly #timer: PeriodicTimer;
   #useless: { count: number; host: string; failure: string } | undefined;
 
   constructor(options: RentalsOptions) {
@@ -67,7 +67,7 @@ export class Rentals implements Provisioner {
       for (const host of inherited) this.#add({ host, state: 'released', since: Date.now() });
       this.#store();
     }
-    this.#timer = new Periodic(REVIEW_MS, () => this.#review()).unref();
+    this.#timer = new PeriodicTimer(REVIEW_MS, () => this.#review()).unref();
   }
 
   close(): void {
@@ -223,7 +223,7 @@ export class Rentals implements Provisioner {
 
   async #start(
     host: string,
-    order: Parameters<Cloud['up']>[1],
+    order: Parameters<CloudProvider['up']>[1],
     signal: AbortSignal,
   ): Promise<void> {
     const { cloud, hosts } = this.#options;

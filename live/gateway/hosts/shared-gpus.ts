@@ -1,11 +1,11 @@
 import type { VacateGpu } from '../../../core/effects.ts';
 import type { GpuMemory } from '../../../core/state/gpu.ts';
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import { type GpuReport, MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
-import type { CoreLoop } from '../core-loop.ts';
-import type { Uses } from '../shared.ts';
-import type { Hosts, LiveHost } from './hosts.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { SchedulerLoop } from '../scheduler-loop.ts';
+import type { HostRegistry, LiveHost } from './hosts.ts';
 
 /** Smaller changes are not told to the scheduler, because each event is written to the journal. */
 const OUTSIDE_STEP_MB = 64;
@@ -14,7 +14,7 @@ const PARKABLE_STEP_SHARE = 0.1;
 const UNMEASURED: GpuMemory = { memoryMb: 0, outsideMb: 0, isExclusive: true };
 
 /** Tells the scheduler the memory of a host's GPUs, if it shares them and that has changed. */
-export function reportGpuMemory(loop: CoreLoop, host: LiveHost): void {
+export function reportGpuMemory(loop: SchedulerLoop, host: LiveHost): void {
   const known = loop.core.state.hosts[host.number];
   if (known === undefined || !loop.core.state.sharesGpus) return;
   const gpus = known.gpus.map((_, gpu) => memoryOf(host.gpuReport, gpu));
@@ -46,14 +46,24 @@ function memoryOf(report: GpuReport | undefined, gpu: number): GpuMemory {
 }
 
 /** On a shared GPU, an outside program only reduces the free memory. */
-export function isExcluding(loop: CoreLoop, host: LiveHost, { gpu, cause }: UnfitGpu): boolean {
+export function faultExcludesGpu(
+  loop: SchedulerLoop,
+  host: LiveHost,
+  { gpu, cause }: UnfitGpu,
+): boolean {
   const isShared = loop.core.state.sharesGpus && !memoryOf(host.gpuReport, gpu).isExclusive;
   return cause !== 'foreign' || !isShared;
 }
 
 /** Asks an idle process to leave the GPU of a long cell. Its host may decline. */
 export function vacateGpu(
-  { loop, table, links, log, hosts }: Uses<'loop' | 'table' | 'links' | 'log'> & { hosts: Hosts },
+  {
+    loop,
+    table,
+    links,
+    log,
+    hosts,
+  }: PickDependencies<'loop' | 'table' | 'links' | 'log'> & { hosts: HostRegistry },
   { session, container }: VacateGpu,
 ): void {
   const kernel = table.bySession(session);
@@ -63,5 +73,5 @@ export function vacateGpu(
   const asked = links.request(replica.host, request, MAX_VACATE_MS).then((hasLeft) => {
     if (hasLeft) loop.post({ kind: 'gpu-vacated', container });
   });
-  inBackground(log, 'a notebook stays on a busy GPU', asked, { kernel: kernel.id });
+  runInBackground(log, 'a notebook stays on a busy GPU', asked, { kernel: kernel.id });
 }

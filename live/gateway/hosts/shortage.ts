@@ -1,14 +1,18 @@
-import type { State } from '../../../core/state/state.ts';
-import { counted } from '../../../core/text.ts';
+import type { SchedulerState } from '../../../core/state/state.ts';
+import { pluralize } from '../../../core/text.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { mayHaveSeveralVoters } from '../kernels/lifecycle/resizing.ts';
-import type { Hosts } from './hosts.ts';
+import type { HostRegistry } from './hosts.ts';
 
 /**
  * Says how many hosts a kernel needs before it can run cells, as "needs 3 hosts …". Returns '' if
  * the kernel has enough hosts, or if the cluster requests more by itself.
  */
-export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): string {
+export function hostShortage(
+  state: SchedulerState,
+  hosts: HostRegistry,
+  kernel: LiveKernel,
+): string {
   const session = state.sessions[kernel.session];
   if (!state.config.fixed || session === undefined || session.waitingSince === -1) return '';
   const { replicas } = session;
@@ -25,22 +29,26 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   if (placed + retried.length >= needed) return '';
   const up = state.up.length;
   // Do not count `state.hosts`: the scheduler adds an entry whenever it replaces a lost host.
-  const known = counted(hosts.all().length, 'host');
-  return `needs ${counted(needed, 'host')} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
+  const known = pluralize(hosts.all().length, 'host');
+  return `needs ${pluralize(needed, 'host')} with room for it; ${up} of ${known} ${up === 1 ? 'is' : 'are'} up`;
 }
 
 /**
  * Tells the user that the kernel has too few hosts; '' if it has enough. Also '' if
  * the kernel has lost its Raft majority, because new hosts do not help then.
  */
-export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): string {
+export function shortageNotice(
+  state: SchedulerState,
+  hosts: HostRegistry,
+  kernel: LiveKernel,
+): string {
   const shortage = hostShortage(state, hosts, kernel);
   if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';
   return `the kernel ${shortage}.`;
 }
 
 /** Whether the kernel runs a cell on the host, or has no majority of replicas without it. */
-export function needsHost(hosts: Hosts, kernel: LiveKernel, id: string): boolean {
+export function needsHost(hosts: HostRegistry, kernel: LiveKernel, id: string): boolean {
   const voters = [...kernel.members.values()].filter(({ joined }) => joined);
   const here = voters.find(({ host }) => host === id);
   if (here === undefined) return false;

@@ -1,15 +1,15 @@
-import { failsToStart } from '../../../core/hosts/failing.ts';
-import { devicesIn } from '../../../core/state/gpu.ts';
+import { failsToStart } from '../../../core/hosts/start-failures.ts';
+import { deviceIdsInBits } from '../../../core/state/gpu.ts';
 import type { Host } from '../../../core/state/host.ts';
-import type { State } from '../../../core/state/state.ts';
-import type { HostState, HostStatus } from '../../api/admin-types.ts';
+import type { SchedulerState } from '../../../core/state/state.ts';
+import type { HostStatus, HostStatusState } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
-import { isShort } from './memory-plan.ts';
-import { noteText } from './note.ts';
+import { isShortOfMemory } from './memory-plan.ts';
 import type { Rental } from './rental-list.ts';
-import { runningOn } from './silence.ts';
-import { unfitNote } from './unfit-gpus.ts';
+import { schedulingStatusText } from './scheduling-status.ts';
+import { kernelsRunningOn } from './silent-hosts.ts';
+import { unusableGpusNote } from './unusable-gpus.ts';
 
 /** A host's status, for the admin API. Errors are for administrators: they can quote a user's kernel. */
 export function hostStatus(
@@ -66,7 +66,7 @@ export function hostStatus(
         noteOf(controlPlane, host, state, replicas),
       state === 'failing' && failureNote(controlPlane, host, showsErrors),
       driverError && `cannot read its GPU driver: ${driverError}`,
-      unfitNote(host),
+      unusableGpusNote(host),
       diskNote(controlPlane, host),
       number !== -1 && memoryNote(host),
     ]
@@ -112,10 +112,10 @@ function stayingNote({ loop, table }: ControlPlane, { id, number }: LiveHost): s
 
 /** The status fields about running, excluded and reserved GPUs. */
 function gpusOf(
-  { nominees }: State,
+  { nominees }: SchedulerState,
   { id, boundGpuMillis, excludedDevices, reservedFor }: Host,
 ): Partial<HostStatus> {
-  const excluded = devicesIn(excludedDevices);
+  const excluded = deviceIdsInBits(excludedDevices);
   const isReserved =
     reservedFor !== -1 || nominees.some((each) => each.nomination!.plan.host === id);
   return {
@@ -126,8 +126,8 @@ function gpusOf(
 }
 
 function useOf({ gpus, freeDevices, excludedDevices }: Host, device: number) {
-  if (devicesIn(excludedDevices).includes(device)) return 'excluded';
-  if (devicesIn(freeDevices).includes(device)) return 'free';
+  if (deviceIdsInBits(excludedDevices).includes(device)) return 'excluded';
+  if (deviceIdsInBits(freeDevices).includes(device)) return 'free';
   return gpus[device]?.cells ? 'shared' : 'taken';
 }
 
@@ -140,11 +140,11 @@ function diskNote({ limits }: ControlPlane, { disk }: LiveHost): string {
 }
 
 function memoryNote({ memory }: LiveHost): string {
-  if (memory === undefined || !isShort(memory)) return '';
+  if (memory === undefined || !isShortOfMemory(memory)) return '';
   return `short of memory: ${memory.availableMb} of ${memory.totalMb} MB are available`;
 }
 
-function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostState {
+function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostStatusState {
   const used = loop.core.state.hosts[number];
   if (used?.state === 'up') return failsToStart(used) ? 'failing' : 'up';
   if (number !== -1) return 'draining';
@@ -163,11 +163,11 @@ function failureNote({ loop }: ControlPlane, host: LiveHost, showsErrors: boolea
 function noteOf(
   controlPlane: ControlPlane,
   host: LiveHost,
-  state: HostState,
+  state: HostStatusState,
   replicas: number,
 ): string {
   const { note, hello } = host;
-  const runs = runningOn(controlPlane.table, host.id);
+  const runs = kernelsRunningOn(controlPlane.table, host.id);
   if (host.isSuspect) {
     const waiting = runs.length === 0 ? '' : `; running cells that wait for it: ${runs.length}`;
     return `missed heartbeats: it gets no new work until they resume${waiting}`;
@@ -192,9 +192,9 @@ function noteOf(
     }
     case 'down':
       return hello === undefined || note.kind !== 'unneeded'
-        ? noteText(note)
+        ? schedulingStatusText(note)
         : 'its agent is not connected';
     default:
-      return noteText(note);
+      return schedulingStatusText(note);
   }
 }

@@ -1,22 +1,23 @@
-import { mayProvision } from '../../../core/hosts/demand.ts';
-import type { Cell } from '../kernels/cell.ts';
+import { mayProvision } from '../../../core/hosts/provisioning.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { GatewayCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Uses } from '../shared.ts';
-import type { Drains } from './drains.ts';
+import type { DrainedHosts } from './drains.ts';
 import type { LiveHost } from './hosts.ts';
 
-export interface TimeLimitsOptions extends Uses<'loop' | 'table' | 'limits' | 'notifyLifecycle'> {
-  drains: Drains;
-  cellLimits: { interrupt(kernel: LiveKernel, cell: Cell, rule: string): void };
+export interface ExpiringHostOptions
+  extends PickDependencies<'loop' | 'table' | 'limits' | 'notifyLifecycle'> {
+  drains: DrainedHosts;
+  cellLimits: { interrupt(kernel: LiveKernel, cell: GatewayCell, rule: string): void };
 }
 
 /** Replaces hosts that have a time limit, such as Slurm jobs, before they are taken away. */
-export class TimeLimits {
-  readonly #options: TimeLimitsOptions;
+export class ExpiringHostReplacer {
+  readonly #options: ExpiringHostOptions;
   /** the scheduler's host objects that are close to their time limit and need a replacement */
   readonly #expiring = new WeakSet<object>();
 
-  constructor(options: TimeLimitsOptions) {
+  constructor(options: ExpiringHostOptions) {
     this.#options = options;
   }
 

@@ -17,7 +17,7 @@ export function withoutBase(target: string, base: string): string {
 }
 
 /** The redirect for the base path without a slash, which would break the page's relative links. */
-export function withSlash(target: string, base: string): string | undefined {
+export function trailingSlashRedirect(target: string, base: string): string | undefined {
   const rest = target.slice(base.length);
   const isBare = base !== '' && target.startsWith(base) && /^($|\?)/.test(rest);
   return isBare ? `${base}/${rest}` : undefined;

@@ -1,28 +1,31 @@
 import type { z } from 'zod';
-import { type ApiContext, Refusal } from './responses.ts';
+import { type ApiContext, HttpError } from './responses.ts';
 
 /**
  * The body of a request as JSON of the given shape; an absent body counts as `{}`.
  * @throws Refusal 400 for no JSON or another shape, 413 for more than `limit` bytes
  */
-export async function readJson<Shape extends z.ZodType>(
+export async function readJsonBody<Shape extends z.ZodType>(
   context: ApiContext,
   shape: Shape,
   limit: number,
 ): Promise<z.output<Shape>> {
   const body = await readBody(context, limit);
-  return shaped(jsonOf(body), shape);
+  return validateShape(jsonOf(body), shape);
 }
 
 /** @throws Refusal 400 that names the first field which is missing or wrong */
-export function shaped<Shape extends z.ZodType>(value: unknown, shape: Shape): z.output<Shape> {
+export function validateShape<Shape extends z.ZodType>(
+  value: unknown,
+  shape: Shape,
+): z.output<Shape> {
   const parsed = shape.safeParse(value);
   if (parsed.success) return parsed.data;
   const [issue] = parsed.error.issues;
   const place = issue?.path.join('.') || 'body';
   // Same wording as Jupyter Server, because clients show it.
   const missing = issue?.code === 'invalid_type' && issue.message.endsWith('received undefined');
-  throw new Refusal(
+  throw new HttpError(
     400,
     missing
       ? `Missing field in JSON data: ${place}`
@@ -37,7 +40,7 @@ function jsonOf(body: Buffer): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new Refusal(400, 'Invalid JSON in body of request');
+    throw new HttpError(400, 'Invalid JSON in body of request');
   }
 }
 
@@ -47,8 +50,8 @@ function jsonOf(body: Buffer): unknown {
  */
 export async function readBody(context: ApiContext, limit: number): Promise<Buffer> {
   const request = context.req.raw;
-  const tooLarge = (): Refusal =>
-    new Refusal(413, `The body of this request may have ${limit} bytes`, {
+  const tooLarge = (): HttpError =>
+    new HttpError(413, `The body of this request may have ${limit} bytes`, {
       headers: { connection: 'close' },
     });
   if (Number(request.headers.get('content-length') ?? 0) > limit) throw tooLarge();
@@ -59,7 +62,7 @@ export async function readBody(context: ApiContext, limit: number): Promise<Buff
     total += chunk.length;
     if (total > limit) throw tooLarge();
     if (!context.get('share').add(chunk.length))
-      throw new Refusal(429, 'You send too much at once (receivingBytes): try again later', {
+      throw new HttpError(429, 'You send too much at once (receivingBytes): try again later', {
         headers: { connection: 'close' },
       });
     chunks.push(chunk);

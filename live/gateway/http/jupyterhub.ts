@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { Pass, Users } from '../users/users.ts';
+import type { AuthResult, Users } from '../users/users.ts';
 import type { HttpLimits } from './limits.ts';
-import { forbidden, Refusal, unavailable } from './responses.ts';
+import { forbiddenError, HttpError, unavailableError } from './responses.ts';
 
 /** The form of tokens that are checked with JupyterHub. Shorter tokens could be guessed. */
 const TOKEN = /^[\x21-\x7e]{24,256}$/;
@@ -24,7 +24,7 @@ export interface HubSettings {
 }
 
 /** The token's owner, a refusal, or undefined if the hub does not know the token. */
-type Answer = { name: string; admin: boolean } | Refusal | undefined;
+type Answer = { name: string; admin: boolean } | HttpError | undefined;
 
 interface Remembered {
   answer: Promise<Answer>;
@@ -50,14 +50,14 @@ export class JupyterHub {
   }
 
   /** Authenticates a token. Unless `mayAsk`, only tokens that were valid before are checked. */
-  async passOf(token: string, mayAsk: boolean): Promise<Pass | Refusal | undefined> {
+  async passOf(token: string, mayAsk: boolean): Promise<AuthResult | HttpError | undefined> {
     const owner = await this.#ownerOf(token, mayAsk);
-    if (owner === undefined || owner instanceof Refusal) return owner;
+    if (owner === undefined || owner instanceof HttpError) return owner;
     try {
       return await this.#users.vouched(owner.name, owner.admin, 'jupyterhub', RECORD_DAYS);
     } catch (error) {
       if (!(error instanceof NbosError && error.code === 'request-invalid')) throw error;
-      return forbidden(error.message, error.hint);
+      return forbiddenError(error.message, error.hint);
     }
   }
 
@@ -69,7 +69,7 @@ export class JupyterHub {
     const wasRight = known?.wasRight ?? false;
     if (!mayAsk && !wasRight) return undefined;
     if (this.#questions >= this.#limits.hubQuestions)
-      return unavailable('Too many tokens are being checked at JupyterHub');
+      return unavailableError('Too many tokens are being checked at JupyterHub');
     const until = Date.now() + this.#limits.hubAnswerMs;
     const asked = { answer: this.#ask(token), until, wasRight };
     this.#answers.delete(key);
@@ -78,8 +78,8 @@ export class JupyterHub {
     if (this.#answers.size > this.#limits.hubAnswers) this.#answers.delete(oldest);
     const found = await asked.answer;
     // Do not cache a failure of the hub.
-    if (found instanceof Refusal && found.status === 503) asked.until = 0;
-    else asked.wasRight = found !== undefined && !(found instanceof Refusal);
+    if (found instanceof HttpError && found.status === 503) asked.until = 0;
+    else asked.wasRight = found !== undefined && !(found instanceof HttpError);
     return found;
   }
 
@@ -109,7 +109,7 @@ export class JupyterHub {
     if (!owner.success) return noAnswer('it names nobody');
     const { kind, name, admin, scopes } = owner.data;
     if (kind !== 'user' || !scopes.some((scope) => opensServersOf(name, scope)))
-      return forbidden(
+      return forbiddenError(
         `This token of JupyterHub does not open the notebook servers of ${name.slice(0, 80)}`,
         'Use JUPYTERHUB_API_TOKEN of a notebook server, or a token of the page /hub/token.',
       );
@@ -128,8 +128,8 @@ function opensServersOf(name: string, scope: string): boolean {
   return whose === undefined || whose === `user=${name}` || whose.startsWith(`server=${name}/`);
 }
 
-function noAnswer(why: string): Refusal {
-  return new Refusal(503, `JupyterHub cannot say whose token this is: ${why}`, {
+function noAnswer(why: string): HttpError {
+  return new HttpError(503, `JupyterHub cannot say whose token this is: ${why}`, {
     reason: 'Try again soon. If it persists, ask the operator to check --jupyterhub.',
     headers: { 'retry-after': '5' },
   });

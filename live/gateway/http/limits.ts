@@ -1,17 +1,26 @@
-import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../../limits.ts';
-import { USUAL_MAX_BYTES } from '../../notebook/json-size.ts';
-import { TOKENS } from '../users/limits.ts';
+import {
+  BEYOND_TIMER_BOUNDS,
+  limitDefaultsOf,
+  limitsToOptions,
+  ZERO_ALLOWED_BOUNDS,
+} from '../../limits.ts';
+import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../notebook/json-size.ts';
+import { TOKEN_OPTION_SPECS } from '../users/limits.ts';
 
 const MIB = 1024 * 1024;
 
 const HTTP = {
-  contentsBytes: [USUAL_MAX_BYTES, 'largest file that clients can open or save'],
+  contentsBytes: [DEFAULT_MAX_NOTEBOOK_BYTES, 'largest file that clients can open or save'],
   folderEntries: [20_000, 'most entries of a directory that can be listed or copied'],
   copyBytes: [500 * MIB, 'largest directory that clients can copy'],
   accountProcesses: [200, 'most processes that serve files with the rights of an account'],
-  accountCacheMs: [30_000, "cache time of the system directory's answer about an account", OR_ZERO],
+  accountCacheMs: [
+    30_000,
+    "cache time of the system directory's answer about an account",
+    ZERO_ALLOWED_BOUNDS,
+  ],
   accountCheckMs: [10_000, 'interval at which connections of disabled accounts are closed'],
-  secretsPerUser: [50, 'most secrets of a user', OR_ZERO],
+  secretsPerUser: [50, 'most secrets of a user', ZERO_ALLOWED_BOUNDS],
   secretBytes: [16_384, 'largest secret', { max: 100_000 }],
   messageBytes: [32 * MIB, 'largest message of a client to a kernel'],
   receivingBytes: [256 * MIB, 'most unfinished request bodies and WebSocket messages per user'],
@@ -19,11 +28,15 @@ const HTTP = {
   guesses: [30, 'wrong tokens within guessesMs after which an address is throttled'],
   guessesMs: [600_000, 'window in which wrong tokens are counted'],
   hubAnswerMs: [60_000, "cache time of JupyterHub's answer about a token"],
-  signInMs: [43_200_000, 'lifetime of an OpenID login', NO_TIMER],
+  signInMs: [43_200_000, 'lifetime of an OpenID login', BEYOND_TIMER_BOUNDS],
   freshSignInMs: [600_000, 'time after an OpenID login in which its user may create tokens'],
-  ownTokens: [10, 'most tokens that an OpenID user may create', OR_ZERO],
-  ...TOKENS,
-  mostInvitationMs: [604_800_000, 'longest lifetime of an invitation for hosts', NO_TIMER],
+  ownTokens: [10, 'most tokens that an OpenID user may create', ZERO_ALLOWED_BOUNDS],
+  ...TOKEN_OPTION_SPECS,
+  mostInvitationMs: [
+    604_800_000,
+    'longest lifetime of an invitation for hosts',
+    BEYOND_TIMER_BOUNDS,
+  ],
   connections: [8_192, 'most HTTP connections'],
   webSockets: [4_096, 'most WebSocket connections to kernels'],
   streams: [1_000, 'most open journal streams (dashboards)'],
@@ -88,7 +101,7 @@ const HTTP = {
 } as const;
 
 /** Limits of the HTTP side, with their defaults. */
-export const HTTP_LIMITS = defaultsOf(HTTP);
+export const HTTP_LIMITS = limitDefaultsOf(HTTP);
 /** Size limits, counts and timeouts of the gateway's HTTP and WebSocket server. */
 export type HttpLimits = typeof HTTP_LIMITS;
-export const HTTP_OPTIONS = optionsOf('http', HTTP);
+export const HTTP_OPTIONS = limitsToOptions('http', HTTP);

@@ -11,7 +11,14 @@ export interface HttpMetrics {
 }
 
 /** Why a request or connection was refused: the label `why` of nbos_http_refused_total. */
-export type Refused = 'token' | 'host' | 'body' | 'handshake' | 'limit' | 'kernel' | 'garbage';
+export type HttpRefusalReason =
+  | 'token'
+  | 'host'
+  | 'body'
+  | 'handshake'
+  | 'limit'
+  | 'kernel'
+  | 'garbage';
 
 /** Registers the Prometheus metrics for HTTP requests and WebSockets. */
 export function httpMetrics(registry: Registry): HttpMetrics {

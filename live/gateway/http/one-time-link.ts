@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { FIRST_USER, type Pass } from '../users/users.ts';
+import { type AuthResult, FIRST_USER } from '../users/users.ts';
 
 export const ONE_TIME_LINK_MINUTES = 15;
 
@@ -14,7 +14,7 @@ export class OneTimeLink {
   }
 
   /** Ends the link when a browser signs in as the first administrator. */
-  spend({ user }: Pass): void {
+  spend({ user }: AuthResult): void {
     if (user.id === FIRST_USER) this.#unspent.clear();
   }
 }

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { html, raw } from 'hono/html';
-import type { Refusal } from './responses.ts';
+import type { HttpError } from './responses.ts';
 
 /** The frame of the pages without scripts: sign-in, course links and errors. */
 
@@ -51,13 +51,13 @@ pre {
 `;
 const STYLE_HASH = createHash('sha256').update(STYLE).digest('base64');
 /** The Content-Security-Policy of these pages: no scripts, external resources or framing. */
-export const PAGE_POLICY =
+export const PLAIN_PAGE_CSP =
   `default-src 'none'; style-src 'sha256-${STYLE_HASH}'; ` +
   "form-action 'self'; frame-ancestors 'none'";
 
-export type Content = ReturnType<typeof html>;
+export type HtmlContent = ReturnType<typeof html>;
 
-export function pageHtml(title: string, content: Content): Content {
+export function pageHtml(title: string, content: HtmlContent): HtmlContent {
   return html`<!doctype html>
     <html lang="en">
       <meta charset="utf-8" />
@@ -70,12 +70,12 @@ export function pageHtml(title: string, content: Content): Content {
 }
 
 /** Whether a person sees the answer as a whole tab. */
-export function fillsTab({ headers }: IncomingMessage): boolean {
+export function isTopLevelPageRequest({ headers }: IncomingMessage): boolean {
   return headers['sec-fetch-dest'] === 'document';
 }
 
 /** What a person reads instead of a refusal's JSON. `site` is the gateway's URL or base path. */
-export function refusalContent({ message, reason, extra }: Refusal, site: string): Content {
+export function errorPageContent({ message, reason, extra }: HttpError, site: string): HtmlContent {
   const { details } = extra;
   return html`<p role="alert">${message}</p>
     ${reason && html`<p>${reason}</p>`}

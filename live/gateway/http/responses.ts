@@ -3,25 +3,25 @@ import type { Context } from 'hono';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
-import { HostShortage } from '../../api/host-shortage.ts';
-import type { User } from '../users/people.ts';
-import type { Pass } from '../users/users.ts';
-import type { Share } from './receiving.ts';
+import { HostShortageError } from '../../api/host-shortage.ts';
+import type { User } from '../users/known-users.ts';
+import type { AuthResult } from '../users/users.ts';
+import type { InboundByteCounter } from './inbound-limiter.ts';
 
 /** The types of the per-request values that Hono passes to the gateway's handlers. */
 export interface ApiEnvironment {
   Bindings: HttpBindings;
   Variables: {
     user: User;
-    pass: Pass;
+    pass: AuthResult;
     /** label of the token that authenticated the request */
     label: string;
-    /** see `Admitted` */
+    /** see `AuthenticatedRequest` */
     dashboardKey: string | undefined;
     basePath: string;
     route: string;
     /** charges the request body to the user's limit on incoming bytes while it is read */
-    share: Share;
+    share: InboundByteCounter;
   };
 }
 /** Hono's context of one HTTP request to the gateway. */
@@ -37,7 +37,7 @@ export interface Route {
 }
 
 /** An HTTP error response in Jupyter's format. Any handler may throw it. */
-export class Refusal extends Error {
+export class HttpError extends Error {
   readonly status: ContentfulStatusCode;
   readonly reason: string | null;
   readonly extra: Record<string, unknown>;
@@ -90,44 +90,44 @@ const STATUS: { readonly [Code in ErrorCode]?: ContentfulStatusCode } = {
 };
 
 /** Converts any error to a Refusal. Unexpected errors are logged and hidden from the client. */
-export function refusalOf(error: unknown, log: Logger): Refusal {
-  if (error instanceof Refusal) return error;
+export function toHttpError(error: unknown, log: Logger): HttpError {
+  if (error instanceof HttpError) return error;
   if (error instanceof NbosError) {
     const status = STATUS[error.code] ?? 500;
     if (status === 500) log.warn({ err: error, code: error.code }, 'request failed');
     const more = error.hint === '' ? {} : { reason: error.hint };
-    const kind = error instanceof HostShortage ? { kind: HostShortage.KIND } : {};
-    return new Refusal(status, error.message, {
+    const kind = error instanceof HostShortageError ? { kind: HostShortageError.KIND } : {};
+    return new HttpError(status, error.message, {
       ...more,
       extra: { code: error.code, hint: error.hint, ...kind },
     });
   }
   log.error({ err: error }, 'request failed unexpectedly');
-  return new Refusal(500, 'Internal error of the gateway; its log says more');
+  return new HttpError(500, 'Internal error of the gateway; its log says more');
 }
 
-export function refuse(context: ApiContext, refusal: Refusal): Response {
+export function respondWithError(context: ApiContext, refusal: HttpError): Response {
   return context.json(refusal.body, refusal.status, refusal.headers);
 }
 
 /** 403 for a missing or wrong token. */
-export function forbidden(
+export function forbiddenError(
   message = 'Forbidden',
   hint = 'Send the token as "Authorization: token TOKEN", or as ?token=TOKEN.',
-): Refusal {
-  return new Refusal(403, message, { extra: { code: 'token-invalid', hint } });
+): HttpError {
+  return new HttpError(403, message, { extra: { code: 'token-invalid', hint } });
 }
 
-export function wrongHost(): Refusal {
-  return new Refusal(403, 'This gateway accepts only loopback host names', {
+export function wrongHostError(): HttpError {
+  return new HttpError(403, 'This gateway accepts only loopback host names', {
     reason: 'Use http://127.0.0.1 or http://localhost, or serve it behind a proxy.',
   });
 }
 
-export function unavailable(why: string): Refusal {
-  return new Refusal(503, why, { headers: { 'retry-after': '1' } });
+export function unavailableError(why: string): HttpError {
+  return new HttpError(503, why, { headers: { 'retry-after': '1' } });
 }
 
-export function noSuchKernel(id: string): Refusal {
-  return new Refusal(404, `Kernel does not exist: ${id}`);
+export function noSuchKernelError(id: string): HttpError {
+  return new HttpError(404, `Kernel does not exist: ${id}`);
 }

@@ -1,20 +1,20 @@
 import { NbosError } from '../../../core/errors.ts';
-import { allGpuTypes } from '../../../core/state/gpu-types.ts';
+import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import type { ControlPlane } from '../control-plane.ts';
-import { needOfGpus } from '../kernels/request.ts';
+import { resourcesOfGpus } from '../kernels/execute-request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
-import type { User } from '../users/people.ts';
+import type { User } from '../users/known-users.ts';
+import { cpuAndMemoryText, fitsOn, hasGpusFor, machineSpecOf } from './host-capacity.ts';
 import type { JobRecord, JobRequest } from './record.ts';
-import { rulesOf } from './roles.ts';
-import { fitsOn, hasGpusFor, machineOf, sizeText } from './room.ts';
+import { jobRoleRulesOf } from './roles.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 
 const MAX_TERMINALS = 50;
 
-export function isSwitchedOff(limits: GatewayLimits, job: JobRecord): boolean {
-  return limits.jobsPerUser === 0 && !rulesOf(job).isAlwaysOffered;
+export function areJobsDisabledFor(limits: GatewayLimits, job: JobRecord): boolean {
+  return limits.jobsPerUser === 0 && !jobRoleRulesOf(job).isAlwaysOffered;
 }
 
 /** The most unfinished jobs of a user, and the most finished ones that are kept. */
@@ -26,7 +26,11 @@ export function maxJobs({ jobsPerUser }: GatewayLimits): number {
  * Fills in the site's default environment, and that environment's GPUs.
  * @throws NbosError request-invalid
  */
-export async function environmentOf({ kernels }: ControlPlane, request: JobRequest, user: User) {
+export async function resolveJobEnvironment(
+  { kernels }: ControlPlane,
+  request: JobRequest,
+  user: User,
+) {
   const asker = request.environment ? { user, near: request.cwd } : undefined;
   const { specs, default: usual } = await kernels.specs(asker);
   const environment = request.environment || usual;
@@ -40,29 +44,29 @@ export async function environmentOf({ kernels }: ControlPlane, request: JobReque
   const gpus = request.gpus ?? kernels.usualGpus(specs[environment]!);
   if (request.gpuType && gpus === 0)
     throw new NbosError('request-invalid', '--gpu-type is for a job with GPUs', 'Add --gpus 1.');
-  const gpuType = allGpuTypes(kernels.usualGpuType(specs[environment]!), request.gpuType);
-  return { environment, gpuType, gpus: needOfGpus(gpus).gpuMillis / 1000 };
+  const gpuType = combineGpuTypes(kernels.usualGpuType(specs[environment]!), request.gpuType);
+  return { environment, gpuType, gpus: resourcesOfGpus(gpus).gpuMillis / 1000 };
 }
 
 /**
  * `unfinished` are the user's other unfinished jobs.
  * @throws NbosError request-invalid, quota
  */
-export function refuseUnfit(
+export function assertJobAdmissible(
   controlPlane: ControlPlane,
   job: JobRecord,
   unfinished: readonly JobRecord[],
 ): void {
   const { limits, loop, quotas } = controlPlane;
   const { id: user } = job.user;
-  if (isSwitchedOff(limits, job))
+  if (areJobsDisabledFor(limits, job))
     throw new NbosError(
       'quota',
       'jobs are switched off on this site (jobsPerUser is 0)',
       'Use a notebook, or ask the operator.',
     );
-  const { group } = rulesOf(job);
-  const open = unfinished.filter((each) => rulesOf(each).group === group).length;
+  const { group } = jobRoleRulesOf(job);
+  const open = unfinished.filter((each) => jobRoleRulesOf(each).group === group).length;
   if (group === 'terminals' && open >= MAX_TERMINALS)
     throw new NbosError('quota', `${user} has ${open} terminals: close one first`);
   if (group === 'jobs' && open >= maxJobs(limits))
@@ -97,12 +101,12 @@ function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): voi
     );
   const why = allowance.whyNoType(job.gpuType ?? '', job.gpus * 1000);
   if (why !== '') throw new NbosError('request-invalid', why, 'Change --gpu-type or --gpus.');
-  const machines = hosts.all().flatMap((host) => machineOf(host) ?? []);
+  const machines = hosts.all().flatMap((host) => machineSpecOf(host) ?? []);
   const able = machines.filter((machine) => hasGpusFor(machine, job));
   if (able.length === 0 || able.some((machine) => fitsOn(machine, job))) return;
   throw new NbosError(
     'request-invalid',
-    `no host has ${sizeText(job)}`,
-    `Lower --cpus or --memory. Hosts have ${[...new Set(able.map(sizeText))].join(', or ')}.`,
+    `no host has ${cpuAndMemoryText(job)}`,
+    `Lower --cpus or --memory. Hosts have ${[...new Set(able.map(cpuAndMemoryText))].join(', or ')}.`,
   );
 }

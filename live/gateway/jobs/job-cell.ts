@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { helperFolder } from '../../files/helper-folder.ts';
-import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { parameterSweepKey } from './gpu-sharing.ts';
 import type { JobRecord } from './record.ts';
-import { rulesOf } from './roles.ts';
-import { sweepOf } from './sharing.ts';
+import { jobRoleRulesOf } from './roles.ts';
 
 /**
  * The code of a job's cell. It runs a Python program from the request's metadata. The program is
@@ -20,12 +20,12 @@ function program(name: string): string {
 }
 
 /** The job's execute_request. Its msg_id is fixed, so a kernel never runs it twice. */
-export function cellOf(record: JobRecord): JupyterMessage {
+export function jobExecuteRequest(record: JobRecord): JupyterMessage {
   const { id, kind, command, cwd, stdin, terminal, gpus, background, restarts } = record;
   const env = { NOTEBOOKOS_JOB: id, NOTEBOOKOS_RESTARTS: `${restarts}`, TERM: terminal?.name };
   const notebookProgram = kind === 'notebook' ? program('notebook.py') : '';
   const { parameters = {} } = record;
-  const { isInteractive, isLogin, outlivesShell } = rulesOf(record);
+  const { isInteractive, isLogin, outlivesShell } = jobRoleRulesOf(record);
   const job = JSON.stringify({
     kind,
     parameters,
@@ -43,7 +43,7 @@ export function cellOf(record: JobRecord): JupyterMessage {
     memoryProgram: program('memory.py'),
   });
   const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;
-  return messageOf({
+  return buildMessage({
     header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
     metadata: {
       nbos: {
@@ -52,7 +52,8 @@ export function cellOf(record: JobRecord): JupyterMessage {
         job: !isInteractive,
         sharesGpu: record.sharesGpu,
         // A job that asks for a fraction has said what it needs.
-        sweep: record.sharesGpu && !isInteractive && gpus === 1 ? sweepOf(record) : undefined,
+        sweep:
+          record.sharesGpu && !isInteractive && gpus === 1 ? parameterSweepKey(record) : undefined,
         notices: true,
         hasRetries: restarts < record.retries,
       },
@@ -67,7 +68,7 @@ export function cellOf(record: JobRecord): JupyterMessage {
 }
 
 /** The content of the cell's reply if the command has ended, or could not be started. */
-export const EXITED = z.object({
+export const EXIT_REPLY_SCHEMA = z.object({
   payload: z.tuple([
     z.object({
       code: z.int(),

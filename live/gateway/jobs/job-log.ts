@@ -11,8 +11,8 @@ import {
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { JobLogPage, JobOutput } from '../../api/job-types.ts';
-import { refuseNewer } from '../../files/format-version.ts';
-import { noteContent } from '../../jupyter/notes.ts';
+import { assertSupportedVersion } from '../../files/format-version.ts';
+import { noteContent } from '../../jupyter/user-notes.ts';
 
 const FORMAT = 1;
 /**
@@ -28,12 +28,12 @@ const OUTPUT_BYTES = 262_144;
 const PAGE_BYTES = 2 ** 20;
 
 /** How far a job's log has got: the attempt, and the number of its outputs logged so far. */
-export interface Progress {
+export interface JobLogPosition {
   attempt: number;
   outputs: number;
 }
 
-type Line = JobOutput & Progress;
+type Line = JobOutput & JobLogPosition;
 
 /**
  * A job's output as NDJSON files, each named by the position of its first byte. Writes are
@@ -68,7 +68,7 @@ export class JobLog {
   }
 
   /** The attempt and output count in the log's last complete line; undefined for an empty log. */
-  progress(): Progress | undefined {
+  progress(): JobLogPosition | undefined {
     for (const start of this.#starts.toReversed()) {
       const last = this.#parse(readFileSync(this.#file(start))).at(-1);
       if (last !== undefined) return last;
@@ -77,7 +77,7 @@ export class JobLog {
   }
 
   /** Appends one output to the job's log. Throws if the disk is full. */
-  append(stream: JobOutput['stream'], bytes: Uint8Array, progress: Progress): void {
+  append(stream: JobOutput['stream'], bytes: Uint8Array, progress: JobLogPosition): void {
     const data = Buffer.from(bytes.subarray(0, OUTPUT_BYTES)).toString('base64');
     const line = `${JSON.stringify({ v: FORMAT, ...progress, stream, data })}\n`;
     const starts = this.#starts;
@@ -154,7 +154,7 @@ export class JobLog {
         const data = btoa(noteContent('a part of the log cannot be read here.').text);
         lines.push({ attempt: 0, outputs: 0, ...lines.at(-1), stream: 'note', data });
       }
-      refuseNewer(this.#folder, lines.at(-1), FORMAT);
+      assertSupportedVersion(this.#folder, lines.at(-1), FORMAT);
     }
     return lines;
   }

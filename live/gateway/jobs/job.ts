@@ -1,48 +1,54 @@
 import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { WHOLE_JOB } from '../../../core/record/journal.ts';
-import { outcomeOf as outcomeOfEnding } from '../../../core/status/outcome.ts';
+import { WHOLE_JOB_CELL } from '../../../core/record/journal.ts';
+import { workOutcomeOf as outcomeOfEnding } from '../../../core/status/outcome.ts';
 import { interventionText } from '../../api/interventions.ts';
 import { jobKernelName } from '../../api/job-name.ts';
 import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import { isLoopbackProxy } from '../../grants/shell-variables.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { messageOf, newHeader } from '../../jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { displayedNote, noteContent, noteKindOf } from '../../jupyter/notes.ts';
-import { isSuspended } from '../cells/core-terms.ts';
+import { displayedNote, noteContent, noteKindOf } from '../../jupyter/user-notes.ts';
+import { isSuspended } from '../cells/scheduler-view.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Attachment } from '../kernels/service.ts';
-import { Waiters } from '../waiters.ts';
-import { ACTIVITY, Attendance } from './attendance.ts';
-import { factsOf, hostOf, kernelOf, outcomeOf, replyWith } from './facts.ts';
-import { cellOf, EXITED } from './job-cell.ts';
+import type { ClientHandle } from '../kernels/service.ts';
+import { ConditionWaiters } from '../waiters.ts';
+import { jobResourcesOn, machineSpecOf } from './host-capacity.ts';
+import { JobIdleTracker, SHELL_ACTIVITY_SCHEMA } from './idle-tracker.ts';
+import { EXIT_REPLY_SCHEMA, jobExecuteRequest } from './job-cell.ts';
+import {
+  jobHostOf,
+  jobKernelFactsOf,
+  jobOutcomeOf,
+  kernelOfJob,
+  replyForJobResult,
+} from './job-kernel.ts';
 import type { JobLog } from './job-log.ts';
 import { type JobRecord, newKernelId } from './record.ts';
-import { roleOf, rulesOf } from './roles.ts';
-import { machineOf, requestOn } from './room.ts';
+import { jobRoleRulesOf, roleOf } from './roles.ts';
 import {
-  isHeld,
+  initialJobState,
+  isJobHeld,
   type JobEffect,
   type JobEvent,
   type JobState,
-  stateOf,
-  type Wait,
+  type JobWait,
 } from './state.ts';
-import { REASON_CHARS, step } from './step.ts';
+import { MAX_REASON_CHARS, stepJob } from './step.ts';
 import type { JobStore } from './store.ts';
-import type { Variables } from './variables.ts';
-import { asLine, errorText, waitText } from './wording.ts';
+import type { JobVariableCipher } from './variable-cipher.ts';
+import { errorText, jobWaitText, noticeAsLogLine } from './wording.ts';
 
 /** The services and callbacks that `Jobs` gives to each job. */
-export interface JobParts {
+export interface JobRunnerDependencies {
   controlPlane: ControlPlane;
   log: Logger;
   store: JobStore;
-  variables: Variables;
+  variables: JobVariableCipher;
   /** Schedules a pass in which every unfinished job takes its next step. */
   changed: () => void;
 }
@@ -69,18 +75,18 @@ export function kernelGpusOf({ loop }: ControlPlane, { gpus }: JobRecord): numbe
  * The I/O around one job's state machine. A job is the client of a kernel with one replica, and
  * runs one cell there.
  */
-export class Job {
+export class JobRunner {
   readonly machine: Readonly<JobState>;
   readonly record: Readonly<JobRecord>;
   readonly output: JobLog;
   /** callers that wait for new output of the job, or for a change of its status */
-  readonly waiters = new Waiters();
-  readonly #attendance = new Attendance();
+  readonly waiters = new ConditionWaiters();
+  readonly #attendance = new JobIdleTracker();
   #askedShellAt = 0;
-  readonly #parts: JobParts;
+  readonly #parts: JobRunnerDependencies;
   /** whether the command accepted each input request, by msg_id; undefined until the reply */
   readonly #taken = new Map<string, boolean | undefined>();
-  #attachment: Attachment | undefined;
+  #attachment: ClientHandle | undefined;
   #reply: Record<string, unknown> | undefined;
   /** the result that came as the last output, in case the host cannot store the reply */
   #earlyReply: Record<string, unknown> | undefined;
@@ -96,8 +102,8 @@ export class Job {
   /** the scheduler's number for the job's latest kernel */
   #session: number | undefined;
 
-  constructor(record: JobRecord, output: JobLog, parts: JobParts) {
-    this.machine = stateOf(record);
+  constructor(record: JobRecord, output: JobLog, parts: JobRunnerDependencies) {
+    this.machine = initialJobState(record);
     this.record = record;
     this.output = output;
     this.#parts = parts;
@@ -106,7 +112,7 @@ export class Job {
   }
 
   get #kernel(): LiveKernel | undefined {
-    return kernelOf(this.#parts.controlPlane, this.record);
+    return kernelOfJob(this.#parts.controlPlane, this.record);
   }
 
   /** True once the job's result is stored, and may be shown. */
@@ -159,8 +165,8 @@ export class Job {
     const time = (ms?: number): string | null => (ms ? new Date(ms).toISOString() : null);
     const end = this.isOver ? record.end : undefined;
     const wait = this.isOver ? undefined : this.#wait;
-    const machine = machineOf(this.#parts.controlPlane.hosts.get(host));
-    const { cpus = null, memoryMb = null } = machine ? requestOn(machine, record) : record;
+    const machine = machineSpecOf(this.#parts.controlPlane.hosts.get(host));
+    const { cpus = null, memoryMb = null } = machine ? jobResourcesOn(machine, record) : record;
     return {
       id,
       name: record.name ?? '',
@@ -180,7 +186,7 @@ export class Job {
       background,
       state,
       cause: (end ?? wait)?.cause ?? null,
-      reason: end?.reason ?? (wait ? waitText(wait).slice(0, REASON_CHARS) : ''),
+      reason: end?.reason ?? (wait ? jobWaitText(wait).slice(0, MAX_REASON_CHARS) : ''),
       exitCode: end?.exitCode ?? null,
       retries,
       restarts,
@@ -193,7 +199,7 @@ export class Job {
   }
 
   /** Why an unfinished job makes no progress. */
-  get #wait(): Wait | undefined {
+  get #wait(): JobWait | undefined {
     const { machine, state } = this;
     const { suspensionNotices, recovery } = this.#parts.controlPlane;
     const isUnstored = this.#parts.store.isFailing && !this.isStored;
@@ -204,7 +210,7 @@ export class Job {
       };
     if (isUnstored && this.record.end !== undefined)
       return { cause: 'not-stored', detail: 'ended. Its result waits' };
-    if (isHeld(machine)) {
+    if (isJobHeld(machine)) {
       const lost = this.record.envNames?.join(', ') ?? "its shell's";
       return { cause: 'held', detail: this.#parts.variables.open(this.record) ? '' : lost };
     }
@@ -245,13 +251,13 @@ export class Job {
       intervened,
     };
     const hadEnded = this.record.end !== undefined;
-    for (const effect of step(this.machine, event, given)) this.#perform(effect);
+    for (const effect of stepJob(this.machine, event, given)) this.#perform(effect);
     if (!hadEnded) this.#recordOutcome();
     if (this.machine.wait?.cause === 'host-silent' && wait?.cause !== 'host-silent')
-      this.note(waitText(this.machine.wait));
+      this.note(jobWaitText(this.machine.wait));
     const renting = this.#rentingNotice;
     if (renting !== '' && !this.#knowsOfRenting)
-      this.note(waitText({ cause: 'host', detail: renting }));
+      this.note(jobWaitText({ cause: 'host', detail: renting }));
     if (this.machine.wait !== undefined) this.#knowsOfRenting = renting !== '';
     if (this.machine.phase !== phase) changed();
     this.waiters.changed();
@@ -262,7 +268,7 @@ export class Job {
     if (end === undefined || this.#session === undefined) return;
     const { cause = null, exitCode } = end;
     const outcome = outcomeOfEnding({ of: 'job', state: this.#finalState, cause, exitCode });
-    this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB, outcome, user.id);
+    this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB_CELL, outcome, user.id);
   }
 
   #perform(effect: JobEffect): void {
@@ -312,7 +318,7 @@ export class Job {
   /** Tells the state machine about the job's kernel and host. */
   observe(maySubmit: boolean): void {
     if (this.machine.phase.is === 'creating' || this.#reply !== undefined) return;
-    const kernel = factsOf(this.#parts.controlPlane, this.record);
+    const kernel = jobKernelFactsOf(this.#parts.controlPlane, this.record);
     const isMissing =
       (kernel.is === 'known' && kernel.away) || Date.now() - this.#earlyReplyAt > REPLY_MS;
     if (this.#earlyReply && isMissing) this.#conclude(this.#earlyReply);
@@ -381,7 +387,7 @@ export class Job {
         this.#attachment = undefined;
       },
     });
-    this.#attachment.receive('shell', cellOf(record));
+    this.#attachment.receive('shell', jobExecuteRequest(record));
   }
 
   /** Variables travel with the order, because the cell itself is written to the host's disk. */
@@ -389,12 +395,12 @@ export class Job {
     const { controlPlane, variables } = this.#parts;
     const opened = variables.open(this.record);
     const host = controlPlane.hosts.get(this.record.host);
-    const machine = machineOf(host);
+    const machine = machineSpecOf(host);
     if (opened === undefined || machine === undefined) return;
     const { env, shellEnv } = opened;
     for (const [name, value] of Object.entries(shellEnv))
       if (host?.hello?.hasContainers && isLoopbackProxy(name, value)) delete shellEnv[name];
-    const { cpus, memoryMb } = requestOn(machine, this.record);
+    const { cpus, memoryMb } = jobResourcesOn(machine, this.record);
     const threads = this.record.cpus && Math.ceil(cpus);
     this.#control({ start: { env, shellEnv, threads, memoryMb, hostMb: machine.memoryMb } });
   }
@@ -407,15 +413,15 @@ export class Job {
     this.#earlyReply = undefined;
     this.#notice = '';
     this.#outputs = 0;
-    if (isAtOnce && kernelOf(controlPlane, { ...this.record, kernel: id }))
-      inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
+    if (isAtOnce && kernelOfJob(controlPlane, { ...this.record, kernel: id }))
+      runInBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
   }
 
   /** A shell reports changes by itself, but its report may get lost, and so may a hang-up. */
   #askShell(): void {
     const { activity } = this.#attendance;
     const { terminal, isHungUp } = this.record;
-    if (!terminal || !rulesOf(this.record).isInteractive || !this.#isReachable) return;
+    if (!terminal || !jobRoleRulesOf(this.record).isInteractive || !this.#isReachable) return;
     const mustHangUp = isHungUp && activity?.hasShell !== false;
     const intervalMs = mustHangUp || activity === undefined ? ASK_AGAIN_MS : ACTIVITY_POLL_MS;
     if (Date.now() - this.#askedShellAt < intervalMs) return;
@@ -424,7 +430,7 @@ export class Job {
   }
 
   #takeActivity(reported: unknown): void {
-    const activity = ACTIVITY.safeParse(reported).data;
+    const activity = SHELL_ACTIVITY_SCHEMA.safeParse(reported).data;
     if (activity === undefined) return;
     this.#attendance.reported(activity);
     if (!activity.hasShell && !this.record.isHungUp) this.step({ kind: 'hung-up' });
@@ -476,7 +482,7 @@ export class Job {
 
   /** Closes a terminal as the end of an ssh connection does. */
   hangUp(): void {
-    const goesOn = rulesOf(this.record).outlivesShell && this.state === 'running';
+    const goesOn = jobRoleRulesOf(this.record).outlivesShell && this.state === 'running';
     this.#askedShellAt = 0;
     this.step({ kind: goesOn ? 'hung-up' : 'cancelled' });
   }
@@ -486,7 +492,7 @@ export class Job {
    * @throws NbosError change-refused
    */
   release(): void {
-    if (!isHeld(this.machine)) return;
+    if (!isJobHeld(this.machine)) return;
     this.#refuseWithoutVariables();
     this.step({ kind: 'released' });
   }
@@ -538,13 +544,13 @@ export class Job {
       | { start: object },
   ): string {
     const header = newHeader('nbos_job_request', JOB_SESSION);
-    this.#attachment?.receive('control', messageOf({ header, content }));
+    this.#attachment?.receive('control', buildMessage({ header, content }));
     return header.msg_id;
   }
 
   /**
-   * Handles a message from the job's kernel. `Delivery` calls this while it sends to clients, so
-   * this must not change the kernel's state.
+   * Handles a message from the job's kernel. `MessageDelivery` calls this while it sends to
+   * clients, so this must not change the kernel's state.
    */
   #receive(message: JupyterMessage): void {
     const type = readField(message.header, 'msg_type');
@@ -560,10 +566,12 @@ export class Job {
     if (parent !== JOB_SESSION) return;
     if (type === 'stream') this.#stream(message, content);
     else if (type === 'execute_reply') {
-      this.#reply ??= EXITED.safeParse(content).success ? content : (this.#earlyReply ?? content);
+      this.#reply ??= EXIT_REPLY_SCHEMA.safeParse(content).success
+        ? content
+        : (this.#earlyReply ?? content);
       this.#parts.changed();
     } else if (type?.endsWith('display_data'))
-      this.#setNotice(asLine(displayedNote(message)?.text ?? ''));
+      this.#setNotice(noticeAsLogLine(displayedNote(message)?.text ?? ''));
   }
 
   #stream(message: JupyterMessage, { name, text }: Record<string, unknown>): void {
@@ -575,17 +583,17 @@ export class Job {
       nbos_job_activity: activity,
     } = parseObject(metadata) ?? {};
     if (result !== undefined) {
-      this.#earlyReply = replyWith(result);
+      this.#earlyReply = replyForJobResult(result);
       this.#earlyReplyAt = Date.now();
     }
     if (isReady && this.#kernel) {
-      this.step({ kind: 'ready', host: hostOf(this.#kernel) });
+      this.step({ kind: 'ready', host: jobHostOf(this.#kernel) });
       return;
     }
     if (typeof number !== 'number') {
       // The log may already have the lost messages: a job finds gaps by its own output numbers.
       const kind = noteKindOf(message);
-      const line = asLine(String(text));
+      const line = noticeAsLogLine(String(text));
       if (kind === undefined) this.note(line);
       else if (kind !== 'output-lost')
         this.#append('note', Buffer.from(`${line}\n`), this.#outputs);
@@ -627,8 +635,11 @@ export class Job {
   }
 
   #conclude(reply: Record<string, unknown>): void {
-    const outcome = outcomeOf(this.#parts.controlPlane, this.record, reply);
-    if (outcome.is === 'exited' && !this.#noteGap(EXITED.parse(reply).payload[0].outputs))
+    const outcome = jobOutcomeOf(this.#parts.controlPlane, this.record, reply);
+    if (
+      outcome.is === 'exited' &&
+      !this.#noteGap(EXIT_REPLY_SCHEMA.parse(reply).payload[0].outputs)
+    )
       outcome.detail ||= 'the gateway could not write all output';
     this.step({ kind: 'concluded', outcome });
   }

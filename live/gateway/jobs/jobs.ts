@@ -4,28 +4,28 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { inBackground } from '../../async/background.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { runInBackground } from '../../async/background.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { ControlPlane } from '../control-plane.ts';
-import { copyAdvice } from '../kernels/folders.ts';
-import type { Locate } from '../kernels/notebook.ts';
-import type { User } from '../users/people.ts';
+import { notebookCopyAdvice } from '../kernels/folders.ts';
+import type { NotebookLocator } from '../kernels/notebook.ts';
+import type { User } from '../users/known-users.ts';
 import type { Users } from '../users/users.ts';
-import { environmentOf, refuseUnfit } from './admission.ts';
-import { hasStartedCell } from './facts.ts';
-import { Job, type JobParts } from './job.ts';
+import { assertJobAdmissible, resolveJobEnvironment } from './admission.ts';
+import { jobSharesGpu } from './gpu-sharing.ts';
+import { JobRunner, type JobRunnerDependencies } from './job.ts';
+import { hasStartedCell } from './job-kernel.ts';
 import { JobLog } from './job-log.ts';
-import { QueuePass } from './queue.ts';
-import { fromStored, type JobRecord, type JobRequest, newKernelId } from './record.ts';
-import { diskBytesOf, expired, trimLogs } from './retention.ts';
-import { rulesOf } from './roles.ts';
-import { sharesGpu } from './sharing.ts';
-import { isHeld } from './state.ts';
+import { JobSchedulingPass } from './queue.ts';
+import { type JobRecord, type JobRequest, newKernelId, restoreJobRecord } from './record.ts';
+import { diskBytesOf, expiredJobs, trimLogs } from './retention.ts';
+import { jobRoleRulesOf } from './roles.ts';
+import { isJobHeld } from './state.ts';
 import { JobStore, type JobsFile } from './store.ts';
-import { Variables } from './variables.ts';
+import { JobVariableCipher } from './variable-cipher.ts';
 
-/** Dependencies of `Jobs`, the manager of batch jobs. */
-export interface JobsOptions {
+/** Dependencies of `JobControl`, the manager of batch jobs. */
+export interface JobControlOptions {
   controlPlane: ControlPlane;
   /** the directory `gateway` in the data directory, which holds the jobs' logs */
   folder: string;
@@ -33,7 +33,7 @@ export interface JobsOptions {
   /** the gateway's key, from which the key for jobs' variables is derived */
   secretKey: string;
   users: Pick<Users, 'nameFor' | 'hasLeft'>;
-  locate: Locate;
+  locate: NotebookLocator;
   isWorkspaceFull: () => boolean;
   /** terminals that closed before this time (Unix ms) keep their stored output for `jobDays` */
   terminalsKeptBefore?: number | undefined;
@@ -44,18 +44,18 @@ export interface JobsOptions {
 const CHECK_MS = 500;
 
 /** The jobs of all users, oldest first: admits, stores and expires them. */
-export class Jobs {
-  readonly #options: JobsOptions;
-  readonly #parts: JobParts;
+export class JobControl {
+  readonly #options: JobControlOptions;
+  readonly #parts: JobRunnerDependencies;
   readonly #diskBytes: number;
   readonly #logs: string;
-  readonly #jobs = new Map<string, Job>();
-  readonly #timer: Periodic;
+  readonly #jobs = new Map<string, JobRunner>();
+  readonly #timer: PeriodicTimer;
   #isClosed = false;
   #isPassDue = false;
 
   /** @throws NbosError format-version */
-  constructor(options: JobsOptions) {
+  constructor(options: JobControlOptions) {
     const { folder, file, log, users, controlPlane } = options;
     this.#options = options;
     const records = (): JobRecord[] => Array.from(this.#jobs.values(), ({ record }) => record);
@@ -63,18 +63,18 @@ export class Jobs {
       controlPlane,
       log,
       store: new JobStore({ file, log, records, onTried: () => this.#advance() }),
-      variables: new Variables(options.secretKey),
+      variables: new JobVariableCipher(options.secretKey),
       changed: () => this.#advanceSoon(),
     };
     this.#diskBytes = diskBytesOf(folder);
     this.#logs = join(folder, 'job-logs');
     const stored = file.read();
-    for (const record of stored?.jobs.map(fromStored) ?? [])
+    for (const record of stored?.jobs.map(restoreJobRecord) ?? [])
       this.#add({ ...record, user: { ...record.user, id: users.nameFor(record.user.id) } });
     // The other gateway of a pair may have deleted jobs whose logs are here.
     for (const id of stored && existsSync(this.#logs) ? readdirSync(this.#logs) : [])
       if (!this.#jobs.has(id)) rmSync(join(this.#logs, id), { recursive: true, force: true });
-    this.#timer = new Periodic(CHECK_MS, () => this.#check()).unref();
+    this.#timer = new PeriodicTimer(CHECK_MS, () => this.#check()).unref();
     void controlPlane.recovery.done.then(() => this.#advance());
   }
 
@@ -101,20 +101,21 @@ export class Jobs {
     return this.#parts.store.stored(true);
   }
 
-  list(user: User): Job[] {
+  list(user: User): JobRunner[] {
     return [...this.#jobs.values()].filter((job) => isVisible(job, user));
   }
 
   /** @throws NbosError job-unknown, also for another user's job */
-  get(id: string, user: User): Job {
+  get(id: string, user: User): JobRunner {
     const job = this.#jobs.get(id);
     if (job !== undefined && isVisible(job, user)) return job;
     throw new NbosError('job-unknown', `no job has the id "${id}"`, 'nbos jobs lists them.');
   }
 
   /** Whether `user`, who can see the job, may also read its output. */
-  mayRead({ record }: Job, user: User): boolean {
-    const isClosed = rulesOf(record).group === 'terminals' && (record.end || record.isHungUp);
+  mayRead({ record }: JobRunner, user: User): boolean {
+    const isClosed =
+      jobRoleRulesOf(record).group === 'terminals' && (record.end || record.isHungUp);
     return !isClosed || record.user.id === user.id;
   }
 
@@ -127,9 +128,9 @@ export class Jobs {
     request: JobRequest & Pick<JobRecord, 'labName' | 'isTool'>,
     user: User,
     clientFolder = '',
-  ): Promise<Job> {
+  ): Promise<JobRunner> {
     const { controlPlane, locate } = this.#options;
-    const { environment, gpus, gpuType } = await environmentOf(controlPlane, request, user);
+    const { environment, gpus, gpuType } = await resolveJobEnvironment(controlPlane, request, user);
     const env = { KERNEL_WORKING_DIR: request.cwd };
     const place = { spec: '', user, env, path: '', name: '', type: '', id: '' };
     const { folder, folderId } = await locate(place);
@@ -161,7 +162,7 @@ export class Jobs {
       environment,
       gpus,
       ...(gpuType && { gpuType }),
-      ...(sharesGpu(controlPlane, request, gpus) && { sharesGpu: true }),
+      ...(jobSharesGpu(controlPlane, request, gpus) && { sharesGpu: true }),
       cwd: folder.cwd,
       kernel: newKernelId(id),
       isSent: false,
@@ -169,17 +170,19 @@ export class Jobs {
       host: '',
       submittedAt: Date.now(),
     };
-    refuseUnfit(controlPlane, record, open);
+    assertJobAdmissible(controlPlane, record, open);
     const job = this.#add(record);
     if (gpus > 1 && gpus > (request.gpus ?? gpus))
       job.note(`${request.gpus} GPUs are rounded up to ${gpus}: only a single GPU can be shared.`);
-    const { greeting, group } = rulesOf(record);
+    const { greeting, group } = jobRoleRulesOf(record);
     if (greeting !== undefined) job.note(greeting);
     // JupyterLab names a terminal's directory relative to the workspace.
     const isAsAsked = group === 'terminals' ? folder.notice === '' : folder.cwd === request.cwd;
     if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
     else if (clientFolder !== '' && clientFolder !== folderId)
-      job.note(`this job works in the server's ${folder.cwd}. ${copyAdvice('your folder')}`);
+      job.note(
+        `this job works in the server's ${folder.cwd}. ${notebookCopyAdvice('your folder')}`,
+      );
     this.#parts.store.changed();
     await this.stored().catch((error) => {
       this.#delete([job]);
@@ -193,7 +196,7 @@ export class Jobs {
     this.#delete(this.list({ id, admin: false }));
   }
 
-  #delete(jobs: readonly Job[]): void {
+  #delete(jobs: readonly JobRunner[]): void {
     for (const job of jobs) {
       this.#jobs.delete(job.record.id);
       this.#parts.store.changed();
@@ -202,21 +205,21 @@ export class Jobs {
     }
   }
 
-  #add(record: JobRecord): Job {
+  #add(record: JobRecord): JobRunner {
     const { limits } = this.#options.controlPlane;
     const output = new JobLog(join(this.#logs, record.id), () => limits.jobLogMb * 1e6);
-    const job = new Job(record, output, this.#parts);
+    const job = new JobRunner(record, output, this.#parts);
     this.#jobs.set(record.id, job);
     return job;
   }
 
   #check(): void {
     const { controlPlane, users, log, terminalsKeptBefore } = this.#options;
-    const all = (): Job[] => [...this.#jobs.values()];
+    const all = (): JobRunner[] => [...this.#jobs.values()];
     if (this.#parts.store.isFailing) this.#parts.store.changed();
     try {
       this.#delete(all().filter(({ record }) => users.hasLeft(record.user.id)));
-      this.#delete(expired(all(), controlPlane.limits, terminalsKeptBefore));
+      this.#delete(expiredJobs(all(), controlPlane.limits, terminalsKeptBefore));
       trimLogs(all(), controlPlane.limits, this.#diskBytes);
     } catch (err) {
       log.error({ err }, 'old jobs were not deleted');
@@ -242,7 +245,10 @@ export class Jobs {
       this.#sortOutKernels();
       const open = [...this.#jobs.values()].filter(({ record }) => record.end === undefined);
       const isWorkspaceFull = this.#options.isWorkspaceFull();
-      new QueuePass(controlPlane, open, { canStore: !store.isFailing, isWorkspaceFull }).run();
+      new JobSchedulingPass(controlPlane, open, {
+        canStore: !store.isFailing,
+        isWorkspaceFull,
+      }).run();
     } catch (err) {
       log.error({ err }, 'jobs were not advanced');
     }
@@ -264,13 +270,17 @@ export class Jobs {
       const isUnused = job?.record.kernel === id && !job.record.isSent;
       if (isCurrent || (job === undefined ? running : !job.isStored && !isUnused)) continue;
       if (job?.record.isHeld && !job.record.end && hasStartedCell(kernel)) {
-        if (isHeld(job.machine)) job.step({ kind: 'found', kernel: id });
+        if (isJobHeld(job.machine)) job.step({ kind: 'found', kernel: id });
       } else
-        inBackground(log, "a job's kernel was not removed", controlPlane.kernels.remove(id, true));
+        runInBackground(
+          log,
+          "a job's kernel was not removed",
+          controlPlane.kernels.remove(id, true),
+        );
     }
   }
 }
 
-function isVisible({ record }: Job, user: User): boolean {
+function isVisible({ record }: JobRunner, user: User): boolean {
   return user.admin || record.user.id === user.id;
 }

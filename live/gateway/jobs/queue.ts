@@ -1,12 +1,18 @@
-import { mayProvision } from '../../../core/hosts/demand.ts';
+import { mayProvision } from '../../../core/hosts/provisioning.ts';
 import type { ControlPlane } from '../control-plane.ts';
-import { needOfGpus } from '../kernels/request.ts';
-import { isSwitchedOff } from './admission.ts';
-import { type Job, kernelGpusOf } from './job.ts';
+import { resourcesOfGpus } from '../kernels/execute-request.ts';
+import { areJobsDisabledFor } from './admission.ts';
+import {
+  cpuAndMemoryText,
+  FreeHostCapacity,
+  fitsOn,
+  machineSpecOf,
+  needsHostCapacity,
+} from './host-capacity.ts';
+import { type JobRunner, kernelGpusOf } from './job.ts';
 import type { JobRecord } from './record.ts';
-import { rulesOf } from './roles.ts';
-import { fitsOn, machineOf, needsRoom, Room, sizeText } from './room.ts';
-import { isHeld, mayBeRunning, type Wait } from './state.ts';
+import { jobRoleRulesOf } from './roles.ts';
+import { isJobHeld, type JobWait, mayBeRunning } from './state.ts';
 import { errorText } from './wording.ts';
 
 /** How long smaller jobs may overtake one that waits for cores or memory. */
@@ -21,18 +27,18 @@ interface DiskFacts {
 }
 
 /** One pass over the unfinished jobs, which decides the jobs that get a kernel now. */
-export class QueuePass {
+export class JobSchedulingPass {
   readonly #controlPlane: ControlPlane;
   readonly #disks: DiskFacts;
-  readonly #room: Room;
-  readonly #byUser = new Map<string, Job[]>();
+  readonly #room: FreeHostCapacity;
+  readonly #byUser = new Map<string, JobRunner[]>();
 
   /** `jobs` are in the order of submission. */
-  constructor(controlPlane: ControlPlane, jobs: readonly Job[], disks: DiskFacts) {
+  constructor(controlPlane: ControlPlane, jobs: readonly JobRunner[], disks: DiskFacts) {
     this.#controlPlane = controlPlane;
     this.#disks = disks;
     const states = jobs.map(({ machine }) => machine);
-    this.#room = new Room(controlPlane, states);
+    this.#room = new FreeHostCapacity(controlPlane, states);
     const [longest] = states
       .filter(({ wait }) => wait?.cause === 'room' && Date.now() - wait.since > OVERTAKEN_MS)
       .sort((a, b) => a.wait!.since - b.wait!.since);
@@ -55,18 +61,18 @@ export class QueuePass {
       this.#advanceUser(jobs);
   }
 
-  #advanceUser(jobs: readonly Job[]): void {
+  #advanceUser(jobs: readonly JobRunner[]): void {
     const { limits, loop, draining } = this.#controlPlane;
     // An environment that does not start must not hold up the user's other jobs.
     const failing = jobs.flatMap(({ machine, record }) =>
       machine.failures ? [record.environment] : [],
     );
     /** the waiting jobs so far, for each group of jobs that must start in order */
-    const lines = new Map<string, Job[]>();
-    for (const job of jobs.filter(({ machine }) => !isHeld(machine))) {
+    const lines = new Map<string, JobRunner[]>();
+    for (const job of jobs.filter(({ machine }) => !isJobHeld(machine))) {
       const { gpus, cpus, memoryMb, background, kind, environment } = job.record;
       const isOrdered =
-        loop.core.state.takesTurns && gpus > 0 && !rulesOf(job.record).isInteractive;
+        loop.core.state.takesTurns && gpus > 0 && !jobRoleRulesOf(job.record).isInteractive;
       const likeness = isOrdered
         ? [failing.includes(environment) && environment]
         : [gpus, cpus, memoryMb, kind, environment];
@@ -89,18 +95,18 @@ export class QueuePass {
   }
 
   #lacksWorkspace(record: JobRecord): boolean {
-    return this.#disks.isWorkspaceFull && !rulesOf(record).isInteractive;
+    return this.#disks.isWorkspaceFull && !jobRoleRulesOf(record).isInteractive;
   }
 
-  #admit(job: Job, ahead: readonly Job[], own: readonly Job[]): void {
+  #admit(job: JobRunner, ahead: readonly JobRunner[], own: readonly JobRunner[]): void {
     const wait = this.#obstacleOf(job, ahead, own);
     if (wait !== undefined) job.step({ kind: 'deferred', wait });
-    else if (!needsRoom(job.record)) job.step({ kind: 'admitted', place: undefined });
+    else if (!needsHostCapacity(job.record)) job.step({ kind: 'admitted', place: undefined });
     // One booking for each user in a pass lets users take turns. A new kernel causes another pass.
     else if (!own.some(({ machine }) => machine.phase.is === 'creating')) this.#place(job);
   }
 
-  #place(job: Job): void {
+  #place(job: JobRunner): void {
     const { loop, hosts } = this.#controlPlane;
     const place = this.#room.placeFor(job.machine);
     if (place !== undefined) {
@@ -110,44 +116,51 @@ export class QueuePass {
     }
     const cause = this.#room.hasHosts ? 'room' : 'host';
     const { gpus, memoryMb, cpus = gpus === 0 && memoryMb ? 1 : undefined } = job.record;
-    job.step({ kind: 'deferred', wait: { cause, detail: sizeText({ cpus, memoryMb }) } });
+    job.step({ kind: 'deferred', wait: { cause, detail: cpuAndMemoryText({ cpus, memoryMb }) } });
     const { state } = loop.core;
     if (state.config.fixed || state.pending.length > 0 || job.record.background) return;
-    const known = hosts.all().flatMap((host) => machineOf(host) ?? []);
+    const known = hosts.all().flatMap((host) => machineSpecOf(host) ?? []);
     const mayFit = known.length === 0 || known.some((machine) => fitsOn(machine, job.record));
     if (mayFit && mayProvision(state)) loop.post({ kind: 'host-offered' });
   }
 
-  #obstacleOf({ record }: Job, ahead: readonly Job[], own: readonly Job[]): Wait | undefined {
+  #obstacleOf(
+    { record }: JobRunner,
+    ahead: readonly JobRunner[],
+    own: readonly JobRunner[],
+  ): JobWait | undefined {
     const { limits, quotas } = this.#controlPlane;
     const { user, gpus } = record;
-    if (isSwitchedOff(limits, record)) return { cause: 'switched-off' };
+    if (areJobsDisabledFor(limits, record)) return { cause: 'switched-off' };
     if (!this.#disks.canStore) return { cause: 'not-stored' };
     if (this.#lacksWorkspace(record)) return { cause: 'workspace-full' };
     // A job in the scheduler's queue has a process, and perhaps booked room, so only a few get
     // there. That queue keeps order only among requests for the same number of GPUs.
-    const booksWhileWaiting = gpus > 0 && needsRoom(record);
-    const isInTheWay = ({ record: earlier, machine }: Job): boolean =>
+    const booksWhileWaiting = gpus > 0 && needsHostCapacity(record);
+    const isInTheWay = ({ record: earlier, machine }: JobRunner): boolean =>
       earlier.gpus !== gpus || (machine.phase.is === 'queued' && !machine.failures);
     if (ahead.length >= (booksWhileWaiting ? 1 : limits.jobsInLine) || ahead.some(isInTheWay))
       return { cause: 'earlier-jobs' };
     const usage = quotas.usageOf(user.id);
-    const isUnderWay = (job: Job): boolean =>
-      job.machine.phase.is !== 'queued' && !rulesOf(job.record).isInteractive;
-    if (usage.kernels.most > 0 && !rulesOf(record).isInteractive && own.some(isUnderWay)) {
+    const isUnderWay = (job: JobRunner): boolean =>
+      job.machine.phase.is !== 'queued' && !jobRoleRulesOf(job.record).isInteractive;
+    if (usage.kernels.most > 0 && !jobRoleRulesOf(record).isInteractive && own.some(isUnderWay)) {
       const { used, most } = usage.kernels;
       const coming = own.filter(({ machine }) => machine.phase.is === 'creating').length;
       const detail = `you have ${used + coming} of ${most} kernels, and jobs leave the last ${SPARE_KERNELS} to notebooks and terminals.`;
       if (used + coming + SPARE_KERNELS >= most) return { cause: 'quota', detail };
     }
-    const refusal = quotas.whyNot(user.id, needOfGpus(gpus).gpuMillis, true);
+    const refusal = quotas.whyNot(user.id, resourcesOfGpus(gpus).gpuMillis, true);
     if (refusal !== '') return { cause: 'quota', detail: refusal };
     const running = own.filter((job) => mayBeRunning(job.machine) && !job.record.background);
     const taken = running.reduce((sum, job) => sum + job.record.gpus, 0);
     if (booksWhileWaiting && usage.gpus.most > 0 && taken + gpus > usage.gpus.most)
       return { cause: 'quota', detail: `your jobs hold ${taken} of ${usage.gpus.most} GPUs.` };
     try {
-      quotas.admit({ userId: user.id, need: needOfGpus(kernelGpusOf(this.#controlPlane, record)) });
+      quotas.admit({
+        userId: user.id,
+        need: resourcesOfGpus(kernelGpusOf(this.#controlPlane, record)),
+      });
       return undefined;
     } catch (error) {
       return { cause: 'quota', detail: errorText(error) };

@@ -1,20 +1,20 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { CLOSED_FOR, END_CAUSES, JOB_ID } from '../../api/job-types.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
-import { GPU_TYPE } from '../kernels/request.ts';
+import { END_CAUSES, JOB_ID_PATTERN, SHELL_CLOSE_REASONS } from '../../api/job-types.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
+import { GPU_TYPE } from '../kernels/execute-request.ts';
 
 const COMMAND_CHARS = 16_384;
 const MAX_SHELL_ENV_CHARS = 131_072;
 const TEXT = z.string().refine((text) => !text.includes('\0'), 'has a NUL');
 const CELLS = z.int().min(0).max(65_535);
-export const SIZE = z.object({ rows: CELLS, columns: CELLS });
+export const TERMINAL_SIZE_SCHEMA = z.object({ rows: CELLS, columns: CELLS });
 
 /** Values by name. Names are checked apart from the record, so that the error can say what is wrong. */
 const NAMED = z
   .record(z.string(), TEXT)
   .refine(
-    (all) => Object.keys(all).every((name) => VARIABLE_NAME.test(name)),
+    (all) => Object.keys(all).every((name) => VARIABLE_NAME_PATTERN.test(name)),
     'expected names of letters, digits and _ that do not begin with a digit',
   )
   .refine(
@@ -61,10 +61,10 @@ const FIELDS = z.strictObject({
   retries: z.int().min(0).max(100).default(0),
   /** whether a client will send standard input */
   stdin: z.boolean().default(false),
-  terminal: SIZE.extend({ name: TEXT.max(64) }).optional(),
+  terminal: TERMINAL_SIZE_SCHEMA.extend({ name: TEXT.max(64) }).optional(),
 });
 
-export const JOB_REQUEST = FIELDS.extend({
+export const JOB_REQUEST_SCHEMA = FIELDS.extend({
   env: ENV.optional(),
   /** the environment of the submitting shell; neither its names nor its values are ever shown */
   shellEnv: z
@@ -86,12 +86,12 @@ export const JOB_REQUEST = FIELDS.extend({
   )
   .refine(({ stdin, retries }) => !stdin || retries === 0, 'input cannot be repeated for a retry');
 /** A user's validated request to run a command, a notebook or a shell as a job. */
-export type JobRequest = z.infer<typeof JOB_REQUEST>;
+export type JobRequest = z.infer<typeof JOB_REQUEST_SCHEMA>;
 
 const RECORD = z.object({
   ...FIELDS.shape,
   gpus: z.number(),
-  id: z.string().regex(JOB_ID),
+  id: z.string().regex(JOB_ID_PATTERN),
   user: z.object({ id: z.string(), admin: z.boolean() }),
   /** id of the current attempt's kernel, chosen before the kernel is created */
   kernel: z.string(),
@@ -107,7 +107,7 @@ const RECORD = z.object({
   isTool: z.literal(true).optional(),
   /** the job shares its GPU like a cell */
   sharesGpu: z.literal(true).optional(),
-  closedFor: z.enum(CLOSED_FOR).optional(),
+  closedFor: z.enum(SHELL_CLOSE_REASONS).optional(),
   envNames: z.array(z.string()).optional(),
   /** the encrypted values of `envNames`, until the job ends */
   sealedEnv: z.string().optional(),
@@ -138,8 +138,8 @@ export type JobRecord = z.infer<typeof RECORD>;
 /** Releases up to 0.8.0 stored some waiting jobs with a made-up end, and `isUnfinished`. */
 const STORED_JOB = RECORD.extend({ isUnfinished: z.literal(true).optional() });
 type StoredJob = z.infer<typeof STORED_JOB>;
-export const STORED = z.object({ v: z.literal(1), jobs: z.array(STORED_JOB) });
-export type StoredJobs = z.infer<typeof STORED>;
+export const STORED_JOBS_SCHEMA = z.object({ v: z.literal(1), jobs: z.array(STORED_JOB) });
+export type StoredJobs = z.infer<typeof STORED_JOBS_SCHEMA>;
 
 /** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
 export function newKernelId(job: string): string {
@@ -147,7 +147,7 @@ export function newKernelId(job: string): string {
 }
 
 /** An attempt that has not begun ends with its gateway, so the job gets a new kernel. */
-export function fromStored({ isUnfinished, ...record }: StoredJob): JobRecord {
+export function restoreJobRecord({ isUnfinished, ...record }: StoredJob): JobRecord {
   if (isUnfinished) record.end = undefined;
   return record.isSent || record.end ? record : { ...record, kernel: newKernelId(record.id) };
 }

@@ -1,8 +1,8 @@
 import { statfsSync } from 'node:fs';
 import type { GatewayLimits } from '../limits.ts';
 import { maxJobs } from './admission.ts';
-import type { Job } from './job.ts';
-import { rulesOf } from './roles.ts';
+import type { JobRunner } from './job.ts';
+import { jobRoleRulesOf } from './roles.ts';
 
 const DAY_MS = 86_400_000;
 /** The logs of a whole site may be as large as those of this many users, and this much of a disk. */
@@ -11,22 +11,22 @@ const DISK_SHARE = 0.1;
 /** Pages get this long to fetch the last output of a closed terminal. */
 const LAST_OUTPUT_MS = 10_000;
 
-function oldestFirst(jobs: readonly Job[]): Job[] {
-  const endOf = ({ record }: Job): number => record.end?.at ?? Number.MAX_SAFE_INTEGER;
+function oldestFirst(jobs: readonly JobRunner[]): JobRunner[] {
+  const endOf = ({ record }: JobRunner): number => record.end?.at ?? Number.MAX_SAFE_INTEGER;
   return jobs.toSorted((a, b) => endOf(a) - endOf(b));
 }
 
 /** The finished jobs that are too old, or beyond the limits for their user. */
-export function expired(
-  all: readonly Job[],
+export function expiredJobs(
+  all: readonly JobRunner[],
   limits: GatewayLimits,
   terminalsKeptBefore = 0,
-): Job[] {
+): JobRunner[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
   const max = maxJobs(limits);
   return newestFirst.filter(({ record, output }) => {
-    const { group, unseenMs } = rulesOf(record);
+    const { group, unseenMs } = jobRoleRulesOf(record);
     const key = `${group} ${record.user.id}`;
     const { jobs, bytes } = kept.get(key) ?? { jobs: 0, bytes: 0 };
     kept.set(key, { jobs: jobs + 1, bytes: bytes + output.bytes });
@@ -48,8 +48,12 @@ export function diskBytesOf(folder: string): number {
  * Keeps the logs of the whole site within their limit. The user with the most output loses the
  * oldest of it, so that nobody's flood removes the small logs of others. Results stay.
  */
-export function trimLogs(all: readonly Job[], limits: GatewayLimits, diskBytes: number): void {
-  const bytesOf = (jobs: readonly Job[]): number =>
+export function trimLogs(
+  all: readonly JobRunner[],
+  limits: GatewayLimits,
+  diskBytes: number,
+): void {
+  const bytesOf = (jobs: readonly JobRunner[]): number =>
     jobs.reduce((sum, { output }) => sum + output.bytes, 0);
   const max = Math.min(SITE_USERS * limits.userJobLogsMb * 1e6, DISK_SHARE * diskBytes);
   if (bytesOf(all) <= max) return;

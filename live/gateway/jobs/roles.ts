@@ -83,7 +83,7 @@ export function roleOf({ kind, gpus, labName, isTool }: RoleFields): JobRole {
   return gpus > 0 ? 'gpu-terminal' : 'terminal';
 }
 
-export function rulesOf(job: RoleFields): Rules {
+export function jobRoleRulesOf(job: RoleFields): Rules {
   const role = roleOf(job);
   return role === 'gpu-terminal' && job.sharesGpu ? SHARING_TERMINAL : RULES[role];
 }

@@ -1,33 +1,33 @@
 import { z } from 'zod';
-import { INPUT_BYTES, type JobLogPage } from '../../api/job-types.ts';
+import { type JobLogPage, MAX_JOB_INPUT_BYTES } from '../../api/job-types.ts';
 import { machineId } from '../../files/machine-id.ts';
-import { readJson } from '../http/bodies.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import type { Job } from './job.ts';
-import type { Jobs } from './jobs.ts';
-import { JOB_REQUEST, SIZE } from './record.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import type { JobRunner } from './job.ts';
+import type { JobControl } from './jobs.ts';
+import { JOB_REQUEST_SCHEMA, TERMINAL_SIZE_SCHEMA } from './record.ts';
 
 /** Longest wait for new output. It is below `closeMs`, so that it does not delay a shutdown. */
 const WAIT_MS = 3_000;
 
-export const JOB_INPUT = z.strictObject({
+export const JOB_INPUT_BODY = z.strictObject({
   offset: z.int().min(0).optional(),
   data: z
     .base64()
-    .max(4 * Math.ceil(INPUT_BYTES / 3))
+    .max(4 * Math.ceil(MAX_JOB_INPUT_BYTES / 3))
     .optional(),
   end: z.boolean().optional(),
-  size: SIZE.optional(),
+  size: TERMINAL_SIZE_SCHEMA.optional(),
 });
 
 /** /nbos/jobs: a user's own jobs. An admin can also see and stop those of others. */
-export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
+export function jobRoutes(jobs: JobControl | undefined, limits: HttpLimits): Route[] {
   if (jobs === undefined) return [];
   const ofJob = (
     method: Route['method'],
     suffix: string,
-    act: (job: Job, context: ApiContext) => unknown,
+    act: (job: JobRunner, context: ApiContext) => unknown,
   ): Route => ({
     method,
     path: `/nbos/jobs/:id${suffix}`,
@@ -51,7 +51,7 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
       method: 'POST',
       path: '/nbos/jobs',
       handle: async (context) => {
-        const request = await readJson(context, JOB_REQUEST, limits.bodyBytes);
+        const request = await readJsonBody(context, JOB_REQUEST_SCHEMA, limits.bodyBytes);
         const job = await jobs.submit(request, context.get('user'), context.req.query('folder'));
         return context.json(job.status(), 201);
       },
@@ -59,7 +59,7 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
     ofJob('GET', '', (job) => job.status()),
     ofJob('GET', '/log', (job, context) => {
       if (jobs.mayRead(job, context.get('user'))) return readLog(job, context);
-      throw new Refusal(403, 'Only its owner may read the output of a closed terminal');
+      throw new HttpError(403, 'Only its owner may read the output of a closed terminal');
     }),
     ofJob('POST', '/interrupt', (job, context) => {
       job.noteIntervention('interrupt', context.get('user').id);
@@ -76,18 +76,20 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
     }),
     ofJob('POST', '/input', async (job, context) => {
       if (job.record.user.id !== context.get('user').id)
-        throw new Refusal(403, "Only a job's owner may send input to it");
-      return { taken: await job.input(await readJson(context, JOB_INPUT, limits.bodyBytes)) };
+        throw new HttpError(403, "Only a job's owner may send input to it");
+      return {
+        taken: await job.input(await readJsonBody(context, JOB_INPUT_BODY, limits.bodyBytes)),
+      };
     }),
   ];
 }
 
-async function readLog(job: Job, context: ApiContext): Promise<JobLogPage> {
+async function readLog(job: JobRunner, context: ApiContext): Promise<JobLogPage> {
   const { from: position = '0', wait, last } = context.req.query();
   if (!/^\d{1,15}$/.test(position))
-    throw new Refusal(400, 'from: expected 0, or `next` of the previous answer');
+    throw new HttpError(400, 'from: expected 0, or `next` of the previous answer');
   if (last !== undefined && !/^\d{1,6}$/.test(last))
-    throw new Refusal(400, 'last: expected a number of bytes below 1,000,000');
+    throw new HttpError(400, 'last: expected a number of bytes below 1,000,000');
   if (last !== undefined) return { job: job.status(), ...(await job.output.tail(Number(last))) };
   const from = Number(position);
   const { state, reason } = job.status();

@@ -1,4 +1,4 @@
-import type { ClosedFor, WaitCause } from '../../api/job-types.ts';
+import type { ShellCloseReason, WaitCause } from '../../api/job-types.ts';
 import type { JobRecord } from './record.ts';
 
 /**
@@ -10,7 +10,7 @@ import type { JobRecord } from './record.ts';
  * The job's cell starts the command only on the gateway's order. Until that order, an attempt can
  * be dropped at no cost, so a failure of the site only sends the job back to the queue.
  */
-export type Phase =
+export type JobPhase =
   | { is: 'queued'; notBefore: number }
   /** the attempt's kernel has been requested */
   | { is: 'creating' }
@@ -29,28 +29,28 @@ export type Phase =
   | { is: 'ended' };
 
 /** Why a job waits. `detail` is only for people. */
-export interface Wait {
+export interface JobWait {
   readonly cause: WaitCause;
   readonly detail?: string;
 }
 
 /** A host that was chosen for its free cores and memory, with the scheduler's number for it. */
-export interface Place {
+export interface JobPlacement {
   readonly id: string;
   readonly number: number;
 }
 
 export interface JobState {
   readonly record: JobRecord;
-  phase: Phase;
-  wait: (Wait & { readonly since: number }) | undefined;
-  place: Place | undefined;
+  phase: JobPhase;
+  wait: (JobWait & { readonly since: number }) | undefined;
+  place: JobPlacement | undefined;
   /** the attempts in a row that could not start, and the host of the latest */
   failures: { readonly count: number; readonly host: string } | undefined;
 }
 
 /** How the job's cell has ended. */
-export type Outcome =
+export type JobCellOutcome =
   /** `isEvicted`: the command was stopped because its host is being taken away */
   | {
       is: 'exited';
@@ -64,10 +64,10 @@ export type Outcome =
   | { is: 'shut-down' };
 
 /** What the rest of the gateway knows about the kernel of the job's attempt. */
-export type KernelFacts =
+export type JobKernelFacts =
   | { is: 'removed' }
   /** `graceMs`: how long a host may take to report the kernel */
-  | { is: 'unknown'; graceMs: number; away: Absence }
+  | { is: 'unknown'; graceMs: number; away: SilentJobHost }
   | {
       is: 'known';
       isReady: boolean;
@@ -78,11 +78,11 @@ export type KernelFacts =
       suspendedMs: number | undefined;
       /** why the kernel cannot run the cell, if the scheduler will not mend that */
       failure: string | undefined;
-      away: Absence | undefined;
+      away: SilentJobHost | undefined;
     };
 
 /** A silent host of a job. */
-export interface Absence {
+export interface SilentJobHost {
   readonly host: string;
   /** the host is revoked, or is back without the job */
   readonly isFinal: boolean;
@@ -93,26 +93,26 @@ export interface Absence {
 
 export type JobEvent =
   /** The queue lets a queued job go on, or says why not. */
-  | { kind: 'admitted'; place: Place | undefined }
-  | { kind: 'deferred'; wait: Wait }
+  | { kind: 'admitted'; place: JobPlacement | undefined }
+  | { kind: 'deferred'; wait: JobWait }
   /** The host that was chosen for a waiting job no longer suits it. */
   | { kind: 'displaced' }
   | { kind: 'created' }
-  | { kind: 'not-created'; wait: Wait }
+  | { kind: 'not-created'; wait: JobWait }
   /** `maySubmit`: the user's earlier jobs are in the scheduler's queue. */
-  | { kind: 'observed'; kernel: KernelFacts; maySubmit: boolean }
+  | { kind: 'observed'; kernel: JobKernelFacts; maySubmit: boolean }
   /** A host has a kernel in which a held job has been started since the backup. */
   | { kind: 'found'; kernel: string }
   /** The job's cell waits for the order to start. */
   | { kind: 'ready'; host: string }
   /** The job's cell has answered a control message. */
   | { kind: 'answered'; hasBegun: boolean }
-  | { kind: 'concluded'; outcome: Outcome }
+  | { kind: 'concluded'; outcome: JobCellOutcome }
   /** The record is on the gateway's disk, and with a majority of the voters. */
   | { kind: 'stored' }
   /** `isWritten`: the disk has the record, and only the voters lack it. */
   | { kind: 'not-stored'; isWritten: boolean }
-  | { kind: 'cancelled'; closedFor?: ClosedFor }
+  | { kind: 'cancelled'; closedFor?: ShellCloseReason }
   | { kind: 'hung-up' }
   | { kind: 'released' }
   | { kind: 'input-closed' }
@@ -128,8 +128,8 @@ export type JobEffect =
   | { kind: 'note'; text: string };
 
 /** The state of a job that was just submitted, or read from the list of jobs. */
-export function stateOf(record: JobRecord): JobState {
-  let phase: Phase = { is: 'queued', notBefore: 0 };
+export function initialJobState(record: JobRecord): JobState {
+  let phase: JobPhase = { is: 'queued', notBefore: 0 };
   if (record.isSent) phase = { is: 'unreported', since: undefined };
   if (record.end !== undefined) phase = { is: 'ended' };
   return { record, phase, wait: undefined, place: undefined, failures: undefined };
@@ -140,6 +140,6 @@ export function mayBeRunning({ phase }: JobState): boolean {
 }
 
 /** Whether the job waits for its owner to release it. */
-export function isHeld({ phase, record }: JobState): boolean {
+export function isJobHeld({ phase, record }: JobState): boolean {
   return phase.is === 'queued' && record.isHeld === true;
 }

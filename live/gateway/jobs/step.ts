@@ -2,24 +2,24 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
 import type { EndCause } from '../../api/job-types.ts';
 import {
-  type Absence,
-  isHeld,
+  isJobHeld,
+  type JobCellOutcome,
   type JobEffect,
   type JobEvent,
+  type JobKernelFacts,
   type JobState,
-  type KernelFacts,
+  type JobWait,
   mayBeRunning,
-  type Outcome,
-  type Wait,
+  type SilentJobHost,
 } from './state.ts';
-import { CLOSINGS } from './wording.ts';
+import { JOB_CLOSE_TEXTS } from './wording.ts';
 
 const FIRST_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 30_000;
-export const REASON_CHARS = 1_000;
+export const MAX_REASON_CHARS = 1_000;
 
 /** What a step needs from outside. */
-export interface Given {
+export interface JobStepContext {
   /** ms since the epoch */
   readonly now: number;
   /** time between SIGTERM and SIGKILL */
@@ -29,15 +29,15 @@ export interface Given {
   readonly intervened?: () => string | undefined;
 }
 
-interface Context extends Given {
+interface Context extends JobStepContext {
   readonly job: JobState;
   readonly effects: JobEffect[];
 }
 
-type Known = Extract<KernelFacts, { is: 'known' }>;
+type Known = Extract<JobKernelFacts, { is: 'known' }>;
 
 /** The job state machine. Applies an event, and returns the effects to perform, in order. */
-export function step(job: JobState, event: JobEvent, given: Given): JobEffect[] {
+export function stepJob(job: JobState, event: JobEvent, given: JobStepContext): JobEffect[] {
   const context: Context = { ...given, job, effects: [] };
   if (job.record.end === undefined) handle(context, event);
   if (job.phase.is !== 'ending') return context.effects;
@@ -51,7 +51,7 @@ function handle(context: Context, event: JobEvent): void {
   const { record, phase } = job;
   switch (event.kind) {
     case 'admitted':
-      if (phase.is !== 'queued' || isHeld(job)) break;
+      if (phase.is !== 'queued' || isJobHeld(job)) break;
       job.phase = { is: 'creating' };
       job.place = event.place;
       effects.push({ kind: 'create-kernel' });
@@ -125,11 +125,11 @@ function handle(context: Context, event: JobEvent): void {
   }
 }
 
-function waitFor({ job, now }: Context, wait: Wait): void {
+function waitFor({ job, now }: Context, wait: JobWait): void {
   job.wait = { ...wait, since: job.wait?.cause === wait.cause ? job.wait.since : now };
 }
 
-function observed(context: Context, kernel: KernelFacts, maySubmit: boolean): void {
+function observed(context: Context, kernel: JobKernelFacts, maySubmit: boolean): void {
   const { job, now, killMs } = context;
   const { phase, record } = job;
   const stoppedAt = record.timedOutAt ?? record.cancelledAt;
@@ -216,13 +216,17 @@ function isStopped({ record }: JobState): boolean {
  * Gives up an attempt on a silent host only if the job can start again elsewhere, or the host is
  * known not to have it any more. Otherwise the command may well be running, and the job waits.
  */
-function hostAway(context: Context, { host, isFinal, hasOtherHost }: Absence, why: string): void {
+function hostAway(
+  context: Context,
+  { host, isFinal, hasOtherHost }: SilentJobHost,
+  why: string,
+): void {
   const { restarts, retries, isHeld } = context.job.record;
   if (isFinal || (restarts < retries && hasOtherHost && !isHeld)) lose(context, why);
   else waitFor(context, { cause: 'host-silent', detail: host || 'its host' });
 }
 
-function concluded(context: Context, outcome: Outcome): void {
+function concluded(context: Context, outcome: JobCellOutcome): void {
   const { job, now } = context;
   if (outcome.is === 'shut-down') {
     job.record.cancelledAt ??= now;
@@ -265,7 +269,7 @@ function lose(context: Context, why: string, exitCode: number | null = null): vo
 }
 
 /** Drops the attempt. The job keeps its place among its user's jobs. */
-function requeue(context: Context, wait: Wait, isAtOnce = !context.job.record.isSent): void {
+function requeue(context: Context, wait: JobWait, isAtOnce = !context.job.record.isSent): void {
   const { job, now, effects, newKernelId } = context;
   const { record } = job;
   if (record.isHungUp) record.cancelledAt ??= now;
@@ -297,7 +301,7 @@ function end(
   isAtOnce = !job.record.isSent,
 ): void {
   const { record } = job;
-  record.end = { at: now, exitCode, cause, reason: reason.slice(0, REASON_CHARS) };
+  record.end = { at: now, exitCode, cause, reason: reason.slice(0, MAX_REASON_CHARS) };
   if (record.cancelledAt !== undefined) {
     record.end.cause = 'cancelled';
     // The signal that has ended the command is our own, and would read like a crash.
@@ -312,7 +316,7 @@ function end(
     record.end.reason = [byAdministrator, cause === 'cancelled' ? '' : record.end.reason]
       .join(' ')
       .trim();
-  if (record.closedFor) record.end.reason = CLOSINGS[record.closedFor];
+  if (record.closedFor) record.end.reason = JOB_CLOSE_TEXTS[record.closedFor];
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;
   record.sealedShellEnv = undefined;

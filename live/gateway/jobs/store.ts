@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWhole } from '../../files/write-whole.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
 import { stateFile } from '../state-file.ts';
-import { Waiters } from '../waiters.ts';
-import { type JobRecord, STORED, type StoredJobs } from './record.ts';
+import { ConditionWaiters } from '../waiters.ts';
+import { type JobRecord, STORED_JOBS_SCHEMA, type StoredJobs } from './record.ts';
 
 /** Where the list of all users' jobs is kept. */
 export interface JobsFile {
@@ -19,10 +19,10 @@ export interface JobsFile {
 /** Gives access to jobs.json in `folder`. */
 export function jobsFile(folder: string, log: Logger, share: JobsFile['share']): JobsFile {
   const path = join(folder, 'jobs.json');
-  const { read } = stateFile(path, STORED, (fields) =>
+  const { read } = stateFile(path, STORED_JOBS_SCHEMA, (fields) =>
     log.error(fields, 'the list of jobs is damaged; running jobs continue as plain kernels'),
   );
-  return { read, share, write: (text) => writeWhole(path, text) };
+  return { read, share, write: (text) => writeFileAtomically(path, text) };
 }
 
 interface StoreParts {
@@ -36,7 +36,7 @@ interface StoreParts {
 /** Stores the list of jobs, one write at a time. Changes are numbered, and many share a write. */
 export class JobStore {
   readonly #parts: StoreParts;
-  readonly #waiters = new Waiters();
+  readonly #waiters = new ConditionWaiters();
   /** the number of the latest change that has got so far */
   readonly #latest = { made: 0, tried: 0, written: 0, stored: 0 };
   #storing: Promise<void> | undefined;

@@ -1,5 +1,5 @@
-import type { ClosedFor, WaitCause } from '../../api/job-types.ts';
-import type { Wait } from './state.ts';
+import type { ShellCloseReason, WaitCause } from '../../api/job-types.ts';
+import type { JobWait } from './state.ts';
 
 const WAITS: Record<WaitCause, (detail: string) => string> = {
   held: (lost) =>
@@ -22,12 +22,12 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
     `${host} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`,
 };
 
-export const CLOSINGS: Record<ClosedFor, string> = {
+export const JOB_CLOSE_TEXTS: Record<ShellCloseReason, string> = {
   idleness: 'it was closed, because nothing ran in it and no page showed it',
   drain: 'it was closed at its prompt, because its host is being taken out of service',
 };
 
-export function waitText({ cause, detail = '' }: Wait): string {
+export function jobWaitText({ cause, detail = '' }: JobWait): string {
   return WAITS[cause](detail);
 }
 
@@ -37,6 +37,6 @@ export function errorText(error: unknown): string {
 }
 
 /** Makes one line for a job's log of a notice for the job's cell. */
-export function asLine(notice: string): string {
+export function noticeAsLogLine(notice: string): string {
   return notice.trim().replaceAll(/\s*\n/g, ' ');
 }

@@ -2,18 +2,18 @@ import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { ForkedState, ForkSource } from '../../wire/messages.ts';
-import type { Proposals } from '../cells/proposals.ts';
+import type { LogProposalQueue } from '../cells/proposals.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Member } from '../kernels/life.ts';
-import type { Uses } from '../shared.ts';
-import type { User } from '../users/people.ts';
-import type { Kernels } from './kernels.ts';
+import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import type { User } from '../users/known-users.ts';
+import type { KernelControl } from './kernels.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 
-export interface ForkDependencies extends Uses<'links' | 'limits' | 'isUp'> {
-  kernels: Kernels;
+export interface ForkDependencies extends PickDependencies<'links' | 'limits' | 'isUp'> {
+  kernels: KernelControl;
   lifecycle: LifecycleRunner;
-  proposals: Proposals;
+  proposals: LogProposalQueue;
 }
 
 /**
@@ -88,9 +88,9 @@ function whyNot({ meta, isPerCell }: LiveKernel, user: User): string {
  * Finds the replica with the kernel's latest variables: the executor, or else the Raft leader.
  * After a restore or a failure, waits until a leader is elected.
  */
-async function holderOf(parts: ForkDependencies, source: LiveKernel): Promise<Member> {
+async function holderOf(parts: ForkDependencies, source: LiveKernel): Promise<ReplicaRecord> {
   const { lifecycle, limits, isUp } = parts;
-  const find = (): Member | undefined => {
+  const find = (): ReplicaRecord | undefined => {
     const replicas = source.restoring || source.restarting ? [] : source.reachable(isUp);
     return (
       replicas.find(({ member }) => member === source.executor) ??

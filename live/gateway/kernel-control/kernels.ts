@@ -1,83 +1,90 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { basename, dirname, isAbsolute } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { possibleReplicas } from '../../../core/kernels/resizing.ts';
+import { maxPossibleReplicas } from '../../../core/kernels/resizing.ts';
 import { newSession } from '../../../core/state/session.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { isOverWithin } from '../../async/within.ts';
-import type { Annotation, KernelMeta, ShutdownState } from '../../log/entries.ts';
+import { finishesWithin } from '../../async/with-timeout.ts';
+import type { KernelMeta, MutableKernelMeta, ShutdownState } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
-import { lagOf } from '../../log/pins.ts';
-import type { Allowance } from '../cells/allowance.ts';
-import type { Cells } from '../cells/cells.ts';
-import type { SavedFirst } from '../cells/saved-first.ts';
-import { statusMessage } from '../delivery/answers.ts';
+import { unsavedCellsText } from '../../log/process-pins.ts';
+import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
+import type { GpuRequestLimits } from '../cells/gpu-request-limits.ts';
+import type { SaveBeforeMove } from '../cells/save-before-move.ts';
+import { type AdminInterventions, isIntervention } from '../delivery/admin-interventions.ts';
 import { outputsOf } from '../delivery/cell-outputs.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import { type Interventions, isIntervention } from '../delivery/interventions.ts';
-import { specForImage, withOwnSpecs } from '../grants/environments.ts';
-import type { Hosts } from '../hosts/hosts.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import { statusMessage } from '../delivery/jupyter-replies.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { specForImage, withUserKernelSpecs } from '../grants/environments.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import { hostShortage } from '../hosts/shortage.ts';
-import { lossAtShutdown, outlives } from '../kernels/detached.ts';
-import { guessText } from '../kernels/folders.ts';
+import { cellsOutliveClient, shutdownLossText } from '../kernels/detached-cells.ts';
+import { resourcesOfGpus } from '../kernels/execute-request.ts';
+import { guessedFolderText } from '../kernels/folders.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
-import { Life } from '../kernels/life.ts';
-import type { LifeEvent } from '../kernels/lifecycle/events.ts';
+import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
+import { DAY_MINUTES, MINUTE_MS } from '../kernels/lifecycle/hibernation-cause.ts';
 import { targetReplicas } from '../kernels/lifecycle/resizing.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { DAY_MINUTES, MINUTE_MS } from '../kernels/lifecycle/sleep-cause.ts';
-import type { Locate } from '../kernels/notebook.ts';
+import { KernelLifecycleState } from '../kernels/lifecycle-state.ts';
+import type { NotebookLocator } from '../kernels/notebook.ts';
 import type { KernelNotice } from '../kernels/pending-notices.ts';
-import { needOfGpus } from '../kernels/request.ts';
 import {
   formerKernels,
-  isClosing,
+  isSavingAfterShutdown,
   isUnused,
   kernelToJoin,
   kernelToReopen,
   needsFreshStart,
   nextShutdownState,
-  noteReopened,
-  retainedBeyond,
+  queueReopenedNotice,
+  retainedKernelsOverQuota,
   shutdownStateOf,
-} from '../kernels/retained.ts';
+} from '../kernels/retained-kernels.ts';
 import type {
-  Attachment,
-  CreateKernel,
-  Departure,
-  KernelClient,
+  ClientHandle,
+  ClientLeaveReason,
+  ClientTransport,
+  CreateKernelRequest,
   KernelModel,
   KernelService,
   KernelSpec,
+  KernelSpecRequester,
   KernelSpecs,
   SessionFields,
-  SpecAsker,
 } from '../kernels/service.ts';
-import { KERNEL_ID } from '../kernels/service.ts';
-import type { Uses } from '../shared.ts';
-import type { User } from '../users/people.ts';
+import { KERNEL_ID_PATTERN } from '../kernels/service.ts';
+import type { User } from '../users/known-users.ts';
 import type { Quotas } from '../users/quotas.ts';
-import type { ArchivedKernels } from './archived.ts';
+import type { ArchivedKernels } from './archived-kernels.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
-import { failed, gatewayEnded, late, shutDown, tooFewHosts, unwanted } from './not-started.ts';
-import type { Router } from './router.ts';
+import type { KernelMessageRouter } from './router.ts';
+import {
+  gatewayEndedError,
+  kernelShutDownError,
+  startAbandonedError,
+  startFailedError,
+  startTimeoutError,
+  tooFewHostsError,
+} from './start-errors.ts';
 
-export interface KernelsOptions
-  extends Uses<
+export interface KernelControlOptions
+  extends PickDependencies<
     'loop' | 'table' | 'log' | 'limits' | 'specs' | 'isPerCell' | 'isUp' | 'isDraining' | 'onNamed'
   > {
-  cells: Cells;
-  hosts: Hosts;
-  delivery: Delivery;
-  router: Router;
-  interventions: Interventions;
-  savedFirst: SavedFirst;
+  cells: CellEffectRunner;
+  hosts: HostRegistry;
+  delivery: MessageDelivery;
+  router: KernelMessageRouter;
+  interventions: AdminInterventions;
+  savedFirst: SaveBeforeMove;
   /** resolves once the kernels of the previous gateway are known */
   recovered: Promise<void>;
-  locate: Locate;
-  ownSpecs?: ((asker: SpecAsker) => Promise<KernelSpec[]>) | undefined;
-  allowance: Allowance;
+  locate: NotebookLocator;
+  ownSpecs?: ((asker: KernelSpecRequester) => Promise<KernelSpec[]>) | undefined;
+  allowance: GpuRequestLimits;
   provisioning: Provisioning;
   /** whether processes of the default kernelspec are prewarmed */
   isPooled: boolean;
@@ -100,24 +107,24 @@ const NOTE_MS = 2_000;
 const MAX_INTERRUPT_MS = 10_000;
 
 /** Implements KernelService: creates, lists, restarts and shuts down kernels for the API. */
-export class Kernels implements KernelService {
-  readonly #options: KernelsOptions;
+export class KernelControl implements KernelService {
+  readonly #options: KernelControlOptions;
   /**
    * Settings (`%gpus` and `keepsRunning`) to pass on when a client restarts a kernel by deleting it
    * and creating another. Keyed by user and by the `successor` value that both requests carry.
    */
-  readonly #inheritances = new Map<string, Annotation>();
+  readonly #inheritances = new Map<string, MutableKernelMeta>();
 
-  constructor(options: KernelsOptions) {
+  constructor(options: KernelControlOptions) {
     this.#options = options;
   }
 
-  async specs(asker?: SpecAsker): Promise<KernelSpecs> {
+  async specs(asker?: KernelSpecRequester): Promise<KernelSpecs> {
     const { specs, ownSpecs } = this.#options;
-    return asker && ownSpecs ? withOwnSpecs(await specs(), await ownSpecs(asker)) : specs();
+    return asker && ownSpecs ? withUserKernelSpecs(await specs(), await ownSpecs(asker)) : specs();
   }
 
-  async create(request: CreateKernel): Promise<KernelModel> {
+  async create(request: CreateKernelRequest): Promise<KernelModel> {
     await this.#options.recovered;
     const { table } = this.#options;
     this.#refuseIfDraining();
@@ -129,7 +136,8 @@ export class Kernels implements KernelService {
     } = await locate(request.isJob ? { ...request, path: '' } : request);
     // A laptop's folder can have the very path of one here, and still hold other files.
     const isOther = request.notebook?.file && request.notebook.file !== seen?.file;
-    const namesake = isOther && folder.notice === '' ? guessText(folder.cwd, 'your folder') : '';
+    const namesake =
+      isOther && folder.notice === '' ? guessedFolderText(folder.cwd, 'your folder') : '';
     const { notice, guess = namesake, ...place } = folder;
     // A file in a folder that was chosen by its name is only a copy of the client's notebook.
     const notebook = seen?.file === '' || guess !== '' ? (request.notebook ?? seen) : seen;
@@ -162,7 +170,8 @@ export class Kernels implements KernelService {
    */
   async #closed(kernel: LiveKernel | undefined): Promise<void> {
     const { lifecycle, limits, hosts } = this.#options;
-    const isDone = (): boolean => !kernel || !isClosing(kernel, (host) => hosts.isHeard(host));
+    const isDone = (): boolean =>
+      !kernel || !isSavingAfterShutdown(kernel, (host) => hosts.isHeard(host));
     if (isDone() || (await lifecycle.until(kernel!, isDone, limits.startMs)) || kernel!.isOver)
       return;
     throw new NbosError(
@@ -212,8 +221,9 @@ export class Kernels implements KernelService {
     kernel.own.activity.claimedUntil = 0;
     const { startMs } = this.#options.limits;
     await this.#annotated(kernel, { kind: 'annotated', fields: { file, sessionType } }, startMs);
-    if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
-    if (kernel.life.annotation !== 'logged') throw late(kernel, startMs);
+    if (kernel.isOver)
+      throw kernel.life.isDeleted ? kernelShutDownError(kernel) : gatewayEndedError();
+    if (kernel.life.annotation !== 'logged') throw startTimeoutError(kernel, startMs);
   }
 
   /** Finds the file that is now at the path of a kernel's notebook, and its directory. */
@@ -227,13 +237,16 @@ export class Kernels implements KernelService {
     const { state } = loop.core;
     const target = targetReplicas(state, meta);
     const session = newSession(meta.session, meta.need, meta.gpuType, state.now, target);
-    return { ...meta, replicas: possibleReplicas(state, session, target, provisioning.spareHosts) };
+    return {
+      ...meta,
+      replicas: maxPossibleReplicas(state, session, target, provisioning.spareHosts),
+    };
   }
 
   async #start(
     wanted: KernelMeta,
     notice: KernelNotice | undefined,
-    request: Pick<CreateKernel, 'isJob' | 'isTemporary' | 'onlyHost' | 'signal'> & {
+    request: Pick<CreateKernelRequest, 'isJob' | 'isTemporary' | 'onlyHost' | 'signal'> & {
       forkOf?: number;
     },
   ): Promise<LiveKernel> {
@@ -245,12 +258,16 @@ export class Kernels implements KernelService {
     const meta = this.#withReplicas(wanted);
     const { most } = quotas.usageOf(meta.userId).kernels;
     // Each notebook may have a temporary kernel at once, as when an editor restores its tabs.
-    this.#delete(retainedBeyond(table, meta.userId, request.isTemporary ? 2 * most : most));
+    this.#delete(
+      retainedKernelsOverQuota(table, meta.userId, request.isTemporary ? 2 * most : most),
+    );
     const { state } = loop.core;
     const { onlyHost, forkOf } = request;
     const isFork = forkOf !== undefined;
     const isDeferred = scalesToZero(state) && !isFork && !meta.visits;
-    const life = isDeferred ? new Life(meta, 'archived', true) : new Life(meta);
+    const life = isDeferred
+      ? new KernelLifecycleState(meta, 'archived', true)
+      : new KernelLifecycleState(meta);
     const kernel = new LiveKernel(life, meta.session);
     kernel.own.activity.claimedUntil = Number.POSITIVE_INFINITY;
     kernel.notices.replace(notice);
@@ -307,7 +324,7 @@ export class Kernels implements KernelService {
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '', detachedAt = 0 } = wanted;
     if (needsFreshStart(kernel)) this.#startFresh(kernel, wanted);
-    else noteReopened(kernel, file, path);
+    else queueReopenedNotice(kernel, file, path);
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt };
     await this.#note(kernel, { kind: 'annotated', fields });
@@ -368,12 +385,13 @@ export class Kernels implements KernelService {
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     const shortage = hostShortage(loop.core.state, hosts, kernel);
-    if (!isEarly && !signal?.aborted && shortage !== '') throw tooFewHosts(shortage);
+    if (!isEarly && !signal?.aborted && shortage !== '') throw tooFewHostsError(shortage);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
-    if (signal?.aborted) throw unwanted(kernel);
-    if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
+    if (signal?.aborted) throw startAbandonedError(kernel);
+    if (kernel.isOver)
+      throw kernel.life.isDeleted ? kernelShutDownError(kernel) : gatewayEndedError();
     if (kernel.life.everReady || this.#isStillStarting(kernel)) return;
-    throw isSettled() ? failed(kernel) : late(kernel, startMs);
+    throw isSettled() ? startFailedError(kernel) : startTimeoutError(kernel, startMs);
   }
 
   /**
@@ -390,7 +408,7 @@ export class Kernels implements KernelService {
   }
 
   async #metaOf(
-    request: CreateKernel,
+    request: CreateKernelRequest,
     place: Pick<KernelMeta, 'cwd' | 'folders'>,
   ): Promise<KernelMeta> {
     const { table, allowance, isPerCell } = this.#options;
@@ -415,7 +433,7 @@ export class Kernels implements KernelService {
     const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, allowance.defaultGpus);
     const wished = env['KERNEL_ID'] ?? '';
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
-    const isFree = KERNEL_ID.test(wished) && !isKnown;
+    const isFree = KERNEL_ID_PATTERN.test(wished) && !isKnown;
     const isPooled = (this.#options.isPooled && name === usual) || found.environment?.prewarm;
     // Only administrators may act as a trace's users: others could gain GPU time under many names.
     const replayedUser = user.admin ? env['KERNEL_REPLAYED_USER'] : undefined;
@@ -434,7 +452,7 @@ export class Kernels implements KernelService {
       jupyterSession: request.id,
       env: { ...(ownEnv as Record<string, string> | undefined), ...env },
       ...place,
-      need: needOfGpus(gpus),
+      need: resourcesOfGpus(gpus),
       gpuType: request.gpuType ?? this.usualGpuType(found),
       replicas: 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
@@ -498,8 +516,8 @@ export class Kernels implements KernelService {
       return this.#restartForRelay(kernel);
     if (successor !== '') this.#bequeath(kernel.meta, successor);
     if (isFinal) this.#delete(formerKernels(this.#options.table, kernel));
-    const mayLoseMore = !isFinal && lagOf(kernel.report) !== '' && kernel.cells.size > 0;
-    const loss = mayLoseMore ? await this.#interruptCells(kernel) : lossAtShutdown(kernel);
+    const mayLoseMore = !isFinal && unsavedCellsText(kernel.report) !== '' && kernel.cells.size > 0;
+    const loss = mayLoseMore ? await this.#interruptCells(kernel) : shutdownLossText(kernel);
     if (kernel.isOver || kernel.isRetained) return;
     for (const { host } of isFinal ? [] : kernel.members.values()) {
       const freeBytes = this.#options.hosts.get(host)?.vitals?.diskFreeBytes ?? -1;
@@ -514,10 +532,10 @@ export class Kernels implements KernelService {
    */
   async #interruptCells(kernel: LiveKernel): Promise<string> {
     const { cells, lifecycle } = this.#options;
-    const loss = lossAtShutdown(kernel, true);
+    const loss = shutdownLossText(kernel, true);
     cells.interrupt(kernel);
     await lifecycle.until(kernel, () => kernel.cells.size === 0, MAX_INTERRUPT_MS);
-    return kernel.cells.size === 0 ? loss : lossAtShutdown(kernel);
+    return kernel.cells.size === 0 ? loss : shutdownLossText(kernel);
   }
 
   /**
@@ -547,10 +565,10 @@ export class Kernels implements KernelService {
     if (all.size > MAX_INHERITANCES) all.delete(all.keys().next().value!);
   }
 
-  async leave(id: string, how: Departure, user: User): Promise<void> {
+  async leave(id: string, how: ClientLeaveReason, user: User): Promise<void> {
     const { table, delivery } = this.#options;
     const kernel = table.get(id);
-    if (kernel?.meta.userId !== user.id || kernel.isRetained || !outlives(kernel, how))
+    if (kernel?.meta.userId !== user.id || kernel.isRetained || !cellsOutliveClient(kernel, how))
       return this.remove(id, false, '', user);
     for (const link of [...kernel.audience.links]) {
       link.client.send('iopub', statusMessage(id, 'dead'));
@@ -566,7 +584,7 @@ export class Kernels implements KernelService {
   }
 
   /** Applies a shutdown or reopening. It takes effect even if it cannot be persisted. */
-  async #note(kernel: LiveKernel, event: LifeEvent): Promise<void> {
+  async #note(kernel: LiveKernel, event: LifecycleEvent): Promise<void> {
     try {
       await this.#annotated(kernel, event, NOTE_MS);
     } catch (error) {
@@ -575,7 +593,7 @@ export class Kernels implements KernelService {
   }
 
   /** Applies a metadata change, and waits up to `ms` until it is in the kernel's log. */
-  #annotated(kernel: LiveKernel, event: LifeEvent, ms: number): Promise<unknown> {
+  #annotated(kernel: LiveKernel, event: LifecycleEvent, ms: number): Promise<unknown> {
     const { lifecycle, onNamed, isUp } = this.#options;
     lifecycle.step(kernel, event);
     if (!kernel.life.isDeleted) onNamed(kernel);
@@ -588,7 +606,7 @@ export class Kernels implements KernelService {
     const { cells, interventions } = this.#options;
     const kernel = this.#known(id);
     interventions.onKernel(kernel, 'interrupt', by);
-    if (!mayShutDown || !outlives(kernel, 'shutdown')) return cells.interrupt(kernel);
+    if (!mayShutDown || !cellsOutliveClient(kernel, 'shutdown')) return cells.interrupt(kernel);
     const [first] = kernel.cells.keys();
     const links = [...kernel.audience.links];
     setTimeout(() => {
@@ -624,15 +642,15 @@ export class Kernels implements KernelService {
     const isImposed = isIntervention(kernel, by);
     const keeps = isImposed ? await this.#keepVariables(kernel, by) : undefined;
     if (kernel.isOver || kernel.isRetained)
-      throw kernel.life.isHandedOver ? gatewayEnded() : shutDown(kernel);
+      throw kernel.life.isHandedOver ? gatewayEndedError() : kernelShutDownError(kernel);
     if (!isImposed) this.#delete(formerKernels(table, kernel));
     // VS Code restarts a kernel by shutting it down, opening it and then asking for this.
     kernel.notices.remove('fresh-start');
     lifecycle.step(kernel, { kind: 'restart-asked', keeps });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
-    if (kernel.life.isHandedOver) throw gatewayEnded();
-    if (kernel.state === 'dead') throw shutDown(kernel);
-    if (kernel.life.restart?.isApplied) throw late(kernel, startMs);
+    if (kernel.life.isHandedOver) throw gatewayEndedError();
+    if (kernel.state === 'dead') throw kernelShutDownError(kernel);
+    if (kernel.life.restart?.isApplied) throw startTimeoutError(kernel, startMs);
     return this.#model(kernel);
   }
 
@@ -651,7 +669,7 @@ export class Kernels implements KernelService {
     if (kernel.cells.size > 0) await this.#interruptCells(kernel);
     // A cell that ignores the interrupt keeps its process from saving.
     const flushed = kernel.cells.size === 0 && savedFirst.flush(kernel, kernel.executor);
-    if (flushed) await isOverWithin(flushed, limits.startMs);
+    if (flushed) await finishesWithin(flushed, limits.startMs);
     if (!kernel.isOver && !kernel.isRetained)
       lifecycle.step(kernel, { kind: 'annotated', fields: { shutdownState: kept } });
     return kept;
@@ -695,7 +713,7 @@ export class Kernels implements KernelService {
     return { path, name, type, id: jupyterSession };
   }
 
-  attach(id: string, client: KernelClient): Attachment {
+  attach(id: string, client: ClientTransport): ClientHandle {
     const kernel = this.#known(id);
     const { delivery, router } = this.#options;
     const link = delivery.attach(kernel, client);

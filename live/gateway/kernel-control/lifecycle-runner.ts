@@ -1,39 +1,39 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { allKnownLosses } from '../../log/losses.ts';
-import type { Cells } from '../cells/cells.ts';
-import type { Proposals } from '../cells/proposals.ts';
-import type { Reconciler } from '../cells/reconcile.ts';
-import type { SavedFirst } from '../cells/saved-first.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import type { Hosts } from '../hosts/hosts.ts';
-import type { Pools } from '../hosts/prewarm-pools.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { lossesAndCaveatsText } from '../../log/losses.ts';
+import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
+import type { LogProposalQueue } from '../cells/proposals.ts';
+import type { CellLogReconciler } from '../cells/reconcile.ts';
+import type { SaveBeforeMove } from '../cells/save-before-move.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
+import type { PrewarmPools } from '../hosts/prewarm-pools.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Member } from '../kernels/life.ts';
-import type { View } from '../kernels/lifecycle/context.ts';
-import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
-import { whyAwake } from '../kernels/lifecycle/status.ts';
-import { step } from '../kernels/lifecycle/step.ts';
-import type { Uses } from '../shared.ts';
-import type { ArchivedKernels } from './archived.ts';
-import { reliefEvents } from './memory-relief.ts';
-import type { Router } from './router.ts';
+import type { LifecycleView } from '../kernels/lifecycle/context.ts';
+import type { EffectResult, LifecycleEffect, LifecycleEvent } from '../kernels/lifecycle/events.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/status.ts';
+import { stepLifecycle } from '../kernels/lifecycle/step.ts';
+import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import type { ArchivedKernels } from './archived-kernels.ts';
+import { memoryPressureEvents } from './memory-relief.ts';
+import type { KernelMessageRouter } from './router.ts';
 
 const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';
 
 export interface LifecycleRunnerOptions
-  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
-  hosts: Hosts;
+  extends PickDependencies<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
+  hosts: HostRegistry;
   provisioning: Provisioning;
-  pools: Pools;
-  cells: Cells;
-  router: Router;
-  delivery: Delivery;
-  proposals: Proposals;
-  savedFirst: SavedFirst;
-  reconciler: Reconciler;
+  pools: PrewarmPools;
+  cells: CellEffectRunner;
+  router: KernelMessageRouter;
+  delivery: MessageDelivery;
+  proposals: LogProposalQueue;
+  savedFirst: SaveBeforeMove;
+  reconciler: CellLogReconciler;
   archived: ArchivedKernels;
 }
 
@@ -43,14 +43,14 @@ const RESTARTED = 'kernel-restarted';
 /** Feeds events to the state machine in `kernels/lifecycle/`, and performs its effects. */
 export class LifecycleRunner {
   readonly #options: LifecycleRunnerOptions;
-  readonly #view: View;
+  readonly #view: LifecycleView;
   /** replicas whose hosts are being asked to end their processes */
-  readonly #ending = new Set<Member>();
+  readonly #ending = new Set<ReplicaRecord>();
   /** ids of deleted kernels that the store may still have */
   readonly #unpurged = new Set<string>();
   /** pending requests to remove a replica */
   readonly #discards = new Set<{ host: string }>();
-  readonly #timer = new Periodic(TICK_MS, () => this.tick()).unref();
+  readonly #timer = new PeriodicTimer(TICK_MS, () => this.tick()).unref();
 
   constructor(options: LifecycleRunnerOptions) {
     this.#options = options;
@@ -84,7 +84,7 @@ export class LifecycleRunner {
   tick(): void {
     const { table, hosts } = this.#options;
     const moment = { view: this.#view, dateMs: Date.now(), now: performance.now() };
-    for (const [kernel, event] of reliefEvents([...table], hosts.all(), moment))
+    for (const [kernel, event] of memoryPressureEvents([...table], hosts.all(), moment))
       this.step(kernel, event);
     for (const kernel of table) {
       if (kernel.line.needsReport && kernel.hasLog(this.#view.isUp))
@@ -94,11 +94,11 @@ export class LifecycleRunner {
   }
 
   /** @throws NbosError file-unwritable when the list of archived kernels cannot be updated */
-  step(kernel: LiveKernel, event: LifeEvent): void {
+  step(kernel: LiveKernel, event: LifecycleEvent): void {
     const { loop, waiters, log } = this.#options;
     const times = { dateMs: Date.now(), now: performance.now(), coreMs: loop.now() };
     waiters.changed();
-    for (const effect of step(
+    for (const effect of stepLifecycle(
       { kernel: kernel.own, view: this.#view, effects: [], ...times },
       event,
     ))
@@ -122,16 +122,16 @@ export class LifecycleRunner {
    * @throws NbosError change-refused
    */
   hibernate(kernel: LiveKernel, force: boolean, isByOwner = true): Promise<void> {
-    if (force && isByOwner && whyAwake(kernel) === '') kernel.notices.accept('pins');
+    if (force && isByOwner && whyNotHibernate(kernel) === '') kernel.notices.accept('pins');
     const isDue = !force && kernel.isUnverified && !kernel.isNeeded;
     const verified = isDue ? this.#options.savedFirst.flush(kernel, kernel.executor) : undefined;
     return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
   }
 
   #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
-    const why = whyAwake(kernel);
+    const why = whyNotHibernate(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    const held = allKnownLosses(kernel.report);
+    const held = lossesAndCaveatsText(kernel.report);
     if ((held !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
@@ -170,7 +170,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : allKnownLosses(kernel.report);
+    const held = force ? '' : lossesAndCaveatsText(kernel.report);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError(
@@ -182,11 +182,11 @@ export class LifecycleRunner {
   }
 
   /** Performs an effect, and gives its outcome back to the state machine. */
-  #follow(kernel: LiveKernel, effect: LifeEffect, outcome: Outcome): void {
+  #follow(kernel: LiveKernel, effect: LifecycleEffect, outcome: EffectResult): void {
     const { log } = this.#options;
     const ended = (result: { error?: NbosError; answer?: unknown }): void => {
       if (outcome.kind === 'rest-ended') this.#ending.delete(outcome.replica);
-      this.step(kernel, { ...outcome, ...result } as Outcome);
+      this.step(kernel, { ...outcome, ...result } as EffectResult);
     };
     const failed = (error: NbosError): void => {
       const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;
@@ -212,7 +212,7 @@ export class LifecycleRunner {
         .catch((error) => log.error({ err: error, kernel: kernel.id }, `${outcome.kind} failed`));
   }
 
-  #perform(kernel: LiveKernel, effect: LifeEffect): Promise<unknown> | undefined {
+  #perform(kernel: LiveKernel, effect: LifecycleEffect): Promise<unknown> | undefined {
     const { loop, cells, router, delivery, proposals, archived, log } = this.#options;
     switch (effect.kind) {
       case 'ask':
@@ -302,7 +302,7 @@ export class LifecycleRunner {
     return undefined;
   }
 
-  async #ask(kernel: LiveKernel, { host, request, withinMs }: LifeEffect & { kind: 'ask' }) {
+  async #ask(kernel: LiveKernel, { host, request, withinMs }: LifecycleEffect & { kind: 'ask' }) {
     const { links, pools, delivery, savedFirst, provisioning } = this.#options;
     const isStart = request.t === 'start-replica' || request.t === 'restore-replica';
     if (isStart) {

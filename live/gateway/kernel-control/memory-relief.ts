@@ -1,19 +1,19 @@
-import { heldBy, keepLevelOf } from '../../log/pins.ts';
+import { keepLevelOf, unsavedStateText } from '../../log/process-pins.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import {
-  type Candidate,
-  chooseBeforeKill,
-  chooseToEnd,
-  type MemoryState,
+  chooseEmergencyEvictions,
+  chooseEvictions,
+  type EvictionCandidate,
+  type HostMemoryState,
   MIN_IDLE_MS,
-  type Parking,
+  type ParkingCandidate,
 } from '../hosts/memory-plan.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Member } from '../kernels/life.ts';
-import type { View } from '../kernels/lifecycle/context.ts';
-import type { LifeEvent } from '../kernels/lifecycle/events.ts';
-import { followsMemory, STANDBYS_ONLY } from '../kernels/lifecycle/sleep-cause.ts';
-import { cannotSleep } from '../kernels/lifecycle/status.ts';
+import type { LifecycleView } from '../kernels/lifecycle/context.ts';
+import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
+import { hibernatesByMemory, STANDBYS_ONLY_LEVEL } from '../kernels/lifecycle/hibernation-cause.ts';
+import { cannotHibernate } from '../kernels/lifecycle/status.ts';
+import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 
 /** How long after a process has ended its host's heartbeats may still show its memory as used. */
 const SETTLE_MS = 3_000;
@@ -23,24 +23,24 @@ const SETTLE_MS = 3_000;
  */
 const PINNED = Number.MAX_SAFE_INTEGER;
 
-interface Processes extends Candidate {
+interface Processes extends EvictionCandidate {
   readonly kernel: LiveKernel;
   readonly host: string;
 }
 
 /** The memory that one or more hosts draw on, and the kernels' processes in it. */
-interface Pool extends MemoryState {
+interface Pool extends HostMemoryState {
   availableMb: number;
   readonly verifyMb: number[];
   /** Absent while no cell needs parking, and for a user's limit, which parking does not use. */
-  readonly toPark?: Parking[];
+  readonly toPark?: ParkingCandidate[];
   readonly candidates: Processes[];
   /** Whether a cell or a job runs in it. Without one, nothing is about to take the last memory. */
   isGrowing?: boolean;
 }
 
 interface Moment {
-  readonly view: View;
+  readonly view: LifecycleView;
   readonly dateMs: number;
   readonly now: number;
 }
@@ -50,31 +50,31 @@ interface Moment {
  * that cancel requests which are no longer needed. Each call chooses the kernels again, so one that
  * has since run a cell or become unable to hibernate is replaced by another.
  */
-export function reliefEvents(
+export function memoryPressureEvents(
   kernels: readonly LiveKernel[],
   hosts: readonly LiveHost[],
   moment: Moment,
-): [LiveKernel, LifeEvent][] {
-  const events: [LiveKernel, LifeEvent][] = [];
+): [LiveKernel, LifecycleEvent][] {
+  const events: [LiveKernel, LifecycleEvent][] = [];
   const chosen = new Map<LiveKernel, Processes>();
   for (const pool of poolsOf(kernels, hosts, moment)) {
-    const ending = chooseToEnd(
+    const ending = chooseEvictions(
       pool,
       pool.candidates.filter(({ keepLevel }) => keepLevel <= 0),
     );
     const lossy = pool.candidates.filter(({ keepLevel }) => keepLevel > 0 && keepLevel !== PINNED);
-    if (pool.isGrowing) ending.push(...chooseBeforeKill(pool, lossy, ending));
+    if (pool.isGrowing) ending.push(...chooseEmergencyEvictions(pool, lossy, ending));
     for (const each of ending)
-      if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY))
+      if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY_LEVEL))
         chosen.set(each.kernel, each);
-    for (const { kernel, host, keepLevel } of chooseToEnd(pool, pool.candidates))
+    for (const { kernel, host, keepLevel } of chooseEvictions(pool, pool.candidates))
       if (keepLevel > 0 && !ending.some((each) => each.kernel === kernel))
         events.push([kernel, { kind: 'memory-withheld', host }]);
   }
   for (const kernel of kernels) {
     const { relief } = kernel.life;
     // Standbys stay ended until the kernel is used, or they would cause the next shortage.
-    const spared = relief && kernel.front() && { ...relief, keepLevel: STANDBYS_ONLY };
+    const spared = relief && kernel.front() && { ...relief, keepLevel: STANDBYS_ONLY_LEVEL };
     const next = chosen.get(kernel) ?? spared;
     if (next !== undefined && next.keepLevel !== relief?.keepLevel)
       events.push([kernel, { kind: 'memory-needed', host: next.host, keepLevel: next.keepLevel }]);
@@ -88,7 +88,7 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   const isParkingAwaited = awaitsParking(kernels, moment);
   // Agents on one machine report the same memory, which must be freed only once.
   const measured = hosts.filter(
-    ({ id, memory }) => memory && moment.view.isHeard(id) && followsMemory(moment.view, id),
+    ({ id, memory }) => memory && moment.view.isHeard(id) && hibernatesByMemory(moment.view, id),
   );
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
     const pool = pools.get(memory!.pool) ?? {
@@ -132,7 +132,7 @@ function hasJustFailed({ line, activity }: LiveKernel, dateMs: number): boolean 
   return line.lacksGpuMemory && dateMs - activity.lastActivityMs < MIN_IDLE_MS;
 }
 
-function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Moment): void {
+function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, moment: Moment): void {
   const { host, position, rest, ready } = replica;
   const { now, dateMs, view } = moment;
   pool.isGrowing ||= kernel.running?.executor === replica.member;
@@ -144,7 +144,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   if (kept?.canPark && kept.state !== 'parked' && !hasJustFailed(kernel, dateMs))
     pool.toPark?.push({ mb: kept.keptMb, isOnlyWay });
   const mb = position?.memoryMb;
-  if (mb === undefined || !ready || kernel.isRetained || cannotSleep(kernel)) return;
+  if (mb === undefined || !ready || kernel.isRetained || cannotHibernate(kernel)) return;
 
   const isFront = replica === kernel.front();
   const isPending = kernel.isUnverified && kernel.report.verification === 'pending';
@@ -157,11 +157,17 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
 
   // Verification needs either the standbys, or room for a second process.
   if (isPending && (!isFront || (awaitsRoom && verifyMb > pool.availableMb))) return;
-  const isBeingVerified = isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY) >= 0;
+  const isBeingVerified = isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY_LEVEL) >= 0;
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
   if (kernel.isNeeded || hasRefused || isMoving) return;
-  const ownLevel = heldBy(kernel.report) === '' ? keepLevelOf(kernel.report) : PINNED;
+  const ownLevel = unsavedStateText(kernel.report) === '' ? keepLevelOf(kernel.report) : PINNED;
   const idleMs = dateMs - kernel.activity.lastActivityMs;
-  pool.candidates.push({ kernel, host, mb, idleMs, keepLevel: isFront ? ownLevel : STANDBYS_ONLY });
+  pool.candidates.push({
+    kernel,
+    host,
+    mb,
+    idleMs,
+    keepLevel: isFront ? ownLevel : STANDBYS_ONLY_LEVEL,
+  });
 }

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { heldGpus } from '../../../core/gpus/stuck.ts';
-import { processIn } from '../../../core/state/gpu.ts';
+import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
+import { processInContainer } from '../../../core/state/gpu.ts';
 import type { NotebookState } from '../../../core/status/notebook-state.ts';
 import {
   CELL_OUTPUTS,
@@ -9,42 +9,42 @@ import {
   type NotebookReply,
   type NotebookStatus,
 } from '../../api/notebook-status.ts';
-import { inBackground } from '../../async/background.ts';
+import { runInBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { shutdownStateName, usualNeed } from '../../log/entries.ts';
-import { caveatsOf, lagOf, withoutCaveats } from '../../log/pins.ts';
-import { framesOf } from '../../wire/codec.ts';
+import { defaultCellResources, shutdownStateName } from '../../log/entries.ts';
+import { caveatsOf, unsavedCellsText, withoutCaveats } from '../../log/process-pins.ts';
+import { jupyterMessageToFrames } from '../../wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
-import type { Allowance } from '../cells/allowance.ts';
-import { executionOf, isSuspended } from '../cells/core-terms.ts';
+import type { GpuRequestLimits } from '../cells/gpu-request-limits.ts';
+import { isSuspended, schedulerExecutionOf } from '../cells/scheduler-view.ts';
 import type { KernelStates } from '../cells/states.ts';
-import { answerOf } from '../delivery/answers.ts';
-import type { Interventions } from '../delivery/interventions.ts';
-import { cellOutputs, followersWith, reattachCells } from '../delivery/reattach.ts';
-import { currentNeed } from '../kernels/cell.ts';
+import type { AdminInterventions } from '../delivery/admin-interventions.ts';
+import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
+import { cellOutputs, followersAfterReattach, reattachCells } from '../delivery/reattach.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { currentCellResources } from '../kernels/cell.ts';
+import { GPU_TYPE, resourcesOfGpus } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { whyAwake } from '../kernels/lifecycle/status.ts';
-import { GPU_TYPE, needOfGpus } from '../kernels/request.ts';
-import { shutdownStateOf } from '../kernels/retained.ts';
-import type { ClientLink } from '../kernels/service.ts';
-import type { Uses } from '../shared.ts';
-import type { User } from '../users/people.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/status.ts';
+import { shutdownStateOf } from '../kernels/retained-kernels.ts';
+import type { AttachedClient } from '../kernels/service.ts';
+import type { User } from '../users/known-users.ts';
 import type { Quotas } from '../users/quotas.ts';
 
 export interface NotebookRequestsOptions
-  extends Uses<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
-  allowance: Allowance;
+  extends PickDependencies<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
+  allowance: GpuRequestLimits;
   quotas: Quotas;
   states: KernelStates;
-  interventions: Interventions;
+  interventions: AdminInterventions;
   hibernate: (kernel: LiveKernel, force: boolean, by: User) => Promise<void>;
   fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
   /** Called when a page has saved its notebook, with the outputs of some cells. */
   onSaved: (kernel: LiveKernel) => void;
 }
 
-export const FORK = z.strictObject({
+export const FORK_REQUEST_SCHEMA = z.strictObject({
   name: z.string().regex(/^[^/\0]{1,249}\.ipynb$/, 'expected a file name that ends in .ipynb'),
   at: z.string().min(1).max(64).exactOptional(),
   force: z.boolean().exactOptional(),
@@ -59,7 +59,7 @@ const REQUEST = z.object({
   cells: z.literal(true).optional(),
   outputs: z.string().optional(),
   saved: z.number().optional(),
-  fork: FORK.optional(),
+  fork: FORK_REQUEST_SCHEMA.optional(),
 });
 type Request = z.infer<typeof REQUEST>;
 /** Least interval between status replies to a kernel, which may call `nbos.status()` in a loop. */
@@ -99,7 +99,7 @@ export class NotebookRequests {
    */
   fromClient(
     kernel: LiveKernel,
-    link: ClientLink,
+    link: AttachedClient,
     channel: 'shell' | 'control',
     { header, content }: JupyterMessage,
   ): void {
@@ -124,9 +124,12 @@ export class NotebookRequests {
         }),
       )
       .then((reply) =>
-        client.send(channel, answerOf(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply))),
+        client.send(
+          channel,
+          buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply)),
+        ),
       );
-    inBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
+    runInBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
   }
 
   /**
@@ -151,7 +154,7 @@ export class NotebookRequests {
     this.#options.links.notify(
       host,
       { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
-      framesOf(answerOf(NOTEBOOK_REPLY, kernel.id, header, reply)),
+      jupyterMessageToFrames(buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, reply)),
     );
   }
 
@@ -170,7 +173,7 @@ export class NotebookRequests {
       notifyLifecycle(kernel, { kind: 'annotated', fields: { keepsRunning } });
     const { gpus, gpuType: cellGpuType } = request;
     if (gpus !== undefined || cellGpuType !== undefined) {
-      const cellNeed = gpus === undefined ? undefined : needOfGpus(gpus);
+      const cellNeed = gpus === undefined ? undefined : resourcesOfGpus(gpus);
       const why = allowance.isPerCell
         ? allowance.whyNot(kernel, cellNeed?.gpuMillis ?? 0) ||
           allowance.whyNotChosen(kernel, cellNeed?.gpuMillis, cellGpuType)
@@ -216,7 +219,7 @@ export class NotebookRequests {
       ...(mb !== undefined && { memory: { mb, userMb: memoryMb.used, mostMb: memoryMb.most } }),
       variables: variablesOf(kernel),
       hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
-      noHibernation: whyAwake(kernel),
+      noHibernation: whyNotHibernate(kernel),
       page,
       keepsRunning: kernel.meta.keepsRunning === true,
       ...(shutdownState && { shutdownState: shutdownStateName(shutdownState) }),
@@ -231,11 +234,12 @@ export class NotebookRequests {
     const { state } = loop.core;
     const { meta, running } = kernel;
     const canChange = allowance.isPerCell;
-    const each = (canChange ? usualNeed(meta) : meta.need).gpuMillis / 1000;
+    const each = (canChange ? defaultCellResources(meta) : meta.need).gpuMillis / 1000;
     const first = running ?? kernel.waiting()[0];
-    const asked = first === undefined ? 0 : canChange ? currentNeed(first).gpuMillis / 1000 : each;
+    const asked =
+      first === undefined ? 0 : canChange ? currentCellResources(first).gpuMillis / 1000 : each;
     const session = state.sessions[kernel.session];
-    const stuck = session === undefined ? 0 : heldGpus(state, session);
+    const stuck = session === undefined ? 0 : countOwnStuckGpus(state, session);
     const reserved = state.reserves && kernel.front() !== undefined ? each : 0;
     const held = Math.max(
       running === undefined || isSuspended(loop, running) ? 0 : asked,
@@ -244,10 +248,10 @@ export class NotebookRequests {
     );
     const onDemand = each > 0 && allowance.isOnDemand(kernel) ? { isOnDemand: true as const } : {};
     const whole = state.sharesGpus && { isWhole: meta.wholeGpus === true };
-    const execution = running && executionOf(loop, running);
+    const execution = running && schedulerExecutionOf(loop, running);
     const host = execution && state.hosts[execution.host];
     const shared = host &&
-      processIn(host, execution.container)?.claim && { isShared: true as const };
+      processInContainer(host, execution.container)?.claim && { isShared: true as const };
     const most = allowance.max(kernel);
     const types = allowance.gpuChoices();
     const choice = (types.length > 0 || meta.cellGpuType) && {
@@ -261,7 +265,7 @@ export class NotebookRequests {
 /** Handles the parts of a request by which a reloaded page gets its cells back. */
 function reattach(
   kernel: LiveKernel,
-  { client }: ClientLink,
+  { client }: AttachedClient,
   header: Uint8Array,
   request: Request,
   { notifyLifecycle, onSaved }: NotebookRequestsOptions,
@@ -274,11 +278,11 @@ function reattach(
     if (outputs === undefined)
       throw new NbosError('request-refused', 'the outputs of this cell are no longer kept');
     const content = JSON.stringify({ msgId: request.outputs, ...outputs });
-    client.send('iopub', answerOf(CELL_OUTPUTS, kernel.id, header, content));
+    client.send('iopub', buildResponseMessage(CELL_OUTPUTS, kernel.id, header, content));
   }
   if (!request.cells) return {};
   const session = readField(header, 'session');
-  const followers = followersWith(kernel, session);
+  const followers = followersAfterReattach(kernel, session);
   if (followers !== undefined)
     notifyLifecycle(kernel, { kind: 'annotated', fields: { followers } });
   return { cells: reattachCells(kernel, session) };
@@ -305,7 +309,7 @@ function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
   const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
   const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
   if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
-  const lag = lagOf(kernel.report);
+  const lag = unsavedCellsText(kernel.report);
   const all = caveatsOf(kernel.currentReport);
   const caveats = all.slice(0, CAVEATS_NAMED);
   if (all.length > CAVEATS_NAMED) caveats.push(`and ${all.length - CAVEATS_NAMED} more`);

@@ -1,38 +1,38 @@
 import { NbosError } from '../../../core/errors.ts';
-import { FEATURE, NOTEBOOK_REQUEST } from '../../api/notebook-status.ts';
-import { inBackground } from '../../async/background.ts';
+import { KERNEL_INFO_FEATURE, NOTEBOOK_REQUEST } from '../../api/notebook-status.ts';
+import { runInBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { messageOf, newHeader } from '../../jupyter/headers.ts';
-import { isFull, refusalOf } from '../../jupyter/inbox.ts';
-import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { buildMessage, newHeader } from '../../jupyter/headers.ts';
+import { inboxFullResponse, isInboxFull } from '../../jupyter/inbox.ts';
+import { type Channel, type JupyterMessage, messageBytes } from '../../jupyter/message.ts';
 import { answersPrompt } from '../../jupyter/open-prompt.ts';
-import { framesOf } from '../../wire/codec.ts';
-import type { Cells } from '../cells/cells.ts';
-import type { Intake } from '../cells/intake.ts';
-import type { Prompts } from '../cells/prompts.ts';
-import { answerOf, statusMessage } from '../delivery/answers.ts';
-import type { Delivery } from '../delivery/delivery.ts';
-import type { Interventions } from '../delivery/interventions.ts';
-import { notePage } from '../delivery/reattach.ts';
+import { jupyterMessageToFrames } from '../../wire/codec.ts';
+import type { CellAdmission } from '../cells/cell-admission.ts';
+import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
+import type { InputPromptTracker } from '../cells/input-prompts.ts';
+import type { AdminInterventions } from '../delivery/admin-interventions.ts';
+import type { MessageDelivery } from '../delivery/delivery.ts';
+import { buildResponseMessage, statusMessage } from '../delivery/jupyter-replies.ts';
+import { handlePageConnected } from '../delivery/reattach.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Member } from '../kernels/life.ts';
-import type { ClientLink } from '../kernels/service.ts';
-import type { Uses } from '../shared.ts';
-import type { User } from '../users/people.ts';
+import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import type { AttachedClient } from '../kernels/service.ts';
+import type { User } from '../users/known-users.ts';
 import type { NotebookRequests } from './notebook-requests.ts';
-import { Undelivered } from './undelivered.ts';
-import type { WithoutProcess } from './without-process.ts';
+import type { ProcesslessResponder } from './processless-responder.ts';
+import { UndeliveredByteCounter } from './undelivered-bytes.ts';
 
 type ToKernel = 'shell' | 'control' | 'stdin';
 
 export interface RouterOptions
-  extends Uses<'table' | 'links' | 'log' | 'limits' | 'notifyLifecycle'> {
-  intake: Intake;
-  cells: Cells;
-  prompts: Prompts;
-  interventions: Interventions;
-  delivery: Delivery;
-  withoutProcess: WithoutProcess;
+  extends PickDependencies<'table' | 'links' | 'log' | 'limits' | 'notifyLifecycle'> {
+  intake: CellAdmission;
+  cells: CellEffectRunner;
+  prompts: InputPromptTracker;
+  interventions: AdminInterventions;
+  delivery: MessageDelivery;
+  withoutProcess: ProcesslessResponder;
   notebookRequests: NotebookRequests;
   /** called when a client sends a shutdown_request */
   onShutdown: (kernel: LiveKernel, restart: boolean, user: User) => Promise<void>;
@@ -51,20 +51,25 @@ const PASSIVE: ReadonlySet<string> = new Set([
 ]);
 
 /** Routes messages between clients and the replica that serves them; see `LiveKernel.front`. */
-export class Router {
+export class KernelMessageRouter {
   readonly #options: RouterOptions;
-  readonly #undelivered: Undelivered;
+  readonly #undelivered: UndeliveredByteCounter;
 
   constructor(options: RouterOptions) {
     this.#options = options;
-    this.#undelivered = new Undelivered(options.links);
+    this.#undelivered = new UndeliveredByteCounter(options.links);
   }
 
   /**
    * Handles a client's message.
    * @throws NbosError message-invalid
    */
-  receive(kernel: LiveKernel, link: ClientLink, channel: Channel, message: JupyterMessage): void {
+  receive(
+    kernel: LiveKernel,
+    link: AttachedClient,
+    channel: Channel,
+    message: JupyterMessage,
+  ): void {
     const type = readField(message.header, 'msg_type');
     const id = readField(message.header, 'msg_id');
     if (type === undefined || id === undefined || channel === 'iopub') {
@@ -78,7 +83,7 @@ export class Router {
       return;
     }
     if (type === 'kernel_info_request')
-      notePage(kernel, readField(message.header, 'session') ?? '');
+      handlePageConnected(kernel, readField(message.header, 'session') ?? '');
     if (type === 'interrupt_request')
       this.#options.interventions.onKernel(kernel, 'interrupt', link.client.user);
     if (!PASSIVE.has(type)) kernel.activity.used(Date.now());
@@ -103,7 +108,12 @@ export class Router {
     } else if (type === 'interrupt_request' && this.#options.cells.standsStill(kernel)) {
       // The cell is waiting or suspended, so the gateway handles the interrupt itself.
       this.#options.cells.interrupt(kernel);
-      const reply = answerOf('interrupt_reply', kernel.id, message.header, '{"status":"ok"}');
+      const reply = buildResponseMessage(
+        'interrupt_reply',
+        kernel.id,
+        message.header,
+        '{"status":"ok"}',
+      );
       this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
     } else if (isAlone) {
       this.#options.withoutProcess.take(kernel, link, channel, type, message);
@@ -123,14 +133,14 @@ export class Router {
    */
   #answersInfo(
     kernel: LiveKernel,
-    link: ClientLink,
+    link: AttachedClient,
     channel: 'shell' | 'control',
     { header }: JupyterMessage,
   ): boolean {
     const isFree = kernel.running === undefined && kernel.front() !== undefined;
     if (kernel.routing.info === undefined || isFree) return false;
     const { content, metadata } = kernel.routing.info;
-    const reply = answerOf('kernel_info_reply', kernel.id, header, '{}');
+    const reply = buildResponseMessage('kernel_info_reply', kernel.id, header, '{}');
     const { delivery } = this.#options;
     link.client.send('iopub', statusMessage(kernel.id, 'busy', header));
     const asker = { link, session: link.session };
@@ -141,21 +151,21 @@ export class Router {
 
   #shutdown(
     kernel: LiveKernel,
-    link: ClientLink,
+    link: AttachedClient,
     channel: Channel,
     { header, content }: JupyterMessage,
   ): void {
     const restart = parseObject(content)?.['restart'] === true;
     const said = JSON.stringify({ status: 'ok', restart });
-    const reply = answerOf('shutdown_reply', kernel.id, header, said);
+    const reply = buildResponseMessage('shutdown_reply', kernel.id, header, said);
     this.#options.delivery.answer(kernel, { link, session: link.session }, channel, reply);
     const ended = this.#options.onShutdown(kernel, restart, link.client.user);
-    inBackground(this.#options.log, 'shutdown by a client failed', ended, { kernel: kernel.id });
+    runInBackground(this.#options.log, 'shutdown by a client failed', ended, { kernel: kernel.id });
   }
 
   #ask(
     kernel: LiveKernel,
-    link: ClientLink,
+    link: AttachedClient,
     channel: 'shell' | 'control',
     id: string,
     message: JupyterMessage,
@@ -172,28 +182,39 @@ export class Router {
     this.#forward(kernel, link, via, message);
   }
 
-  #forward(kernel: LiveKernel, link: ClientLink, channel: ToKernel, message: JupyterMessage): void {
+  #forward(
+    kernel: LiveKernel,
+    link: AttachedClient,
+    channel: ToKernel,
+    message: JupyterMessage,
+  ): void {
     const member = kernel.front();
     const { table, limits } = this.#options;
     const { userId } = kernel.meta;
     let waiting = this.#undelivered.of(userId);
     for (const { meta, routing } of member === undefined ? table : [])
-      if (meta.userId === userId) for (const each of routing.held) waiting += sizeOf(each.message);
+      if (meta.userId === userId)
+        for (const each of routing.held) waiting += messageBytes(each.message);
     if (
       waiting >= limits.userMessageBytes ||
-      (member === undefined && isFull(kernel.routing.held, limits))
+      (member === undefined && isInboxFull(kernel.routing.held, limits))
     )
-      link.client.send(...refusalOf(channel, message, kernel.id));
+      link.client.send(...inboxFullResponse(channel, message, kernel.id));
     else if (member === undefined) kernel.own.routing.held.push({ channel, message });
     else this.#send(kernel, member, channel, message);
     if (member === undefined) this.#options.notifyLifecycle(kernel, { kind: 'needed' });
   }
 
-  #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
+  #send(
+    kernel: LiveKernel,
+    member: ReplicaRecord,
+    channel: ToKernel,
+    message: JupyterMessage,
+  ): void {
     kernel.own.routing.addressed = member.member;
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
-    this.#options.links.notify(member.host, head, framesOf(message));
-    this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
+    this.#options.links.notify(member.host, head, jupyterMessageToFrames(message));
+    this.#undelivered.sent(member.host, kernel.meta.userId, messageBytes(message));
     this.#options.prompts.observe(kernel, message);
   }
 
@@ -205,12 +226,12 @@ export class Router {
   }
 
   /** Sends the held messages to a replica that has become ready. */
-  ready(kernel: LiveKernel, member: Member): void {
+  ready(kernel: LiveKernel, member: ReplicaRecord): void {
     for (const { channel, message } of kernel.own.routing.held.splice(0))
       this.#send(kernel, member, channel, message);
     if (kernel.routing.info !== undefined || member !== kernel.front()) return;
     const header = newHeader('kernel_info_request', kernel.id);
-    this.#send(kernel, member, 'shell', messageOf({ header }));
+    this.#send(kernel, member, 'shell', buildMessage({ header }));
   }
 
   /** Handles a process's reply, or its input request on stdin. */
@@ -251,6 +272,6 @@ export class Router {
 function withFeature(info: JupyterMessage): JupyterMessage {
   const fields = info.content.length > INFO_BYTES ? undefined : parseObject(info.content);
   if (fields === undefined) return info;
-  fields['supported_features'] = [fields['supported_features'] ?? [], FEATURE].flat();
+  fields['supported_features'] = [fields['supported_features'] ?? [], KERNEL_INFO_FEATURE].flat();
   return { ...info, content: Buffer.from(JSON.stringify(fields)) };
 }

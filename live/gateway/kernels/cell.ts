@@ -1,9 +1,9 @@
-import { type ResourceVector, ZERO } from '../../../core/state/resources.ts';
-import type { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
+import { type ResourceVector, ZERO_RESOURCES } from '../../../core/state/resources.ts';
+import type { CellOutputCollector } from '../../jupyter/output-collector.ts';
 import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
 import type { GracePeriod } from '../../log/grace-period.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
-import type { ClientLink } from './service.ts';
+import type { AttachedClient } from './service.ts';
 
 /**
  * How far a cell is. Only `step` changes that.
@@ -34,16 +34,16 @@ export type CellState =
   | 'answered';
 
 /** The Raft log entry that finishes a cell: END with a result, or ABORT without one. */
-export type DecidedEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
+export type CellFinalEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
 
 /** Why a cell ends without a result, and what its user is told. */
-export interface Ending {
+export interface CellAbortReason {
   readonly reason: AbortReason;
   readonly message: string;
 }
 
 /** Why the cells that wait for a kernel end without a result. */
-export interface QueueEnding {
+export interface QueueAbortReason {
   /** why the first waiting cell is aborted */
   readonly first: AbortReason;
   /** why the waiting cells after the first are aborted */
@@ -52,7 +52,7 @@ export interface QueueEnding {
 }
 
 /** The gateway's state for one execute_request, from its arrival until its reply. */
-export interface Cell {
+export interface GatewayCell {
   readonly cell: number;
   readonly submit: SubmitEntry;
   state: CellState;
@@ -78,7 +78,7 @@ export interface Cell {
   startedAt: number;
   endedAt: number;
   /** why the cell is to be aborted, if it is; the cell still runs if a START commits first */
-  ending: Ending | undefined;
+  ending: CellAbortReason | undefined;
   /** the cell's START was sent to the only host with the log, which fell silent before it answered */
   mayHaveBegun: boolean;
   /** true if the cell must be interrupted as soon as it runs */
@@ -91,7 +91,7 @@ export interface Cell {
   interruptedAt?: number;
   /** the grace period in the cell's START, shortly before whose end an isolated host pauses it */
   patience?: GracePeriod | undefined;
-  decision: DecidedEntry | undefined;
+  decision: CellFinalEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;
   /**
@@ -107,7 +107,7 @@ export interface Cell {
   /** the cell's user was told that another GPU is free */
   knowsOfFreeGpu?: true;
   /** the requesting client, while it is connected */
-  link: ClientLink | undefined;
+  link: AttachedClient | undefined;
   /** performance.now() when this gateway learned of the cell */
   readonly arrivedAt: number;
   /** execute_input was sent, so a retry on another replica must not send it again */
@@ -127,7 +127,7 @@ export interface Cell {
   /** the cell had begun under an earlier gateway, whose buffered outputs are gone */
   isInherited?: true;
   /** what an earlier gateway has left on disk; `isOver` if those are all of the cell's outputs */
-  stored?: { isOver: boolean; outputs(): FoldedOutputs | undefined };
+  stored?: { isOver: boolean; outputs(): CellOutputCollector | undefined };
   /**
    * How long the cell was suspended under earlier gateways: in total (`suspendedMs`), and in the
    * suspension that was under way when this gateway took over (`suspensionMs`).
@@ -136,16 +136,16 @@ export interface Cell {
 }
 
 /** The part of a kernel's state that the cell state machine uses. */
-export interface Line {
+export interface CellQueueState {
   readonly session: number;
   /** the kernel has a process only while a cell runs, and moves between hosts via the store */
   readonly isPerCell: boolean;
   /** the cell that has started and is not answered yet */
-  running: Cell | undefined;
+  running: GatewayCell | undefined;
   /**
    * The cell that already has its replica and GPUs, and starts once the running cell is answered.
    */
-  deferred: Cell | undefined;
+  deferred: GatewayCell | undefined;
   nextAttempt: number;
   epoch: number;
   /** the latest Jupyter execution count assigned to a cell */
@@ -157,31 +157,31 @@ export interface Line {
   /** sequence number of the kernel's last output that was delivered to clients */
   readonly lastOutput: number;
   /** cells that have not started, oldest first */
-  waiting(): readonly Cell[];
+  waiting(): readonly GatewayCell[];
 }
 
 /** The header of the cell's request, which is the parent of all its messages. */
-export function headerOf({ submit }: Cell): Buffer {
+export function requestHeaderOf({ submit }: GatewayCell): Buffer {
   return Buffer.from(submit.header);
 }
 
 /** The resources that the cell has or waits for. */
-export function currentNeed({ submit, devices }: Cell): Readonly<ResourceVector> {
-  return submit.onDemand && devices.length === 0 ? ZERO : submit.need;
+export function currentCellResources({ submit, devices }: GatewayCell): Readonly<ResourceVector> {
+  return submit.onDemand && devices.length === 0 ? ZERO_RESOURCES : submit.need;
 }
 
 /** The cell's GPUs as the scheduler's bit set. */
-export function deviceBits({ devices }: Pick<Cell, 'devices'>): number {
+export function gpuBitSetOf({ devices }: Pick<GatewayCell, 'devices'>): number {
   return devices.reduce((bits, device) => bits | (1 << device), 0);
 }
 
 /** Whether the gateway has seen no accepted START for the cell. */
-export function isUnstarted({ state }: Cell): boolean {
+export function isUnstarted({ state }: GatewayCell): boolean {
   return state === 'received' || state === 'accepted' || state === 'waiting';
 }
 
 /** Creates the state of a cell whose request has just been received. */
-export function newCell(submit: SubmitEntry, link: ClientLink | undefined): Cell {
+export function newCell(submit: SubmitEntry, link: AttachedClient | undefined): GatewayCell {
   return {
     cell: submit.cell,
     submit,

@@ -1,11 +1,11 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { OutputStreams } from './output-streams.ts';
+import { OutputSequencer } from './output-sequencer.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
-import type { ClientLink } from './service.ts';
+import type { AttachedClient } from './service.ts';
 
 /** A kernel's clients, and what each has received. Only `delivery/` writes it. */
-export class Audience {
-  readonly links = new Set<ClientLink>();
+export class KernelClients {
+  readonly links = new Set<AttachedClient>();
   /**
    * By session of a disconnected client: index of the last replay buffer entry that it received, or
    * -1 for a client of an earlier gateway.
@@ -17,7 +17,7 @@ export class Audience {
    */
   reattached: string | undefined;
   readonly replay = new ReplayBuffer();
-  readonly streams = new OutputStreams();
+  readonly streams = new OutputSequencer();
   /** by Raft member id: sequence number of the last output that an earlier gateway delivered */
   readonly seenBefore = new Map<number, number>();
   /** Raft log index up to which clients have their cells' replies; agents are told this value */
@@ -30,11 +30,11 @@ export class Audience {
 }
 
 /** Messages other than cells, between clients and the process. Only the router writes it. */
-export class Routing {
+export class MessageRoutingState {
   /** Raft member id of the replica that got the latest client message; 0 before the first */
   addressed = 0;
   /** senders of unanswered shell and control requests, by msg_id */
-  readonly asked = new Map<string, { link: ClientLink; channel: 'shell' | 'control' }>();
+  readonly asked = new Map<string, { link: AttachedClient; channel: 'shell' | 'control' }>();
   /** client messages held until the kernel has a process */
   readonly held: { channel: 'shell' | 'control' | 'stdin'; message: JupyterMessage }[] = [];
   pendingInput: JupyterMessage | undefined;
@@ -47,7 +47,7 @@ export class Routing {
 }
 
 /** Who wants the kernel, and when it was last used. Only `kernel-control/` writes it. */
-export class Activity {
+export class KernelActivity {
   /** performance.now() until which the kernel is reserved for the client that requested it */
   claimedUntil = 0;
   /** number of forks that wait for this kernel to be restored from the store */

@@ -1,9 +1,9 @@
-import { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
-import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
-import { noteContent } from '../../jupyter/notes.ts';
+import { type JupyterMessage, messageBytes } from '../../jupyter/message.ts';
+import { CellOutputCollector } from '../../jupyter/output-collector.ts';
+import { noteContent } from '../../jupyter/user-notes.ts';
 
 interface OfCell {
-  readonly folded: FoldedOutputs;
+  readonly folded: CellOutputCollector;
   /** later messages of the cell were dropped, so `folded` lacks some output */
   hasGap: boolean;
   /** memory used by this cell's `folded` outputs, as last measured */
@@ -28,9 +28,13 @@ export class EvictedOutputs {
    * all cells would then exceed `maxBytes`.
    */
   add(cell: number, message: JupyterMessage, maxBytes: number): void {
-    const known = this.#cells.get(cell) ?? { folded: new FoldedOutputs(), hasGap: false, bytes: 0 };
+    const known = this.#cells.get(cell) ?? {
+      folded: new CellOutputCollector(),
+      hasGap: false,
+      bytes: 0,
+    };
     this.#cells.set(cell, known);
-    if (known.hasGap || this.#bytes + sizeOf(message) > maxBytes) {
+    if (known.hasGap || this.#bytes + messageBytes(message) > maxBytes) {
       known.hasGap = true;
       return;
     }
@@ -41,9 +45,9 @@ export class EvictedOutputs {
   }
 
   /** A copy of the cell's evicted outputs, to which the caller adds the later messages. */
-  of(cell: number): FoldedOutputs {
+  of(cell: number): CellOutputCollector {
     const known = this.#cells.get(cell);
-    const copy = known?.folded.copy() ?? new FoldedOutputs();
+    const copy = known?.folded.copy() ?? new CellOutputCollector();
     const text = 'some output was too large or too old to be kept, and is missing here.';
     if (known?.hasGap) copy.addOutput('stream', noteContent(text), 'output-lost');
     return copy;
@@ -53,7 +57,7 @@ export class EvictedOutputs {
   drop(): void {
     if (this.#bytes === 0) return;
     for (const cell of this.#cells.keys())
-      this.#cells.set(cell, { folded: new FoldedOutputs(), hasGap: true, bytes: 0 });
+      this.#cells.set(cell, { folded: new CellOutputCollector(), hasGap: true, bytes: 0 });
     this.#bytes = 0;
   }
 

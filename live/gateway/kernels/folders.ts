@@ -1,7 +1,12 @@
 import { stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path';
-import { foldersOf, isIn, makeFolders, type WorkspaceSettings } from '../users/folders.ts';
-import type { CreateKernel } from './service.ts';
+import {
+  accessibleFoldersOf,
+  isInsideFolder,
+  makeFolders,
+  type WorkspaceSettings,
+} from '../users/folders.ts';
+import type { CreateKernelRequest } from './service.ts';
 
 /** How many names at the end of a laptop's path are looked for in the user's directory. */
 const DEEPEST_COPY = 6;
@@ -25,19 +30,20 @@ export interface KernelFolder {
  * existing folders of a user with a Unix account.
  */
 export async function kernelFolder(
-  { user, env, path }: Pick<CreateKernel, 'user' | 'env' | 'path'>,
+  { user, env, path }: Pick<CreateKernelRequest, 'user' | 'env' | 'path'>,
   settings: WorkspaceSettings,
   ofAccount?: readonly string[],
 ): Promise<KernelFolder> {
   const { folder: workspace, isShared, isContained } = settings;
-  const folders = ofAccount ?? foldersOf(user, isShared);
+  const folders = ofAccount ?? accessibleFoldersOf(user, isShared);
   if (folders !== undefined && ofAccount === undefined) await makeFolders(settings, folders);
   const own = folders?.map((name) => join(workspace, name)) ?? [workspace];
   const home = own[0]!;
   const wished = env['KERNEL_WORKING_DIR'] ?? '';
   const folder = wished === '' ? folderOfPath(path, workspace) : resolve(workspace, wished);
   const mayStart = (place: string): boolean =>
-    own.some((each) => isIn(place, each)) || !(isContained || isIn(place, workspace));
+    own.some((each) => isInsideFolder(place, each)) ||
+    !(isContained || isInsideFolder(place, workspace));
   const places = [folder, ...behindName(folder, workspace), ...behindName(folder, home)];
   // This is where `nbos cp FOLDER server:USER` puts a folder at or above a laptop's notebook.
   if (path !== '' && isAbsolute(wished))
@@ -50,7 +56,7 @@ export async function kernelFolder(
         cwd: place,
         ...given,
         notice: '',
-        ...(place !== folder && isAbsolute(wished) && { guess: guessText(place, folder) }),
+        ...(place !== folder && isAbsolute(wished) && { guess: guessedFolderText(place, folder) }),
       };
   const advice = user.admin
     ? 'Start `nbos up` in the folder of your notebooks, or name it with --workspace.'
@@ -65,18 +71,18 @@ export async function kernelFolder(
   };
 }
 
-export function guessText(used: string, wished: string): string {
-  return `this kernel works in the server's ${used}. ${copyAdvice(wished)}`;
+export function guessedFolderText(used: string, wished: string): string {
+  return `this kernel works in the server's ${used}. ${notebookCopyAdvice(wished)}`;
 }
 
-export function copyAdvice(original: string): string {
+export function notebookCopyAdvice(original: string): string {
   return `If that is only a copy of ${original}, nbos cp updates it.`;
 }
 
 /** The directory of a notebook's path, or the workspace if the path leads outside of it. */
 function folderOfPath(path: string, workspace: string): string {
   const folder = join(workspace, dirname(path));
-  return isIn(folder, workspace) ? folder : workspace;
+  return isInsideFolder(folder, workspace) ? folder : workspace;
 }
 
 /** Maps /home/ann/work/a to /data/work/a for the workspace /data/work, at the last "work". */
@@ -93,11 +99,11 @@ function endsOf(folder: string): string[] {
 }
 
 async function isFolder(path: string, settings: WorkspaceSettings): Promise<boolean> {
-  const found = await stat(reachedPath(path, settings)).catch(() => undefined);
+  const found = await stat(gatewayPathOf(path, settings)).catch(() => undefined);
   return found?.isDirectory() === true;
 }
 
 /** The path by which this process reaches a path that kernels use. */
-export function reachedPath(path: string, { folder, reached }: WorkspaceSettings): string {
-  return isIn(path, folder) ? join(reached, relative(folder, path)) : path;
+export function gatewayPathOf(path: string, { folder, reached }: WorkspaceSettings): string {
+  return isInsideFolder(path, folder) ? join(reached, relative(folder, path)) : path;
 }

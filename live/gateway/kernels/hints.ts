@@ -1,4 +1,4 @@
-import { withJoinedSizes } from '../../../core/state/gpu-types.ts';
+import { normalizeGpuSizes } from '../../../core/state/gpu-types.ts';
 import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
 
 /**
@@ -6,7 +6,7 @@ import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
  * The gateway needs them before the cell is placed, so no kernel can evaluate them. The helper's
  * `shell/magics.py` only keeps these lines out of IPython's way.
  */
-export interface Hints {
+export interface SchedulingHints {
   /** number of GPUs for this cell; below 1, a share of one GPU */
   gpus?: number;
   /** the cell runs only on GPUs that would otherwise be idle */
@@ -59,8 +59,8 @@ const BARE_TYPE = /^(any|(?=.*\d)(?=.*[a-zA-Z])\w[\w.-]*)$/;
  * Parses a cell's scheduling hints. `# nbos:` comments and `%%gpus` apply only above the first line
  * of code. `%gpus` applies on any line of its own.
  */
-export function readHints(code: string): Hints {
-  const hints: Hints = { notes: [] };
+export function readHints(code: string): SchedulingHints {
+  const hints: SchedulingHints = { notes: [] };
   if (!MAY_HAVE_HINTS.test(code)) return hints;
   if (historyCommandOf(code) !== undefined) return { ...hints, isOnlyMagic: true };
   let [isHead, isPython, hasMagic, hasCode] = [true, true, false, false];
@@ -108,7 +108,7 @@ function openQuotes(line: string, before: string): string {
 
 function wordsOf(text: string): string[] {
   const bare = text.split('#')[0]!.replaceAll(/\s*=\s*/g, '=');
-  return withJoinedSizes(bare)
+  return normalizeGpuSizes(bare)
     .split(/[\s,]+/)
     .filter((word) => word !== '');
 }
@@ -119,12 +119,12 @@ function gpusOf(word: string): number | undefined {
   return gpus <= MAX_GPUS ? gpus : undefined;
 }
 
-function note(hints: Hints, text: string): void {
+function note(hints: SchedulingHints, text: string): void {
   if (hints.notes.length < MAX_NOTES) hints.notes.push(text);
 }
 
 /** Rounds a GPU count above 1 up, with a warning: only a single GPU can be shared. */
-function rounded(hints: Hints, gpus: number): number {
+function rounded(hints: SchedulingHints, gpus: number): number {
   if (gpus <= 1 || Number.isInteger(gpus)) return gpus;
   note(
     hints,
@@ -148,7 +148,7 @@ function splitTypes(
 }
 
 /** Applies the words that are valid hints, and returns the others. */
-function takeWords(hints: Hints, words: readonly string[], mayBeBare: boolean): string[] {
+function takeWords(hints: SchedulingHints, words: readonly string[], mayBeBare: boolean): string[] {
   const prefix = mayBeBare ? /^(gpus=)?/ : /^gpus=/;
   const { gpuType, others } = splitTypes(words, mayBeBare);
   if (gpuType !== undefined) hints.gpuType = gpuType;
@@ -161,14 +161,14 @@ function takeWords(hints: Hints, words: readonly string[], mayBeBare: boolean): 
   });
 }
 
-function cellMagic(hints: Hints, line: string, text: string, isHead: boolean): void {
+function cellMagic(hints: SchedulingHints, line: string, text: string, isHead: boolean): void {
   const words = wordsOf(text);
   if (!isHead) hints.refusal ??= `"${line}" must stand above the cell's first line of code`;
   else if (words.length === 0 || takeWords(hints, words, true).length > 0)
     hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "background"`;
 }
 
-function lineMagic(hints: Hints, line: string, text: string, isIndented: boolean): void {
+function lineMagic(hints: SchedulingHints, line: string, text: string, isIndented: boolean): void {
   const { gpuType, others } = splitTypes(wordsOf(text), true);
   const [word = '', ...more] = others;
   // Without arguments, the magic only shows the kernel's status.
@@ -186,7 +186,7 @@ function lineMagic(hints: Hints, line: string, text: string, isIndented: boolean
   }
 }
 
-function otherLine(hints: Hints, line: string, isHead: boolean): void {
+function otherLine(hints: SchedulingHints, line: string, isHead: boolean): void {
   const words = wordsOf(COMMENT.exec(line)?.[1] ?? '');
   if (isHead && words.length > 0) {
     const unknown = takeWords(hints, words, false).join(' ');

@@ -1,22 +1,22 @@
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { knownLosses, withoutCaveats } from '../../log/pins.ts';
+import { knownLosses, withoutCaveats } from '../../log/process-pins.ts';
 import type { StateReport } from '../../wire/messages.ts';
-import type { Cell } from './cell.ts';
-import { Activity, Audience, Routing } from './clients.ts';
-import type { Life, Member } from './life.ts';
-import { CellLine } from './line.ts';
+import type { GatewayCell } from './cell.ts';
+import { KernelCellQueue } from './cell-queue.ts';
+import { KernelActivity, KernelClients, MessageRoutingState } from './clients.ts';
+import type { KernelLifecycleState, ReplicaRecord } from './lifecycle-state.ts';
 import { PendingNotices } from './pending-notices.ts';
 
 /** Most finished cells remembered per kernel. */
-export const DECIDED_KEPT = 64;
+export const MAX_FINISHED_CELLS = 64;
 /** Limit on the total size of the requests of a kernel's remembered finished cells. */
-export const DECIDED_BYTES = 4 * 2 ** 20;
+export const MAX_FINISHED_CELL_BYTES = 4 * 2 ** 20;
 const SHORT_ID = 8;
 
 /** A replica's id in `nbos status --raft` and in commands: "KERNEL/MEMBER", such as "7b1f02c4/2". */
-export function replicaId(kernel: LiveKernel, { member }: Member): string {
+export function replicaId(kernel: LiveKernel, { member }: ReplicaRecord): string {
   return `${kernel.id.slice(0, SHORT_ID)}/${member}`;
 }
 
@@ -35,18 +35,18 @@ type Frozen<T> =
 export class LiveKernel {
   readonly id: string;
   readonly session: number;
-  readonly life: View<Life>;
-  readonly line: View<CellLine>;
-  readonly audience: View<Audience> = new Audience();
-  readonly routing: View<Routing> = new Routing();
-  readonly activity: View<Activity> = new Activity();
+  readonly life: View<KernelLifecycleState>;
+  readonly line: View<KernelCellQueue>;
+  readonly audience: View<KernelClients> = new KernelClients();
+  readonly routing: View<MessageRoutingState> = new MessageRoutingState();
+  readonly activity: View<KernelActivity> = new KernelActivity();
   readonly notices = new PendingNotices();
 
-  constructor(life: Life, session: number) {
+  constructor(life: KernelLifecycleState, session: number) {
     this.id = life.meta.kernel;
     this.session = session;
     this.life = life;
-    this.line = new CellLine(session, this.isPerCell, this.audience.streams);
+    this.line = new KernelCellQueue(session, this.isPerCell, this.audience.streams);
     this.activity.used(life.meta.createdAt);
     // The compiler does not check what Object.assign writes.
     Object.freeze(this);
@@ -61,7 +61,7 @@ export class LiveKernel {
     return this.life.meta;
   }
 
-  get members(): ReadonlyMap<number, Member> {
+  get members(): ReadonlyMap<number, ReplicaRecord> {
     return this.life.members;
   }
 
@@ -69,11 +69,11 @@ export class LiveKernel {
     return this.life.report;
   }
 
-  get cells(): ReadonlyMap<number, Cell> {
+  get cells(): ReadonlyMap<number, GatewayCell> {
     return this.line.cells;
   }
 
-  get running(): Cell | undefined {
+  get running(): GatewayCell | undefined {
     return this.line.running;
   }
 
@@ -104,7 +104,7 @@ export class LiveKernel {
   }
 
   /** The voting replicas on hosts that are up, including hosts that have missed heartbeats. */
-  reachable(isUp: (host: string) => boolean): Member[] {
+  reachable(isUp: (host: string) => boolean): ReplicaRecord[] {
     return [...this.members.values()].filter(
       ({ joined, givenUp, host }) => joined && !givenUp && isUp(host),
     );
@@ -161,7 +161,7 @@ export class LiveKernel {
     return !this.moving && this.reachable(isUp).length > 0;
   }
 
-  memberOfContainer(container: number): Member | undefined {
+  memberOfContainer(container: number): ReplicaRecord | undefined {
     for (const member of this.members.values()) if (member.container === container) return member;
     return undefined;
   }
@@ -171,7 +171,7 @@ export class LiveKernel {
    * got the last message, else the first that is ready. A replica that has not joined the Raft
    * group has no variables yet.
    */
-  front(): Member | undefined {
+  front(): ReplicaRecord | undefined {
     const executor = this.members.get(this.executor);
     if (executor?.ready === true) return executor;
     const addressed = this.members.get(this.routing.addressed);
@@ -248,7 +248,7 @@ export class LiveKernel {
    * The replica that ran the latest cell, if its process still has the original variables and its
    * agent verifies that their saved copies load. Otherwise undefined.
    */
-  get original(): Member | undefined {
+  get original(): ReplicaRecord | undefined {
     const executor = this.members.get(this.executor);
     return this.report.verification !== undefined && executor?.ready ? executor : undefined;
   }
@@ -271,7 +271,7 @@ export class LiveKernel {
   }
 
   /** Cells that have not started, oldest first. */
-  waiting(): Cell[] {
+  waiting(): GatewayCell[] {
     return this.line.waiting();
   }
 
@@ -289,14 +289,14 @@ export class LiveKernel {
 }
 
 /** A kernel as `lifecycle/` gets it. */
-export interface KernelWithLife extends LiveKernel {
-  readonly life: Life;
-  readonly members: Map<number, Member>;
+export interface KernelWithLifecycle extends LiveKernel {
+  readonly life: KernelLifecycleState;
+  readonly members: Map<number, ReplicaRecord>;
 }
 
-interface WritableKernel extends KernelWithLife {
-  readonly line: CellLine;
-  readonly audience: Audience;
-  readonly routing: Routing;
-  readonly activity: Activity;
+interface WritableKernel extends KernelWithLifecycle {
+  readonly line: KernelCellQueue;
+  readonly audience: KernelClients;
+  readonly routing: MessageRoutingState;
+  readonly activity: KernelActivity;
 }

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { WorkspaceSettings } from '../users/folders.ts';
-import { copyAdvice, type KernelFolder, reachedPath } from './folders.ts';
+import { gatewayPathOf, type KernelFolder, notebookCopyAdvice } from './folders.ts';
 
 const MAX_DEPTH = 4;
 const MAX_FOLDERS = 2_000;
@@ -13,7 +13,7 @@ const SKIPPED = /^(\.|(node_modules|site-packages|__pycache__|venv|(ana|mini)(co
  * The folder for a notebook of which only the file's name is known, as with VS Code by URL: the
  * only one below `home` that has such a file. Otherwise the kernel stays at home, with a notice.
  */
-export async function folderByName(
+export async function findNotebookFolder(
   name: string,
   home: KernelFolder,
   settings: WorkspaceSettings,
@@ -22,7 +22,7 @@ export async function folderByName(
   if (found[0] === home.cwd && found.length === 1) return home;
   const start = "VS Code does not tell a server the notebook's folder.\nThis kernel works in";
   if (found.length === 1) {
-    const guess = `${start} ${found[0]}, which has a ${name}. ${copyAdvice('your folder')}`;
+    const guess = `${start} ${found[0]}, which has a ${name}. ${notebookCopyAdvice('your folder')}`;
     return { ...home, cwd: found[0]!, guess };
   }
   const why =
@@ -40,7 +40,7 @@ async function foldersWith(name: string, top: string, settings: WorkspaceSetting
   for (const { folder, depth } of queue) {
     if (performance.now() > deadline) break;
     if (settings.hidden.includes(folder)) continue;
-    const listing = readdir(reachedPath(folder, settings), { withFileTypes: true });
+    const listing = readdir(gatewayPathOf(folder, settings), { withFileTypes: true });
     for (const entry of await listing.catch(() => [])) {
       if (entry.name === name && entry.isFile()) found.push(folder);
       const hasRoom = depth < MAX_DEPTH && queue.length < MAX_FOLDERS;

@@ -1,31 +1,34 @@
 import { basename, dirname, extname, isAbsolute, join } from 'node:path';
-import { plainPath } from '../../api/session-path.ts';
+import { withoutVsCodeIds } from '../../api/session-path.ts';
 import {
   cellIdsAt,
   fileIdAt,
-  type Notebook,
-  notebookAt,
+  type NotebookIdentity,
   notebookIdsIn,
+  readNotebookIdentity,
 } from '../../files/notebook-identity.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
-import { type KernelFolder, kernelFolder, reachedPath } from './folders.ts';
-import { folderByName } from './notebook-search.ts';
-import type { CreateKernel } from './service.ts';
+import { gatewayPathOf, type KernelFolder, kernelFolder } from './folders.ts';
+import { findNotebookFolder } from './notebook-search.ts';
+import type { CreateKernelRequest } from './service.ts';
 
 /** Finds the folder and the notebook of a new kernel. `folderId` is as from `fileIdOf`. */
-export type Locate = (
-  request: CreateKernel,
-) => Promise<{ folder: KernelFolder; folderId?: string; notebook: Notebook | undefined }>;
+export type NotebookLocator = (
+  request: CreateKernelRequest,
+) => Promise<{ folder: KernelFolder; folderId?: string; notebook: NotebookIdentity | undefined }>;
 
 /** Returns the function that finds a new kernel's working directory and notebook in a workspace. */
-export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly string[]): Locate {
+export function createNotebookLocator(
+  workspace: WorkspaceSettings,
+  ofAccount?: readonly string[],
+): NotebookLocator {
   return async (request) => {
     const named = await kernelFolder(request, workspace, ofAccount);
-    const name = plainPath(request.path);
+    const name = withoutVsCodeIds(request.path);
     const isOfVsCode = name !== request.path && request.type === 'notebook' && named.notice === '';
-    const folder = isOfVsCode ? await folderByName(basename(name), named, workspace) : named;
-    const folderId = await fileIdAt(reachedPath(folder.cwd, workspace));
+    const folder = isOfVsCode ? await findNotebookFolder(basename(name), named, workspace) : named;
+    const folderId = await fileIdAt(gatewayPathOf(folder.cwd, workspace));
     return { folder, folderId, notebook: await notebookOf(request, folder, workspace) };
   };
 }
@@ -36,13 +39,13 @@ export function locateIn(workspace: WorkspaceSettings, ofAccount?: readonly stri
  * accepted, because it may come from a Jupyter server on another machine.
  */
 export async function notebookOf(
-  { path, type }: Pick<CreateKernel, 'path' | 'type'>,
+  { path, type }: Pick<CreateKernelRequest, 'path' | 'type'>,
   { cwd, notice }: KernelFolder,
   settings: WorkspaceSettings,
-): Promise<Notebook | undefined> {
+): Promise<NotebookIdentity | undefined> {
   if (type === 'console' || extname(path) === '') return undefined;
-  const place = reachedPath(join(cwd, basename(path)), settings);
-  const found = notice === '' ? await notebookAt(place) : undefined;
+  const place = gatewayPathOf(join(cwd, basename(path)), settings);
+  const found = notice === '' ? await readNotebookIdentity(place) : undefined;
   if (found !== undefined)
     return {
       ...found,
@@ -56,7 +59,7 @@ export async function notebookOf(
 export function isSameNotebook(
   known: KernelMeta,
   wanted: KernelMeta,
-  { file, isBlank, beside = [] }: Notebook,
+  { file, isBlank, beside = [] }: NotebookIdentity,
 ): boolean {
   const { userId, spec, need, path, cwd } = wanted;
   if (known.userId !== userId || known.spec !== spec || known.file === undefined) return false;

@@ -18,7 +18,7 @@ interface PackedText {
 }
 
 /** Converts a message to the compact form in which replay buffers keep it. */
-export function pack(message: JupyterMessage): PackedMessage {
+export function packMessage(message: JupyterMessage): PackedMessage {
   const { header, parent, metadata, content, buffers } = message;
   const [first, second] = [header.length, header.length + parent.length];
   const third = second + metadata.length;
@@ -27,7 +27,7 @@ export function pack(message: JupyterMessage): PackedMessage {
   return { text, ends: [first, second, third], buffers };
 }
 
-export function unpack(packed: PackedMessage): JupyterMessage {
+export function unpackMessage(packed: PackedMessage): JupyterMessage {
   if (!('text' in packed)) return packed;
   const { text, ends, buffers } = packed;
   const whole = Buffer.from(text, 'latin1');

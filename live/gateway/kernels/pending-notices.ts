@@ -1,7 +1,7 @@
-import { LAST_WORDS } from '../../exit-diagnosis.ts';
-import type { Note, NoteKind } from '../../jupyter/notes.ts';
+import { LAST_OUTPUT_SEPARATOR } from '../../exit-diagnosis.ts';
+import type { NoteKind, UserNote } from '../../jupyter/user-notes.ts';
 import {
-  dayOf,
+  formatUtcDay,
   type ShutdownState,
   type StartLosses,
   shutdownStateName,
@@ -209,7 +209,7 @@ export function isWarning(notice: KernelNotice): boolean {
 }
 
 /** Whether a job's log gets the notice. The other kinds are about variables, which no job has. */
-export function concernsJobs({ kind }: KernelNotice): boolean {
+export function isNoticeForJobs({ kind }: KernelNotice): boolean {
   return kind === 'folder' || kind === 'guessed-folder' || kind === 'secrets';
 }
 
@@ -222,7 +222,7 @@ const NOTE_KINDS: Partial<Record<KernelNotice['kind'], NoteKind>> = {
 };
 
 /** The note that shows a notice. Most notices are about the kernel's variables. */
-export function noteFor(notice: KernelNotice): Note {
+export function noteForNotice(notice: KernelNotice): UserNote {
   const text = 'text' in notice ? notice.text : sentencesOf(notice);
   return { kind: NOTE_KINDS[notice.kind] ?? 'variables', text };
 }
@@ -235,7 +235,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       return `this kernel is a fork of ${notice.notebook}, with the variables as they were ${notice.when}.`;
     case 'fresh-start': {
       const { state, loss } = notice;
-      const kept = `this kernel has started empty. To get back the variables from before its shutdown, run "%undo ${shutdownStateName(state)}" by ${dayOf(state.until)}.`;
+      const kept = `this kernel has started empty. To get back the variables from before its shutdown, run "%undo ${shutdownStateName(state)}" by ${formatUtcDay(state.until)}.`;
       return loss
         ? `${kept} ${loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
         : kept;
@@ -259,7 +259,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
     }
     case 'process-died':
       return (
-        `the process of this kernel had died (${notice.exit.split(LAST_WORDS)[0]}) and was restarted. ` +
+        `the process of this kernel had died (${notice.exit.split(LAST_OUTPUT_SEPARATOR)[0]}) and was restarted. ` +
         'Its variables are lost, since only Python variables can be restored: run its cells again.'
       );
     case 'new-process':
@@ -270,7 +270,9 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
     }
     case 'left-behind': {
       const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';
-      const cause = notice.exit ? ` The cause: ${notice.exit.split(LAST_WORDS)[0]}.` : '';
+      const cause = notice.exit
+        ? ` The cause: ${notice.exit.split(LAST_OUTPUT_SEPARATOR)[0]}.`
+        : '';
       return `this kernel ${what}. ${notice.lost}${cause}`;
     }
     case 'older-save':

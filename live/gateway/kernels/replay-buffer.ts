@@ -1,7 +1,7 @@
-import type { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
-import { type Channel, type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { type Channel, type JupyterMessage, messageBytes } from '../../jupyter/message.ts';
+import type { CellOutputCollector } from '../../jupyter/output-collector.ts';
 import { EvictedOutputs } from './evicted-outputs.ts';
-import { type PackedMessage, pack, unpack } from './packed-message.ts';
+import { type PackedMessage, packMessage, unpackMessage } from './packed-message.ts';
 
 /** A message that was sent to clients. */
 export interface ReplayEntry {
@@ -49,8 +49,21 @@ export class ReplayBuffer {
 
   add({ channel, message, cell, known, to }: Omit<ReplayEntry, 'index' | 'at'>): ReplayEntry {
     // No `...entry`: V8 would give each object its own hidden class, larger than the entry.
-    const [index, at, bytes] = [this.#next++, performance.now(), ENTRY_BYTES + sizeOf(message)];
-    this.#entries.push({ index, channel, packed: pack(message), bytes, cell, known, to, at });
+    const [index, at, bytes] = [
+      this.#next++,
+      performance.now(),
+      ENTRY_BYTES + messageBytes(message),
+    ];
+    this.#entries.push({
+      index,
+      channel,
+      packed: packMessage(message),
+      bytes,
+      cell,
+      known,
+      to,
+      at,
+    });
     this.#bytes += bytes;
     return { index, channel, message, cell, known, to, at };
   }
@@ -75,7 +88,7 @@ export class ReplayBuffer {
   evictOldest(foldedBytes: number): void {
     const oldest = this.#entries[this.#first];
     if (oldest?.channel === 'iopub' && oldest.cell !== -1)
-      this.#evicted.add(oldest.cell, unpack(oldest.packed), foldedBytes);
+      this.#evicted.add(oldest.cell, unpackMessage(oldest.packed), foldedBytes);
     this.#dropOldest();
   }
 
@@ -88,7 +101,7 @@ export class ReplayBuffer {
   }
 
   /** The outputs of a cell so far, as a notebook shows them. */
-  outputsOf(cell: number): FoldedOutputs {
+  outputsOf(cell: number): CellOutputCollector {
     const folded = this.#evicted.of(cell);
     for (const { channel, message } of this.ofCell(cell))
       if (channel === 'iopub') folded.add(message);
@@ -148,5 +161,5 @@ export class ReplayBuffer {
 }
 
 function unpacked({ packed, ...entry }: Kept): ReplayEntry {
-  return { ...entry, message: unpack(packed) };
+  return { ...entry, message: unpackMessage(packed) };
 }

@@ -1,8 +1,8 @@
-import { isFailure } from '../../log/queue-stop.ts';
-import { historyOf } from '../../log/summaries.ts';
+import { isErrorReply } from '../../log/stop-on-error.ts';
+import { pickHistoryReport } from '../../log/summaries.ts';
 import type { DecidedCell, KernelReport, StoredKernel } from '../../wire/messages.ts';
 import { LiveKernel } from './kernel.ts';
-import { Life } from './life.ts';
+import { KernelLifecycleState } from './lifecycle-state.ts';
 
 /** Derives a kernel's state from its hosts' reports. */
 
@@ -24,7 +24,7 @@ const MEMBER_MS = 10;
  * The number of the cell that failed while no gateway was running, so that later cells must not
  * run. Infinity if there is no such cell. A guess, for agents that do not report `isStopped`.
  */
-export function failedCell(
+export function cellFailedWhileDown(
   { decided, open }: KernelReport,
   kernel: LiveKernel,
   replied: number | undefined,
@@ -35,12 +35,12 @@ export function failedCell(
   const runs = open.some(({ attempt }) => attempt > 0);
   if (last === undefined || runs || last.goesOn === true) return Number.POSITIVE_INFINITY;
   const { cell, entry } = last;
-  const fails = entry.type === 'end' ? isFailure(entry.reply.content) : entry.entry.attempt > 0;
-  return isMissed(kernel, last, replied) && fails ? cell : Number.POSITIVE_INFINITY;
+  const fails = entry.type === 'end' ? isErrorReply(entry.reply.content) : entry.entry.attempt > 0;
+  return isReplyLikelyUnsent(kernel, last, replied) && fails ? cell : Number.POSITIVE_INFINITY;
 }
 
 /** Whether the previous gateway probably never sent a finished cell's reply. */
-export function isMissed(
+export function isReplyLikelyUnsent(
   { audience: { seenBefore } }: LiveKernel,
   { entry, at = 0 }: DecidedCell,
   replied: number | undefined,
@@ -50,18 +50,18 @@ export function isMissed(
 }
 
 /** The highest log index up to which any host knows that replies were delivered. */
-export function repliedIn(reports: Iterable<KernelReport>): number | undefined {
+export function highestRepliedIndex(reports: Iterable<KernelReport>): number | undefined {
   const told = [...reports].flatMap(({ outputs }) => outputs.replied ?? []);
   return told.length === 0 ? undefined : Math.max(...told);
 }
 
 /** Builds a kernel from its latest report or its stored record. */
-export function kernelOf(
+export function kernelFromReport(
   best: StoredKernel,
   session: number,
   log?: 'archived' | 'lost' | 'unreported',
 ): LiveKernel {
-  const life = new Life(best.meta, log, best.beginsEmpty);
+  const life = new KernelLifecycleState(best.meta, log, best.beginsEmpty);
   const kernel = new LiveKernel(life, session);
   const line = kernel.own.line;
   life.created = true;
@@ -87,7 +87,14 @@ export function kernelOf(
   line.appliedIndex = best.applied;
   // Only the executor's own report says whether the variables are verified.
   const { unreplicated = [], pinned = [], pinKinds, pinVariables, stateBytes = 0 } = best;
-  life.report = { unreplicated, pinned, pinKinds, pinVariables, stateBytes, ...historyOf(best) };
+  life.report = {
+    unreplicated,
+    pinned,
+    pinKinds,
+    pinVariables,
+    stateBytes,
+    ...pickHistoryReport(best),
+  };
   kernel.activity.used(best.activeAt ?? Date.now());
   return kernel;
 }

@@ -1,16 +1,16 @@
-import type { Notebook } from '../../files/notebook-identity.ts';
+import type { NotebookIdentity } from '../../files/notebook-identity.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import type { User } from '../users/people.ts';
+import type { User } from '../users/known-users.ts';
 
 /** What the Jupyter API asks of the rest of the gateway. Users see their own kernels only. */
 export interface KernelService {
   /** The site's kernelspecs. With `asker`, that user's own are included. */
-  specs(asker?: SpecAsker): Promise<KernelSpecs>;
+  specs(asker?: KernelSpecRequester): Promise<KernelSpecs>;
   /**
    * Creates a kernel, and resolves once it can take requests. Rejects with NbosError
    * `spec-unknown`, `quota` or `kernel-failed`.
    */
-  create(request: CreateKernel): Promise<KernelModel>;
+  create(request: CreateKernelRequest): Promise<KernelModel>;
   list(user: User, withJobs?: boolean): KernelModel[];
   /** Looks up a kernel. Returns undefined if it is unknown, or the user may not see it. */
   get(kernel: string, user: User): KernelModel | undefined;
@@ -21,7 +21,7 @@ export interface KernelService {
    */
   remove(kernel: string, isFinal?: boolean, successor?: string, by?: User): Promise<void>;
   /** A client is done with the kernel: shuts it down, unless its owner's cells are to continue. */
-  leave(kernel: string, how: Departure, user: User): Promise<void>;
+  leave(kernel: string, how: ClientLeaveReason, user: User): Promise<void>;
   /**
    * Interrupts the kernel. `mayShutDown` means that this may be the interrupt that Jupyter sends
    * before each shutdown.
@@ -41,7 +41,7 @@ export interface KernelService {
   /** The kernel's Jupyter session, as `annotate` or `create` stored it with the kernel. */
   sessionOf(kernel: string): SessionFields;
   /** Connects a client, which gets the kernel's state at once and then all broadcasts. */
-  attach(kernel: string, client: KernelClient): Attachment;
+  attach(kernel: string, client: ClientTransport): ClientHandle;
   /**
    * Outputs of a cell so far in nbformat, with clears and updates folded; undefined when unknown.
    */
@@ -56,9 +56,9 @@ export interface KernelService {
  * How a client leaves its kernel. `shutdown`: it asked for one. `gone`: it ended without asking, as
  * reported by the relay between Jupyter and the gateway.
  */
-export type Departure = 'shutdown' | 'gone';
+export type ClientLeaveReason = 'shutdown' | 'gone';
 
-export const KERNEL_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const KERNEL_ID_PATTERN = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 /** The kernelspecs that the gateway offers, by name, and the name of the default one. */
 export interface KernelSpecs {
@@ -83,13 +83,13 @@ export interface KernelSpec {
 }
 
 /** A user who asks for kernelspecs, and the directory of the notebook or job that needs one. */
-export interface SpecAsker {
+export interface KernelSpecRequester {
   user: User;
   near?: string | undefined;
 }
 
 /** A request to create a kernel. */
-export interface CreateKernel extends SessionFields {
+export interface CreateKernelRequest extends SessionFields {
   spec: string;
   user: User;
   /** the KERNEL_* environment variables that the client sent */
@@ -99,7 +99,7 @@ export interface CreateKernel extends SessionFields {
   /** the new kernel inherits the settings of the kernel that was removed with this `successor` */
   successor?: string | undefined;
   /** the notebook as the client sees it, which counts if the gateway cannot see the file */
-  notebook?: Notebook | undefined;
+  notebook?: NotebookIdentity | undefined;
   /**
    * The client is a guest, such as `nbos exec`. It gets the notebook's kernel even while another
    * client uses that, and never keeps the kernel from the notebook's next client.
@@ -138,7 +138,7 @@ export interface KernelModel {
 }
 
 /** A client's connection to a kernel, independent of the WebSocket framing. */
-export interface KernelClient {
+export interface ClientTransport {
   readonly user: User;
   /** the session id from the URL; '' if none was sent */
   readonly session: string;
@@ -159,8 +159,8 @@ export interface KernelClient {
 }
 
 /** A connected client of a kernel. */
-export interface ClientLink {
-  readonly client: KernelClient;
+export interface AttachedClient {
+  readonly client: ClientTransport;
   /** the client's session id; '' if it has none */
   readonly session: string;
   /** the client was connected to the previous gateway, and has what that gateway delivered */
@@ -171,7 +171,7 @@ export interface ClientLink {
 }
 
 /** The handle through which a connected client sends messages to its kernel, and disconnects. */
-export interface Attachment {
+export interface ClientHandle {
   /** Handles a message from the client. Throws NbosError `message-invalid` if it is malformed. */
   receive(channel: Channel, message: JupyterMessage): void;
   /** The index, in the kernel's replay buffer, of the last message sent to the client. */

@@ -1,16 +1,16 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import type { Installation } from './installation.ts';
-import type { Lab } from './lab.ts';
-import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
+import type { ServedJupyterLab } from './lab.ts';
+import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
 
 /** A file with the hash of its content in its name never changes. */
 const HASHED = /\b[0-9a-f]{16,}\.\w+$/;
 
 /** The scripts, styles and themes of JupyterLab and its extensions. None comes from a user. */
-export function assetRoutes(lab: Lab): Route[] {
+export function assetRoutes(lab: ServedJupyterLab): Route[] {
   const from = (
     path: string,
     pathsOf: (installed: Installation, file: string) => string[],
@@ -19,13 +19,14 @@ export function assetRoutes(lab: Lab): Route[] {
     path: `${path}/:file{.+}`,
     handle: async (context) => {
       const file = context.req.param('file')!;
-      if (file.startsWith(`${EXTENSION_NAME}/`)) return send(context, file, ownExtension().script);
+      if (file.startsWith(`${EXTENSION_NAME}/`))
+        return send(context, file, loadNbosExtension().script);
       const installed = await lab.installation();
       for (const each of file.split(/[/\\]/).includes('..') ? [] : pathsOf(installed, file)) {
         const bytes = await readFile(each).catch(() => undefined);
         if (bytes !== undefined) return send(context, file, new Uint8Array(bytes));
       }
-      throw new Refusal(404, `JupyterLab has no file ${file.slice(0, 200)}`);
+      throw new HttpError(404, `JupyterLab has no file ${file.slice(0, 200)}`);
     },
   });
   return [

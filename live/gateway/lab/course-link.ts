@@ -1,9 +1,9 @@
 import { html } from 'hono/html';
 import type { UserFiles } from '../contents/user-files.ts';
 import { COURSE_ROUTES } from '../http/lab-paths.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { page } from '../openid/pages.ts';
-import type { Tools } from './tools.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { renderPlainPage } from '../openid/pages.ts';
+import type { PythonToolRunner } from './tool-runner.ts';
 
 /** Only ASCII, so that no name can imitate another. Git's other transports can run commands. */
 const REPOSITORY = /^((https?|git|file):\/\/(?![^/]*@)|ssh:\/\/\w|\w+@\w[\w.-]*:|\/)[!-~]{1,500}$/;
@@ -28,7 +28,7 @@ interface Course {
  * Reads the query of a link from nbgitpuller's generator.
  * @throws Refusal 400
  */
-export function courseOf(query: Record<string, string>): Course {
+export function parseCourseLink(query: Record<string, string>): Course {
   const given = Object.entries(query).map(([name, value]) => [name.toLowerCase(), value] as const);
   const {
     repo = '',
@@ -38,7 +38,7 @@ export function courseOf(query: Record<string, string>): Course {
     targetpath,
   } = Object.fromEntries(given);
   const wrong = (what: string) =>
-    new Refusal(400, `This link has ${what}. Ask its author for another.`);
+    new HttpError(400, `This link has ${what}. Ask its author for another.`);
   if (!REPOSITORY.test(repo))
     throw wrong('no "repo" such as https://example.org/course, without a password');
   if (!BRANCH.test(branch)) throw wrong('a "branch" that is no name of a branch');
@@ -59,9 +59,9 @@ export function courseOf(query: Record<string, string>): Course {
 }
 
 /** Any site can open a link, so only the confirmation's POST fetches anything. */
-export function courseRoutes(tools: Tools, files: UserFiles): Route[] {
+export function courseRoutes(tools: PythonToolRunner, files: UserFiles): Route[] {
   const confirm = async (context: ApiContext): Promise<Response> => {
-    const { repo, branch, folder } = courseOf(context.req.query());
+    const { repo, branch, folder } = parseCourseLink(context.req.query());
     const content = html`<p>This link copies</p>
       <pre>${repo}${branch && ` (branch ${branch})`}</pre>
       <p>into your folder <b>${folder}</b>. If you have it already, it is updated,
@@ -71,10 +71,10 @@ export function courseRoutes(tools: Tools, files: UserFiles): Route[] {
       <form method="post">
         <p><button>Fetch and open</button> <a href="${context.get('basePath')}/lab">Cancel</a></p>
       </form>`;
-    return page(context, 200, 'Get the course material', content);
+    return renderPlainPage(context, 200, 'Get the course material', content);
   };
   const pull = async (context: ApiContext): Promise<Response> => {
-    const { opened, ...course } = courseOf(context.req.query());
+    const { opened, ...course } = parseCourseLink(context.req.query());
     await tools.run(context, 'nbgitpuller', course);
     const { home } = await files.of(context.get('user'));
     const names = [home, ...opened.split('/')].filter(Boolean);

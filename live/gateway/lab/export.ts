@@ -1,17 +1,18 @@
 import { basename, join } from 'node:path';
 import { fileHeaders } from '../contents/download.ts';
 import type { UserFiles } from '../contents/user-files.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import type { Tools } from './tools.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import type { PythonToolRunner } from './tool-runner.ts';
 
 /** nbconvert's formats that make one file, and need no other program. */
 const FORMATS = { html: { output_mimetype: 'text/html' }, script: { output_mimetype: '' } };
 
 /** The routes behind JupyterLab's "Save and Export Notebook As". */
-export function exportRoutes(tools: Tools, files: UserFiles): Route[] {
+export function exportRoutes(tools: PythonToolRunner, files: UserFiles): Route[] {
   const convert = async (context: ApiContext): Promise<Response> => {
     const format = context.req.param('format')!;
-    if (!Object.hasOwn(FORMATS, format)) throw new Refusal(404, 'The formats are html and script');
+    if (!Object.hasOwn(FORMATS, format))
+      throw new HttpError(404, 'The formats are html and script');
     const user = context.get('user');
     const { path, name, directory } = await (await files.of(user)).entry(
       context.req.param('path')!,
@@ -26,7 +27,7 @@ export function exportRoutes(tools: Tools, files: UserFiles): Route[] {
       id: '',
     });
     if (directory || folder.notice !== '')
-      throw new Refusal(400, `${path} is no notebook that your kernels can read`);
+      throw new HttpError(400, `${path} is no notebook that your kernels can read`);
     const sanitize = context.req.query('sanitize_html') === 'true';
     const result = await tools.run(context, 'nbconvert', {
       format,

@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { EXTENSION_NAME } from './own-extension.ts';
+import { EXTENSION_NAME } from './nbos-extension.ts';
 
 const ANY_OBJECT = z.record(z.string(), z.unknown());
 const APPLICATION = z.object({ jupyterlab: z.object({ version: z.string() }) });

@@ -8,22 +8,22 @@ import { PreferenceFiles } from './preferences.ts';
 const FRESH_MS = 10_000;
 
 /** The `share/jupyter` directories in which to look for JupyterLab and for extensions, in order. */
-export interface LabPlaces {
+export interface LabSearchPaths {
   lab: readonly string[];
   extensions: readonly string[];
 }
 
 /** The JupyterLab that the gateway serves. It may be installed or changed while the gateway runs. */
-export class Lab {
+export class ServedJupyterLab {
   readonly preferences: PreferenceFiles;
-  readonly #places: LabPlaces;
+  readonly #places: LabSearchPaths;
   readonly #log: Logger;
   #warnings: readonly string[] = [];
   #wasFound = false;
   #latest: { at: number; installation: Promise<Installation> } | undefined;
 
   /** `folder` keeps the users' preferences. */
-  constructor(places: LabPlaces, folder: string, log: Logger) {
+  constructor(places: LabSearchPaths, folder: string, log: Logger) {
     this.#log = log;
     this.#places = places;
     this.preferences = new PreferenceFiles(folder);

@@ -1,13 +1,13 @@
 import { html, raw } from 'hono/html';
 import { NbosError } from '../../../core/errors.ts';
 import type { UserFiles } from '../contents/user-files.ts';
-import { isPageOpened } from '../http/admission.ts';
+import { isBrowserNavigation } from '../http/authenticator.ts';
 import { LAB_PAGE, LAB_PAGE_ROUTES } from '../http/lab-paths.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { refusalPage, signOutPage } from '../openid/pages.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { errorPage, signOutPage } from '../openid/pages.ts';
 import { FIRST_USER } from '../users/users.ts';
-import type { Lab } from './lab.ts';
-import { EXTENSION_NAME, ownExtension } from './own-extension.ts';
+import type { ServedJupyterLab } from './lab.ts';
+import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
 
 /** JupyterLab plugins to disable: they need services of Jupyter Server or JupyterHub. */
 const CANNOT_WORK = [
@@ -20,22 +20,22 @@ const CANNOT_WORK = [
   '@jupyterlab/translation-extension:plugin',
 ];
 
-export interface LabPageParts {
-  lab: Lab;
+export interface LabPageDependencies {
+  lab: ServedJupyterLab;
   files: UserFiles;
   /** present if users have Unix accounts */
   accounts?: object | undefined;
 }
 
 /** JupyterLab's page, at each address that JupyterLab writes into links. */
-export function labPageRoutes(parts: LabPageParts): Route[] {
+export function labPageRoutes(parts: LabPageDependencies): Route[] {
   const handle = (context: ApiContext) =>
     labPage(context, parts).catch((error) => {
       if (error instanceof NbosError)
-        return refusalPage(
+        return errorPage(
           context,
           'JupyterLab did not open',
-          new Refusal(503, `${error.message}. ${error.hint}`),
+          new HttpError(503, `${error.message}. ${error.hint}`),
         );
       throw error;
     });
@@ -45,12 +45,12 @@ export function labPageRoutes(parts: LabPageParts): Route[] {
   ];
 }
 
-async function labPage(context: ApiContext, { lab, files, accounts }: LabPageParts) {
+async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDependencies) {
   const { version, main, extensions, pageConfig } = await lab.installation();
   const [user, base] = [context.get('user'), context.get('basePath')];
   // The guards between users need the Sec-Fetch headers, which browsers send only to secure sites.
-  if (!isPageOpened(context.env.incoming))
-    throw new Refusal(400, 'Open JupyterLab in a browser, over HTTPS or on localhost');
+  if (!isBrowserNavigation(context.env.incoming))
+    throw new HttpError(400, 'Open JupyterLab in a browser, over HTTPS or on localhost');
   if (accounts !== undefined && user.id === FIRST_USER)
     throw new NbosError(
       'account-refused',
@@ -81,7 +81,7 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPagePar
     buildAvailable: false,
     quitButton: false,
     delete_to_trash: true,
-    federated_extensions: [...extensions, { name: EXTENSION_NAME, ...ownExtension().build }],
+    federated_extensions: [...extensions, { name: EXTENSION_NAME, ...loadNbosExtension().build }],
     disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
     nbosUser: user.id,
     nbosHome: home,

@@ -4,26 +4,26 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { parseStored } from '../../files/format-version.ts';
-import { writeWhole } from '../../files/write-whole.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { parseVersionedJson } from '../../files/format-version.ts';
 
 const FORMAT = 1;
 const MAX_BYTES = 2_000_000;
 
-export const WORKSPACE = z.object({
+export const LAB_WORKSPACE_SCHEMA = z.object({
   data: z.record(z.string(), z.unknown()),
   metadata: z.looseObject({ id: z.string() }),
 });
 const STORED = z.object({
   settings: z.array(z.tuple([z.string(), z.string()])),
-  workspaces: z.array(z.tuple([z.string(), WORKSPACE])),
+  workspaces: z.array(z.tuple([z.string(), LAB_WORKSPACE_SCHEMA])),
 });
 
 /** What one user has set in JupyterLab. Workspaces hold the layout and the recent files. */
 export interface Preferences {
   /** JSON5 text, by plugin */
   settings: Map<string, string>;
-  workspaces: Map<string, z.infer<typeof WORKSPACE>>;
+  workspaces: Map<string, z.infer<typeof LAB_WORKSPACE_SCHEMA>>;
 }
 
 /**
@@ -45,7 +45,7 @@ export class PreferenceFiles {
       if (error.code !== 'ENOENT') throw error;
     });
     if (text === undefined) return { settings: new Map(), workspaces: new Map() };
-    const { data } = STORED.safeParse(parseStored(path, text, FORMAT));
+    const { data } = STORED.safeParse(parseVersionedJson(path, text, FORMAT));
     if (data === undefined)
       throw new NbosError('file-corrupt', `${path} is damaged`, 'The operator can delete it.');
     return { settings: new Map(data.settings), workspaces: new Map(data.workspaces) };
@@ -65,7 +65,7 @@ export class PreferenceFiles {
           'Delete workspaces that you no longer use.',
         );
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-      await writeWhole(this.#pathOf(user), `${text}\n`);
+      await writeFileAtomically(this.#pathOf(user), `${text}\n`);
     });
   }
 

@@ -1,13 +1,13 @@
 import { z } from 'zod';
-import { readJson } from '../http/bodies.ts';
+import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import { assetRoutes } from './assets.ts';
-import type { Lab } from './lab.ts';
-import { type LabPageParts, labPageRoutes } from './page.ts';
-import { type Preferences, WORKSPACE } from './preferences.ts';
+import type { ServedJupyterLab } from './lab.ts';
+import { type LabPageDependencies, labPageRoutes } from './page.ts';
+import { LAB_WORKSPACE_SCHEMA, type Preferences } from './preferences.ts';
 
-export const SETTING = z.object({ raw: z.string() });
+export const SAVE_SETTING_BODY = z.object({ raw: z.string() });
 
 /** JupyterLab asks for these services at its start. The answers say that they offer nothing. */
 const EMPTY_SERVICES = {
@@ -18,7 +18,7 @@ const EMPTY_SERVICES = {
 };
 
 /** What `jupyterlab_server` adds to the Jupyter API. */
-export function labRoutes(parts: LabPageParts & { limits: HttpLimits }): Route[] {
+export function labRoutes(parts: LabPageDependencies & { limits: HttpLimits }): Route[] {
   return [
     ...assetRoutes(parts.lab),
     ...preferenceRoutes(parts.lab, parts.limits),
@@ -29,7 +29,7 @@ export function labRoutes(parts: LabPageParts & { limits: HttpLimits }): Route[]
   ];
 }
 
-function preferenceRoutes(lab: Lab, { bodyBytes }: HttpLimits): Route[] {
+function preferenceRoutes(lab: ServedJupyterLab, { bodyBytes }: HttpLimits): Route[] {
   const idOf = (context: ApiContext): string => context.req.param('id')!;
   const read = (context: ApiContext) => lab.preferences.read(context.get('user').id);
   const change = async (context: ApiContext, edit: (own: Preferences) => void) => {
@@ -44,7 +44,7 @@ function preferenceRoutes(lab: Lab, { bodyBytes }: HttpLimits): Route[] {
   const plugin = async (context: ApiContext) => {
     const found = (await plugins(context)).find(({ id }) => id === idOf(context));
     if (found !== undefined) return found;
-    throw new Refusal(404, `Schema not found: ${idOf(context).slice(0, 200)}`);
+    throw new HttpError(404, `Schema not found: ${idOf(context).slice(0, 200)}`);
   };
   const route = (method: Route['method'], path: string, handle: Route['handle']): Route => ({
     method,
@@ -60,7 +60,7 @@ function preferenceRoutes(lab: Lab, { bodyBytes }: HttpLimits): Route[] {
     route('GET', 'settings/:id{.+}', async (context) => context.json(await plugin(context))),
     route('PUT', 'settings/:id{.+}', async (context) => {
       const { id } = await plugin(context);
-      const { raw } = await readJson(context, SETTING, bodyBytes);
+      const { raw } = await readJsonBody(context, SAVE_SETTING_BODY, bodyBytes);
       return change(context, ({ settings }) => settings.set(id, raw));
     }),
     route('GET', 'workspaces', async (context) => {
@@ -72,7 +72,7 @@ function preferenceRoutes(lab: Lab, { bodyBytes }: HttpLimits): Route[] {
       return context.json((await read(context)).workspaces.get(idOf(context)) ?? empty);
     }),
     route('PUT', 'workspaces/:id', async (context) => {
-      const { data } = await readJson(context, WORKSPACE, bodyBytes);
+      const { data } = await readJsonBody(context, LAB_WORKSPACE_SCHEMA, bodyBytes);
       const metadata = { id: idOf(context), last_modified: new Date().toISOString() };
       return change(context, ({ workspaces }) => workspaces.set(metadata.id, { data, metadata }));
     }),

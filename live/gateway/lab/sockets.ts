@@ -2,11 +2,11 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { type WebSocket, WebSocketServer } from 'ws';
-import { inBackground } from '../../async/background.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { Refusal } from '../http/responses.ts';
-import type { Jobs } from '../jobs/jobs.ts';
-import type { Pass } from '../users/users.ts';
+import { runInBackground } from '../../async/background.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { HttpError } from '../http/responses.ts';
+import type { JobControl } from '../jobs/jobs.ts';
+import type { AuthResult } from '../users/users.ts';
 import { TerminalRelay } from './terminal-relay.ts';
 import { terminalOf } from './terminals.ts';
 
@@ -23,27 +23,27 @@ export class LabSockets {
     maxPayload: MESSAGE_BYTES,
     allowSynchronousEvents: false,
   });
-  readonly #open = new Map<WebSocket, { pass: Pass; unanswered: number }>();
-  readonly #jobs: Jobs;
+  readonly #open = new Map<WebSocket, { pass: AuthResult; unanswered: number }>();
+  readonly #jobs: JobControl;
   readonly #log: Logger;
-  readonly #timer: Periodic;
+  readonly #timer: PeriodicTimer;
 
-  constructor(jobs: Jobs, pingMs: number, log: Logger) {
+  constructor(jobs: JobControl, pingMs: number, log: Logger) {
     this.#jobs = jobs;
     this.#log = log;
-    this.#timer = new Periodic(pingMs, () => this.#ping()).unref();
+    this.#timer = new PeriodicTimer(pingMs, () => this.#ping()).unref();
   }
 
   /**
    * Upgrades an authenticated request. Returns false if the path is none of JupyterLab's.
    * @throws Refusal 404, 429
    */
-  take(path: string, pass: Pass, ...upgrade: [IncomingMessage, Duplex, Buffer]): boolean {
+  take(path: string, pass: AuthResult, ...upgrade: [IncomingMessage, Duplex, Buffer]): boolean {
     const [isOurs, name] = PATH.exec(path) ?? [];
     if (!isOurs) return false;
     const job = name === undefined ? undefined : terminalOf(this.#jobs, pass.user, name);
     if (this.users().filter((id) => id === pass.user.id).length >= SOCKETS_PER_USER)
-      throw new Refusal(429, `You have ${SOCKETS_PER_USER} pages and terminals open: close some`);
+      throw new HttpError(429, `You have ${SOCKETS_PER_USER} pages and terminals open: close some`);
     this.#server.handleUpgrade(...upgrade, (ws) => {
       const client = { pass, unanswered: 0 };
       this.#open.set(ws, client);
@@ -52,7 +52,7 @@ export class LabSockets {
       ws.on('pong', () => (client.unanswered = 0));
       if (job === undefined) return;
       const relayed = new TerminalRelay(ws, job).run().finally(() => ws.close(1011));
-      inBackground(this.#log, 'the connection of a terminal failed', relayed);
+      runInBackground(this.#log, 'the connection of a terminal failed', relayed);
     });
     return true;
   }

@@ -1,9 +1,9 @@
 import type { WebSocket } from 'ws';
 import { z } from 'zod';
-import { INPUT_BYTES, type TerminalSize } from '../../api/job-types.ts';
-import { signed } from '../../jupyter/notes.ts';
-import type { Job } from '../jobs/job.ts';
-import { SIZE } from '../jobs/record.ts';
+import { MAX_JOB_INPUT_BYTES, type TerminalSize } from '../../api/job-types.ts';
+import { withSenderPrefix } from '../../jupyter/user-notes.ts';
+import type { JobRunner } from '../jobs/job.ts';
+import { TERMINAL_SIZE_SCHEMA } from '../jobs/record.ts';
 
 /** How much of the job's log a page gets when it connects. */
 const REPLAY_BYTES = 262_144;
@@ -12,7 +12,13 @@ const CHECK_MS = 5_000;
 
 const MESSAGE = z.union([
   z.tuple([z.literal('stdin'), z.string()]),
-  z.tuple([z.literal('set_size'), SIZE.shape.rows, SIZE.shape.columns]).rest(z.unknown()),
+  z
+    .tuple([
+      z.literal('set_size'),
+      TERMINAL_SIZE_SCHEMA.shape.rows,
+      TERMINAL_SIZE_SCHEMA.shape.columns,
+    ])
+    .rest(z.unknown()),
 ]);
 
 /** Input that a shell has not got yet. All pages of the terminal share it, which keeps its order. */
@@ -24,15 +30,15 @@ interface PendingInput {
   relays: number;
 }
 
-const pendingInputs = new WeakMap<Job, PendingInput>();
+const pendingInputs = new WeakMap<JobRunner, PendingInput>();
 
 /** Connects a shell job to a page, in the protocol of terminado. */
 export class TerminalRelay {
   readonly #ws: WebSocket;
-  readonly #job: Job;
+  readonly #job: JobRunner;
   readonly #input: PendingInput;
 
-  constructor(ws: WebSocket, job: Job) {
+  constructor(ws: WebSocket, job: JobRunner) {
     this.#ws = ws;
     this.#job = job;
     this.#input = pendingInputs.get(job) ?? { typed: Buffer.alloc(0), isSending: false, relays: 0 };
@@ -62,7 +68,7 @@ export class TerminalRelay {
   }
 
   #note(text: string): Promise<unknown> {
-    return this.#send('stdout', `\r\n${signed(text)}\r\n`);
+    return this.#send('stdout', `\r\n${withSenderPrefix(text)}\r\n`);
   }
 
   async #showOutput(): Promise<void> {
@@ -141,8 +147,8 @@ export class TerminalRelay {
 
   async #sendInput(): Promise<void> {
     const [job, input] = [this.#job, this.#input];
-    const [bytes, size] = [input.typed.subarray(0, INPUT_BYTES), input.size];
-    [input.typed, input.size] = [input.typed.subarray(INPUT_BYTES), undefined];
+    const [bytes, size] = [input.typed.subarray(0, MAX_JOB_INPUT_BYTES), input.size];
+    [input.typed, input.size] = [input.typed.subarray(MAX_JOB_INPUT_BYTES), undefined];
     input.isSending = true;
     // Several pages share a terminal, so input has no offset, and a retry could type it twice.
     const isTaken = await job.input({ data: bytes.toString('base64'), size }).finally(() => {

@@ -2,22 +2,22 @@ import { randomInt, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import { inBackground } from '../../async/background.ts';
-import { keyPair } from '../../keys/keys.ts';
+import { runInBackground } from '../../async/background.ts';
+import { loadOrCreateKeyPair } from '../../keys/keys.ts';
 import type { AgentLinks } from '../../wire/agent-links.ts';
 import {
-  type FollowAnswer,
   isNewer,
-  type KeptState,
   type LeadershipRequest,
-  NO_STATE,
-  STANDBY,
+  type LeaderVoteAnswer,
+  NO_STATE_VERSION,
+  type SealedGatewayState,
+  STANDBY_HEADER,
   type StateVersion,
 } from '../../wire/leadership.ts';
-import { Refusal, unavailable } from '../http/responses.ts';
-import { Waiters } from '../waiters.ts';
-import { StateSeal, sharedFiles, takeFiles } from './shared-state.ts';
-import { Standby, type StandbyOptions } from './standby.ts';
+import { HttpError, unavailableError } from '../http/responses.ts';
+import { ConditionWaiters } from '../waiters.ts';
+import { applySharedFiles, GatewayStateCipher, readSharedFiles } from './shared-state.ts';
+import { StandbyGateway, type StandbyOptions } from './standby.ts';
 import { Voters } from './voters.ts';
 
 /** Settings of the leader election between two gateways. */
@@ -35,10 +35,10 @@ export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> 
 }
 
 /** The part of AgentLinks used here. The links are recreated each time the gateway starts. */
-export type Links = Pick<AgentLinks, 'hosts' | 'request' | 'close'>;
+export type ElectionLinks = Pick<AgentLinks, 'hosts' | 'request' | 'close'>;
 
 /** What a gateway gets when it is elected leader. */
-export interface Gained {
+export interface LeadershipGrant {
   /** ids of the connected hosts */
   hosts: string[];
   /** Resolves when this gateway has lost leadership and its links are closed. */
@@ -62,17 +62,17 @@ const KEEP_MS = 2_000;
 export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #voters: Voters;
-  readonly #refusal: Refusal;
+  readonly #refusal: HttpError;
   /** identifies this process to the voters */
   readonly #by = randomUUID();
   readonly #timers: NodeJS.Timeout[];
-  #links: Links | undefined;
-  #seal: StateSeal | undefined;
+  #links: ElectionLinks | undefined;
+  #seal: GatewayStateCipher | undefined;
   /** each host's latest answer to the request to accept this gateway as leader */
-  readonly #answers = new Map<string, FollowAnswer>();
-  readonly #waiters = new Waiters();
+  readonly #answers = new Map<string, LeaderVoteAnswer>();
+  readonly #waiters = new ConditionWaiters();
   readonly #sending = new Set<string>();
-  #state: KeptState = { ...NO_STATE, sealed: '' };
+  #state: SealedGatewayState = { ...NO_STATE_VERSION, sealed: '' };
   /** JSON of the gateway's state files, as a majority of the voting hosts last stored them */
   #text = '';
   readonly #keepQueue = pLimit(1);
@@ -90,10 +90,12 @@ export class Leadership {
     this.#voters = new Voters(voters, followMs);
     const where = other === '' ? 'The other one serves' : `The other one serves at ${other}`;
     const why = `This gateway stands by. ${where}, or this one will in a moment`;
-    this.#refusal = new Refusal(503, why, { headers: { 'retry-after': '1', [STANDBY]: 'yes' } });
+    this.#refusal = new HttpError(503, why, {
+      headers: { 'retry-after': '1', [STANDBY_HEADER]: 'yes' },
+    });
     const keep = (): void => {
       if (this.#lose !== undefined)
-        inBackground(log, 'changes are on this machine only', this.keep());
+        runInBackground(log, 'changes are on this machine only', this.keep());
     };
     this.#timers = [setInterval(() => this.#poll(), followMs / ASKS), setInterval(keep, KEEP_MS)];
   }
@@ -102,11 +104,11 @@ export class Leadership {
    * Stands by until this gateway is elected and has the shared state in its data directory.
    * @throws NbosError port-taken, key-invalid, interrupted
    */
-  async gained(at: Pick<StandbyOptions, 'endpoint' | 'http'>): Promise<Gained> {
+  async gained(at: Pick<StandbyOptions, 'endpoint' | 'http'>): Promise<LeadershipGrant> {
     const { data, log, notify } = this.#options;
-    const keys = await keyPair(join(data, 'keys'), 'gateway');
-    this.#seal = new StateSeal(keys);
-    const standby = await Standby.open({
+    const keys = await loadOrCreateKeyPair(join(data, 'keys'), 'gateway');
+    this.#seal = new GatewayStateCipher(keys);
+    const standby = await StandbyGateway.open({
       ...at,
       data,
       keys,
@@ -135,7 +137,7 @@ export class Leadership {
    * Continues renewing the leader lease over the serving gateway's connections to hosts, which
    * replace those used while standing by.
    */
-  serves(links: Links): void {
+  serves(links: ElectionLinks): void {
     this.#links = links;
   }
 
@@ -189,13 +191,13 @@ export class Leadership {
    * Whether most voters have stayed connected through the rest after a failed campaign. They have
    * no other gateway to try, and so will send no new hello that would start the next campaign.
    */
-  #isCampaignDue(links: Links): boolean {
+  #isCampaignDue(links: ElectionLinks): boolean {
     if (performance.now() < this.#campaignUntil + REST_LEASES * this.#options.followMs)
       return false;
     return this.#voters.isMost(links.hosts().filter((host) => this.#voters.includes(host)).length);
   }
 
-  async #ask(host: string, links: Links): Promise<void> {
+  async #ask(host: string, links: ElectionLinks): Promise<void> {
     const { followMs: forMs } = this.#options;
     const askedAt = performance.now();
     try {
@@ -212,7 +214,7 @@ export class Leadership {
   }
 
   /** Sends the current state to a voter that missed a change. */
-  async #bringUpToDate(host: string, kept: StateVersion, links: Links): Promise<void> {
+  async #bringUpToDate(host: string, kept: StateVersion, links: ElectionLinks): Promise<void> {
     if (!this.#voters.includes(host) || !isNewer(this.#state, kept)) return;
     if (this.#sending.has(host)) return;
     this.#sending.add(host);
@@ -227,7 +229,7 @@ export class Leadership {
     const { data, log } = this.#options;
     const followers = this.#voters.followers();
     if (!this.#voters.isMost(followers.length)) return false;
-    const answerOf = (host: string): FollowAnswer => this.#answers.get(host)!;
+    const answerOf = (host: string): LeaderVoteAnswer => this.#answers.get(host)!;
     const newest = followers.reduce((a, b) =>
       isNewer(answerOf(b).kept, answerOf(a).kept) ? b : a,
     );
@@ -236,9 +238,9 @@ export class Leadership {
     this.#state = { term, change: 0, sealed: '' };
     try {
       await this.#toVoters({ t: 'claim-term', term });
-      if (isNewer(answerOf(newest).kept, NO_STATE)) {
+      if (isNewer(answerOf(newest).kept, NO_STATE_VERSION)) {
         const state = await this.#links!.request(newest, { t: 'kept-state' });
-        await takeFiles(data, this.#seal!.open(state!));
+        await applySharedFiles(data, this.#seal!.open(state!));
       }
       this.#text = '';
       await this.#keepNow();
@@ -253,7 +255,7 @@ export class Leadership {
   }
 
   async #keepNow(): Promise<void> {
-    const files = await sharedFiles(this.#options.data);
+    const files = await readSharedFiles(this.#options.data);
     const text = JSON.stringify(files);
     if (text === this.#text) return;
     const { term, change } = this.#state;
@@ -277,7 +279,7 @@ export class Leadership {
           () => undefined,
         ),
       );
-      const why = unavailable(
+      const why = unavailableError(
         'Most of the hosts that keep the state of this gateway did not answer',
       );
       void Promise.all(asked).then(() => reject(why));

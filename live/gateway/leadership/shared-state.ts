@@ -3,11 +3,11 @@ import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWhole } from '../../files/write-whole.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
 import type { KeyPair } from '../../keys/keys.ts';
 import { backedUpFiles, USAGE_FOLDER } from '../../maintenance/backup.ts';
-import { Seal } from '../../stores/seal.ts';
-import type { KeptState, StateVersion } from '../../wire/leadership.ts';
+import { StoreCipher } from '../../stores/encryption.ts';
+import type { SealedGatewayState, StateVersion } from '../../wire/leadership.ts';
 
 /**
  * Matches the files that both gateways share: those of a backup, except each gateway's own
@@ -20,17 +20,17 @@ const FILES = z.record(z.string().regex(/^[\w-][\w.-]*(\/[\w-][\w.-]*)+$/), z.st
 type Files = z.infer<typeof FILES>;
 
 /** Reads the files that both gateways must have from a data directory. */
-export function sharedFiles(data: string): Promise<Files> {
+export function readSharedFiles(data: string): Promise<Files> {
   return backedUpFiles(data, (name) => SHARED.test(name));
 }
 
 /** Makes the data directory's shared files match `files`, which come from the other gateway. */
-export async function takeFiles(data: string, files: Files): Promise<void> {
-  const before = await sharedFiles(data);
+export async function applySharedFiles(data: string, files: Files): Promise<void> {
+  const before = await readSharedFiles(data);
   for (const [name, text] of Object.entries(files)) {
     if (before[name] === text || !SHARED.test(name)) continue;
     await mkdir(dirname(join(data, name)), { recursive: true, mode: 0o700 });
-    await writeWhole(join(data, name), text);
+    await writeFileAtomically(join(data, name), text);
   }
   // Keep usage files: a gateway of an earlier version does not send them.
   for (const name of Object.keys(before).filter((each) => !each.startsWith(USAGE_FOLDER)))
@@ -38,21 +38,23 @@ export async function takeFiles(data: string, files: Files): Promise<void> {
 }
 
 /** Encrypts the gateway's state, which contains tokens, before hosts store it. */
-export class StateSeal {
-  readonly #seal: Seal;
+export class GatewayStateCipher {
+  readonly #seal: StoreCipher;
 
   /** Derives the encryption key from the key pair, which must be the same on both gateways. */
   constructor({ secretKey }: KeyPair) {
-    this.#seal = new Seal(createHmac('sha256', secretKey).update('nbos gateway state 1').digest());
+    this.#seal = new StoreCipher(
+      createHmac('sha256', secretKey).update('nbos gateway state 1').digest(),
+    );
   }
 
-  close(version: StateVersion, files: Files): KeptState {
+  close(version: StateVersion, files: Files): SealedGatewayState {
     const pieces = this.#seal.close(nameOf(version), [Buffer.from(JSON.stringify(files))]);
     return { ...version, sealed: Buffer.concat([...pieces]).toString('base64') };
   }
 
   /** @throws NbosError key-invalid */
-  open(state: KeptState): Files {
+  open(state: SealedGatewayState): Files {
     const text = this.#seal.open(nameOf(state), Buffer.from(state.sealed, 'base64'));
     if (text !== undefined) return FILES.parse(JSON.parse(text.toString()));
     throw new NbosError(

@@ -2,11 +2,11 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { refusalOf } from '../../keys/key-proof.ts';
+import { whyClaimRejected } from '../../keys/key-proof.ts';
 import { AllowList, type KeyPair } from '../../keys/keys.ts';
 import { AgentLinks } from '../../wire/agent-links.ts';
 import { listen } from '../http/listen.ts';
-import type { Refusal } from '../http/responses.ts';
+import type { HttpError } from '../http/responses.ts';
 
 /** The addresses and keys with which a gateway listens while it is not the leader. */
 export interface StandbyOptions {
@@ -17,13 +17,13 @@ export interface StandbyOptions {
   /** the address on which the standby listens for clients */
   http: { host: string; port: number; tls?: { cert: string; key: string } };
   /** the response to every client request */
-  refusal: Refusal;
+  refusal: HttpError;
   onHello(): void;
   log: Logger;
 }
 
 /** A gateway that is not the leader: it accepts host connections and refuses client requests. */
-export class Standby {
+export class StandbyGateway {
   readonly links: AgentLinks;
   readonly #server: Server;
 
@@ -33,7 +33,7 @@ export class Standby {
   }
 
   /** @throws NbosError port-taken */
-  static async open(options: StandbyOptions): Promise<Standby> {
+  static async open(options: StandbyOptions): Promise<StandbyGateway> {
     const { data, keys, endpoint, http, refusal, onHello, log } = options;
     const allowed = new AllowList(join(data, 'keys'));
     const server = await refusing(http, refusal);
@@ -43,13 +43,13 @@ export class Standby {
         keys,
         allowed,
         log,
-        refusal: (hello) => refusalOf(hello, keys, allowed, 'agent'),
+        refusal: (hello) => whyClaimRejected(hello, keys, allowed, 'agent'),
         onHello,
         // A standby ignores notices, because hosts report everything again once a gateway leads.
         onNotice: () => undefined,
         onLost: () => undefined,
       }).open();
-      return new Standby(links, server);
+      return new StandbyGateway(links, server);
     } catch (error) {
       server.close();
       throw error;
@@ -64,7 +64,10 @@ export class Standby {
   }
 }
 
-function refusing({ host, port, tls }: StandbyOptions['http'], refusal: Refusal): Promise<Server> {
+function refusing(
+  { host, port, tls }: StandbyOptions['http'],
+  refusal: HttpError,
+): Promise<Server> {
   const { status, headers, body } = refusal;
   const listener: RequestListener = (request, response) => {
     request.resume();

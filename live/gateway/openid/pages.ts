@@ -1,22 +1,27 @@
 import { html } from 'hono/html';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
-import { type Content, PAGE_POLICY, pageHtml, refusalContent } from '../http/plain-page.ts';
-import type { ApiContext, Refusal } from '../http/responses.ts';
+import {
+  errorPageContent,
+  type HtmlContent,
+  PLAIN_PAGE_CSP,
+  pageHtml,
+} from '../http/plain-page.ts';
+import type { ApiContext, HttpError } from '../http/responses.ts';
 
 /** A plain page without scripts. */
-export function page(
+export function renderPlainPage(
   context: ApiContext,
   status: ContentfulStatusCode,
   title: string,
-  content: Content,
+  content: HtmlContent,
 ) {
-  context.header('content-security-policy', PAGE_POLICY);
+  context.header('content-security-policy', PLAIN_PAGE_CSP);
   context.header('cache-control', 'no-store');
   return context.html(pageHtml(title, content), status);
 }
 
 /** The sign-in page, for a browser without valid credentials. */
-export function doorPage(
+export function openIdSignInPage(
   context: ApiContext,
   url: string,
   trouble = '',
@@ -24,7 +29,7 @@ export function doorPage(
   const content = html`<p role="alert">${trouble}</p>
     <p><a class="button" href="${url}/nbos/sign-in">Sign in</a></p>
     <p class="help">If you were sent a sign-in link, open that instead.</p>`;
-  return page(context, 403, 'Sign in', content);
+  return renderPlainPage(context, 403, 'Sign in', content);
 }
 
 /** The login form of a gateway without OpenID. It leads to `next`, or else to the root. */
@@ -48,17 +53,22 @@ export function loginPage(
       <p>A token works here too. If you have ssh access to the server, run <code>nbos login</code>
         there for a link that works once.</p>
     </details>`;
-  return page(context, 403, 'Sign in', content);
+  return renderPlainPage(context, 403, 'Sign in', content);
 }
 
 /** Says why a page cannot be shown. */
-export function refusalPage(
+export function errorPage(
   context: ApiContext,
   title: string,
-  refusal: Refusal,
+  refusal: HttpError,
 ): Response | Promise<Response> {
   for (const [name, value] of Object.entries(refusal.headers)) context.header(name, value);
-  return page(context, refusal.status, title, refusalContent(refusal, context.get('basePath')));
+  return renderPlainPage(
+    context,
+    refusal.status,
+    title,
+    errorPageContent(refusal, context.get('basePath')),
+  );
 }
 
 /** Asks before it signs out, because any site can make a browser open a page. */
@@ -68,7 +78,7 @@ export function signOutPage(context: ApiContext, why = ''): Response | Promise<R
       <p>Your notebooks and jobs keep running. Your other tabs of this site are disconnected.</p>
       <p><button>Sign out</button></p>
     </form>`;
-  return page(context, why === '' ? 200 : 409, 'Sign out', content);
+  return renderPlainPage(context, why === '' ? 200 : 409, 'Sign out', content);
 }
 
 /** The page on which a logged-in user creates tokens and signs out. */
@@ -102,7 +112,7 @@ export function accountPage(
       </p>
       <p><button>Sign out</button></p>
     </form>`;
-  return page(context, trouble === '' ? 200 : 409, 'Your account', content);
+  return renderPlainPage(context, trouble === '' ? 200 : 409, 'Your account', content);
 }
 
 /** The page that shows a newly created token, once. */
@@ -117,5 +127,5 @@ export function tokenPage(
     <pre>export JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000
 JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}</pre>
     <p><a href="${url}/">Go to the home page</a></p>`;
-  return page(context, 200, 'Your new token', content);
+  return renderPlainPage(context, 200, 'Your new token', content);
 }

@@ -1,9 +1,9 @@
 import * as client from 'openid-client';
 import { z } from 'zod';
-import { forbidden, Refusal } from '../http/responses.ts';
+import { forbiddenError, HttpError } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
-import type { Subject } from '../users/people.ts';
-import { admittedName, type Claims, mergedClaims } from './claims.ts';
+import type { ProviderAccount } from '../users/known-users.ts';
+import { authorizedUserName, mergedClaims, type OpenIdClaims } from './claims.ts';
 
 /** Requires HTTPS except on loopback, because authorization codes and tokens are sent there. */
 const SAFE_URL = z.url({ protocol: /^https?$/ }).refine(
@@ -16,7 +16,7 @@ const SAFE_URL = z.url({ protocol: /^https?$/ }).refine(
 const CLAIM = z.string().min(1);
 
 /** What the file of `--openid` holds. */
-export const OPENID_SETTINGS = z.strictObject({
+export const OPENID_SETTINGS_SCHEMA = z.strictObject({
   issuer: SAFE_URL,
   clientId: z.string().min(1),
   /** the gateway's OAuth client secret; omitted if it is registered as a public client */
@@ -33,24 +33,24 @@ export const OPENID_SETTINGS = z.strictObject({
   allow: z.union([z.literal('everyone'), z.record(CLAIM, z.array(z.string()))]),
 });
 /** The OpenID provider, the gateway's client credentials there, and who may log in. */
-export type OpenIdSettings = z.infer<typeof OPENID_SETTINGS>;
+export type OpenIdSettings = z.infer<typeof OPENID_SETTINGS_SCHEMA>;
 
 /** The secrets of one login attempt, which are stored only in the browser's cookie. */
-export interface Attempt {
+export interface LoginAttempt {
   state: string;
   nonce: string;
   verifier: string;
 }
 
 /** A person who has logged in and is allowed access. */
-export interface Person {
+export interface OpenIdUser {
   name: string;
-  subject: Subject;
-  claims: Claims;
+  subject: ProviderAccount;
+  claims: OpenIdClaims;
 }
 
 /** OpenID Connect client, using the authorization code flow with PKCE. */
-export class Provider {
+export class OpenIdClient {
   readonly #settings: OpenIdSettings;
   readonly #waitMs: number;
   #found: Promise<client.Configuration> | undefined;
@@ -64,7 +64,7 @@ export class Provider {
    * Starts a login, and returns the URL to redirect the browser to.
    * @throws Refusal 503
    */
-  async begin(): Promise<{ address: string; attempt: Attempt }> {
+  async begin(): Promise<{ address: string; attempt: LoginAttempt }> {
     const attempt = {
       state: client.randomState(),
       nonce: client.randomNonce(),
@@ -85,7 +85,7 @@ export class Provider {
    * Completes a login from the callback's query string.
    * @throws Refusal 403, 503
    */
-  async end(query: string, { state, nonce, verifier }: Attempt): Promise<Person> {
+  async end(query: string, { state, nonce, verifier }: LoginAttempt): Promise<OpenIdUser> {
     const configuration = await this.#configuration();
     const address = new URL(`${this.#settings.url}/nbos/sign-in/callback${query}`);
     const claims = await client
@@ -104,14 +104,14 @@ export class Provider {
         return mergedClaims(own, more);
       })
       .catch((error: Error) => {
-        throw forbidden(
+        throw forbiddenError(
           `The provider has not confirmed who you are: ${reasonOf(error)}`,
           'Try again.',
         );
       });
     const { issuer, clientId } = this.#settings;
     const subject = { issuer, client: clientId, id: String(claims['sub']) };
-    return { name: admittedName(claims, this.#settings), subject, claims };
+    return { name: authorizedUserName(claims, this.#settings), subject, claims };
   }
 
   /** Runs discovery on first use, and again after a failure. */
@@ -126,7 +126,7 @@ export class Provider {
       .discovery(new URL(issuer), clientId, undefined, secret, options)
       .catch((error: Error) => {
         this.#found = undefined;
-        throw new Refusal(503, `The OpenID provider does not answer: ${reasonOf(error)}`, {
+        throw new HttpError(503, `The OpenID provider does not answer: ${reasonOf(error)}`, {
           reason: 'Try again soon. If it persists, ask the operator to check the file of --openid.',
         });
       });

@@ -2,20 +2,24 @@ import type { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { Accounts } from '../grants/accounts.ts';
-import { type Admission, cookieName, isPageOpened } from '../http/admission.ts';
+import type { UnixAccounts } from '../grants/accounts.ts';
+import {
+  cookieName,
+  isBrowserNavigation,
+  type RequestAuthenticator,
+} from '../http/authenticator.ts';
 import { pageAfterLogin } from '../http/lab-paths.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
-  forbidden,
-  Refusal,
+  forbiddenError,
+  HttpError,
   type Route,
 } from '../http/responses.ts';
 import type { Users } from '../users/users.ts';
-import { accountPage, doorPage, tokenPage } from './pages.ts';
-import { type Attempt, type OpenIdSettings, Provider } from './provider.ts';
+import { accountPage, openIdSignInPage, tokenPage } from './pages.ts';
+import { type LoginAttempt, OpenIdClient, type OpenIdSettings } from './provider.ts';
 
 const LABEL = 'openid';
 const DAY_MS = 86_400_000;
@@ -31,20 +35,20 @@ interface SignInParts {
   /**
    * Is told of each login, to map the user to a Unix account; set only if users have such accounts.
    */
-  accounts?: Pick<Accounts, 'signedIn'> | undefined;
-  admission: Admission;
+  accounts?: Pick<UnixAccounts, 'signedIn'> | undefined;
+  admission: RequestAuthenticator;
   limits: HttpLimits;
 }
 
 /** The OpenID login flow, and the account page where users create tokens for their clients. */
-export class SignIn {
+export class OpenIdSignIn {
   readonly #parts: SignInParts;
-  readonly #provider: Provider;
+  readonly #provider: OpenIdClient;
   #running = 0;
 
   constructor(parts: SignInParts) {
     this.#parts = parts;
-    this.#provider = new Provider(parts.settings, parts.limits.providerWaitMs);
+    this.#provider = new OpenIdClient(parts.settings, parts.limits.providerWaitMs);
   }
 
   /** Registers the routes that need no authentication. */
@@ -68,11 +72,11 @@ export class SignIn {
 
   /** The sign-in page for an unauthenticated browser; undefined for other clients. */
   door(context: ApiContext): Response | Promise<Response> | undefined {
-    if (!isPageOpened(context.env.incoming)) return undefined;
+    if (!isBrowserNavigation(context.env.incoming)) return undefined;
     context.set('route', '/');
     const page = pageAfterLogin(context.req.url);
     if (page !== '') this.#setCookie(context, '-page', page);
-    return doorPage(context, this.#parts.settings.url, 'You are signed out.');
+    return openIdSignInPage(context, this.#parts.settings.url, 'You are signed out.');
   }
 
   async #begin(context: ApiContext): Promise<Response> {
@@ -86,7 +90,10 @@ export class SignIn {
     const kept = getCookie(context, this.#cookieName(context)) ?? '';
     const [, state = '', nonce = '', verifier = ''] = ATTEMPT.exec(kept) ?? [];
     if (state === '' || context.req.query('state') !== state)
-      throw forbidden('This sign-in has expired, or began in another browser', 'Sign in again.');
+      throw forbiddenError(
+        'This sign-in has expired, or began in another browser',
+        'Sign in again.',
+      );
     // Clear the cookie: an attempt can be used only once.
     this.#keep(context);
     const { name, subject, claims } = await this.#provider.end(new URL(context.req.url).search, {
@@ -117,14 +124,14 @@ export class SignIn {
     this.#running++;
     try {
       if (this.#running > limits.signIns)
-        throw new Refusal(503, 'Too many sign-ins are in progress');
+        throw new HttpError(503, 'Too many sign-ins are in progress');
       return await act();
     } catch (error) {
-      const isForPeople = error instanceof Refusal || error instanceof NbosError;
+      const isForPeople = error instanceof HttpError || error instanceof NbosError;
       if (!isForPeople) throw error;
       const hint =
         error instanceof NbosError ? error.hint : (error.reason ?? error.extra['hint'] ?? '');
-      return doorPage(context, settings.url, `${error.message}. ${hint}`);
+      return openIdSignInPage(context, settings.url, `${error.message}. ${hint}`);
     } finally {
       this.#running--;
     }
@@ -140,11 +147,11 @@ export class SignIn {
     this.#forOwner(context);
     const form = TOKEN_FORM.safeParse(await context.req.parseBody());
     if (!form.success || form.data.days > limits.tokenDays)
-      throw new Refusal(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
+      throw new HttpError(400, `A token needs a name and 1 to ${limits.tokenDays} days`);
     // Require a recent login to create a token. The identity provider is not asked again while a
     // login lasts, and may have disabled the account since.
     if (Date.now() - users.confirmedAt(id, LABEL) >= limits.freshSignInMs)
-      return doorPage(context, settings.url, 'Sign in again to make a token.');
+      return openIdSignInPage(context, settings.url, 'Sign in again to make a token.');
     const own = users.list().filter(({ name }) => name === id).length;
     if (own > limits.ownTokens)
       return accountPage(context, this.#account, {
@@ -166,11 +173,11 @@ export class SignIn {
   #forOwner(context: ApiContext): true {
     if (context.get('label') === LABEL) return true;
     const { url } = this.#parts.settings;
-    throw forbidden('Sign in to create a token', `Open ${url}/nbos/sign-in first.`);
+    throw forbiddenError('Sign in to create a token', `Open ${url}/nbos/sign-in first.`);
   }
 
   /** Stores the attempt in a cookie. Without `attempt`, clears the cookie. */
-  #keep(context: ApiContext, attempt?: Attempt): void {
+  #keep(context: ApiContext, attempt?: LoginAttempt): void {
     const { state, nonce, verifier } = attempt ?? {};
     this.#setCookie(context, '', attempt ? `${state}.${nonce}.${verifier}` : '');
   }

@@ -1,16 +1,16 @@
 import type { Logger } from 'pino';
-import type { Effect } from '../../../core/effects.ts';
-import type { Event } from '../../../core/events.ts';
-import { delayOf, STEPS } from '../../../core/state/execution.ts';
-import type { Hosts } from '../hosts/hosts.ts';
+import type { SchedulerEffect } from '../../../core/effects.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
+import { CELL_STEPS, startDelayMs } from '../../../core/state/execution.ts';
+import type { HostRegistry } from '../hosts/hosts.ts';
 import type { KernelTable } from '../kernels/table.ts';
 
-const RUN = STEPS.indexOf('run');
-const LOST = STEPS.indexOf('lost');
+const RUN = CELL_STEPS.indexOf('run');
+const LOST = CELL_STEPS.indexOf('lost');
 
 /** Returns an observer of the scheduler's events that logs one line for each cell that ends. */
-export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
-  return (_event: Event, effects: readonly Effect[]): void => {
+export function createCellLogger(table: KernelTable, hosts: HostRegistry, log: Logger) {
+  return (_event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     for (const effect of effects) {
       if (effect.kind !== 'reply') continue;
       const { session, cell, status, execution } = effect;
@@ -26,7 +26,7 @@ export function cellLog(table: KernelTable, hosts: Hosts, log: Logger) {
         status,
         reason: execution.reason,
         host: hosts.byNumber(execution.ranOn)?.id ?? '',
-        delayMs: delayOf(execution) - abortedMs,
+        delayMs: startDelayMs(execution) - abortedMs,
         runMs: execution.steps[RUN]! + abortedMs,
       };
       // The scheduler forgets the cells of a silent host, but the gateway may keep them. That is

@@ -1,11 +1,11 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
-import type { Effect } from '../../../core/effects.ts';
-import type { Event } from '../../../core/events.ts';
-import { sharesGpu } from '../../../core/gpus/choice.ts';
-import { ParkingWatch } from '../../../core/gpus/parking-watch.ts';
+import type { SchedulerEffect } from '../../../core/effects.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
+import { sharesGpu } from '../../../core/gpus/gpu-choice.ts';
+import { ParkingChangeDetector } from '../../../core/gpus/parking-watch.ts';
 import { MEMORY_STATES, memoryByState, sumMb } from '../../../core/gpus/usage.ts';
-import { liveUsage } from '../hosts/gpu-usage.ts';
-import { collected, collectedBy } from './collected.ts';
+import { currentGpuUsage } from '../hosts/gpu-usage.ts';
+import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 
 export const BYTES_PER_MB = 2 ** 20;
 
@@ -16,9 +16,9 @@ const SCRAPER = { id: '', admin: true };
  * Registers the metrics of GPU memory. The returned function must be called after every event of
  * the scheduler.
  */
-export function gpuMetrics(registry: Registry, site: Parameters<typeof liveUsage>[0]) {
+export function gpuMetrics(registry: Registry, site: Parameters<typeof currentGpuUsage>[0]) {
   const { state } = site.loop.core;
-  const usage = () => liveUsage(site, SCRAPER);
+  const usage = () => currentGpuUsage(site, SCRAPER);
   new Gauge({
     name: 'nbos_gpu_memory_bytes',
     help: "Each GPU's memory: running, idle, waiting, outside, reserved or free",
@@ -34,13 +34,13 @@ export function gpuMetrics(registry: Registry, site: Parameters<typeof liveUsage
     },
   });
   const byUser = ['nbos_user_gpu_memory_bytes', "GPU memory of the user's kernels"] as const;
-  collectedBy(registry, 'user', byUser, () =>
+  registerLabelledMetric(registry, 'user', byUser, () =>
     usage()
       .gpus.flatMap(({ holders }) => holders)
       .filter(({ kernel }) => kernel !== undefined)
       .map(({ user, memoryMb }) => [user!, memoryMb * BYTES_PER_MB]),
   );
-  collected(registry, [
+  registerScrapedMetrics(registry, [
     ['nbos_kernels_parked', 'Idle kernels whose GPU state is in RAM', () => usage().parked.length],
     [
       'nbos_gpu_parked_bytes',
@@ -68,8 +68,8 @@ export function gpuMetrics(registry: Registry, site: Parameters<typeof liveUsage
     help: 'Idle kernels that were parked in RAM to make room',
     registers: [registry],
   });
-  const watch = new ParkingWatch(state);
-  return (event: Event, effects: readonly Effect[]): void => {
+  const watch = new ParkingChangeDetector(state);
+  return (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     for (const { kind } of watch.after(event, effects)) if (kind === 'park') parkings.inc();
   };
 }

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
-import { Periodic } from '../../async/periodic.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import { MAX_LOG_BYTES } from '../../wire/messages.ts';
-import type { Agents } from '../links.ts';
+import type { AgentConnections } from '../links.ts';
 
 const POLL_MS = 5_000;
 /** With `MAX_LOG_BYTES`, limits what one host can write to the gateway's disk in each poll. */
@@ -10,7 +10,7 @@ const MAX_READS = 4;
 const MAX_LINES = Math.ceil(MAX_LOG_BYTES / 50);
 
 export interface HostLogsOptions {
-  links: Pick<Agents, 'request'>;
+  links: Pick<AgentConnections, 'request'>;
   /** ids of the connected hosts that offer their logs */
   hosts: () => readonly string[];
   file: { write(lines: string): void };
@@ -21,12 +21,12 @@ export interface HostLogsOptions {
  * Copies the logs of joined hosts to one file on the gateway's machine, where a log collector finds
  * them. The lines come over the hosts' encrypted links, so no further port or key is needed.
  */
-export class HostLogs {
+export class HostLogCollector {
   readonly #options: HostLogsOptions;
   /** by host: the position in its log up to which lines have been copied */
   readonly #received = new Map<string, string>();
   readonly #reading = new Set<string>();
-  readonly #timer = new Periodic(POLL_MS, () => void this.poll()).unref();
+  readonly #timer = new PeriodicTimer(POLL_MS, () => void this.poll()).unref();
 
   constructor(options: HostLogsOptions) {
     this.#options = options;

@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
-import type { Effect } from '../../../core/effects.ts';
-import type { Event } from '../../../core/events.ts';
+import type { SchedulerEffect } from '../../../core/effects.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
 import {
+  effectsTextForHash,
   eventLine,
-  hashedText,
   JOURNAL_VERSION,
   type JournalEffects,
   type JournalHost,
@@ -19,8 +19,13 @@ import {
   type JournalSession,
   type JournalStart,
 } from '../../../core/record/journal.ts';
-import type { Core } from '../../../core/scheduler.ts';
-import { Parts, type Position, partName, partsIn } from './parts.ts';
+import type { SchedulerCore } from '../../../core/scheduler.ts';
+import {
+  JournalChunkReader,
+  type JournalPosition,
+  journalFileName,
+  listJournalFiles,
+} from './journal-files.ts';
 
 /** When the journal of scheduler events begins a new file, and how long old files are kept. */
 export interface JournalLimits {
@@ -51,7 +56,7 @@ const JOURNAL_LIMITS: JournalLimits = {
 export interface JournalOptions {
   folder: string;
   policy: string;
-  core: Core;
+  core: SchedulerCore;
   epochMs: number;
   log: Logger;
   limits?: Partial<JournalLimits>;
@@ -64,7 +69,7 @@ const HASH_EVERY = 1000;
  * Records the scheduler's events and effects for replays and statistics, as NDJSON files ("parts")
  * written in batches. Losing its tail, or all of it, loses no kernel or cell.
  */
-export class Journal {
+export class JournalRecorder {
   readonly #options: JournalOptions;
   readonly #limits: JournalLimits;
   /**
@@ -76,7 +81,7 @@ export class Journal {
   readonly #kernels = new Map<number, JournalKernel>();
   /** lines that name the hosts in use, repeated at the start of each journal file */
   readonly #hosts = new Map<number, JournalHost>();
-  readonly parts: Parts;
+  readonly parts: JournalChunkReader;
   /** name of the journal file being written, without its extension */
   #part: string;
   /** bytes written to the current journal file */
@@ -104,8 +109,8 @@ export class Journal {
     this.#options = options;
     this.#limits = { ...JOURNAL_LIMITS, ...options.limits };
     mkdirSync(options.folder, { recursive: true, mode: 0o700 });
-    this.parts = new Parts(options.folder);
-    this.#part = partName(options.epochMs, 0);
+    this.parts = new JournalChunkReader(options.folder);
+    this.#part = journalFileName(options.epochMs, 0);
     this.#begin({});
   }
 
@@ -135,7 +140,7 @@ export class Journal {
     const { folder } = this.#options;
     const { keepBytes, keepMs } = this.#limits;
     let left = keepBytes;
-    for (const { name } of partsIn(folder).reverse()) {
+    for (const { name } of listJournalFiles(folder).reverse()) {
       const path = join(folder, `${name}.ndjson`);
       const { size, mtimeMs } = statSync(path);
       left -= size;
@@ -151,7 +156,7 @@ export class Journal {
     this.#brokenUntil = 0;
     const { core, epochMs } = this.#options;
     this.#startedAt = Math.max(this.#startedAt + 1, core.state.now);
-    this.#part = partName(epochMs, this.#startedAt);
+    this.#part = journalFileName(epochMs, this.#startedAt);
     this.#begin({ snapshot: core.snapshot() });
   }
 
@@ -162,7 +167,7 @@ export class Journal {
     await file?.close().catch(() => undefined);
   }
 
-  append(event: Event, effects: readonly Effect[]): void {
+  append(event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
     if (this.#isClosed) return;
     if (event.kind === 'session-closed') {
       this.#sessions.delete(event.session);
@@ -176,7 +181,7 @@ export class Journal {
       return;
     }
     this.#line(eventLine(event, effects));
-    this.#hash.update(hashedText(effects));
+    this.#hash.update(effectsTextForHash(effects));
     if (++this.#events % HASH_EVERY === 0) this.#hashLine();
     const { partEvents, partBytes, partMs } = this.#limits;
     // Each new file begins with a snapshot, so the event limit applies only once the events take
@@ -269,7 +274,7 @@ export class Journal {
     this.#hashLine();
     await this.flush();
     const first = this.parts.list()[0];
-    let at: Position | undefined = first && { part: first.name, offset: 0 };
+    let at: JournalPosition | undefined = first && { part: first.name, offset: 0 };
     while (at !== undefined) {
       const piece = await this.parts.read(at);
       if (piece !== undefined) yield piece.lines;

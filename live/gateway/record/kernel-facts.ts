@@ -1,23 +1,23 @@
 import type { JournalKernel } from '../../../core/record/journal.ts';
 import type { KernelStates } from '../cells/states.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Uses } from '../shared.ts';
-import type { Journal } from './journal.ts';
+import type { JournalRecorder } from './journal.ts';
 
 const SAMPLE_MS = 500;
 /** Every cell is prepared for a moment. The journal has only those that somebody could notice. */
 const MIN_PREPARING_MS = 1_000;
 
-interface FactsRecorderOptions extends Uses<'loop' | 'table'> {
+interface FactsRecorderOptions extends PickDependencies<'loop' | 'table'> {
   states: KernelStates;
-  journal: Pick<Journal, 'kernel'>;
+  journal: Pick<JournalRecorder, 'kernel'>;
 }
 
 /**
  * Writes what only the gateway knows of each kernel to the journal, so that the past shows the same
  * states as the present did. It samples the kernels, which keeps this work out of a cell's way.
  */
-export class FactsRecorder {
+export class KernelFactsRecorder {
   readonly #options: FactsRecorderOptions;
   /** by kernel: its last line as JSON, without the time */
   readonly #written = new WeakMap<LiveKernel, string>();

@@ -1,30 +1,30 @@
 import { createHistogram, type Histogram as NodeHistogram } from 'node:perf_hooks';
 import { Counter, Histogram, type Registry } from 'prom-client';
-import type { Effect } from '../../../core/effects.ts';
-import type { Event } from '../../../core/events.ts';
-import { failsToStart } from '../../../core/hosts/failing.ts';
-import { tctOf } from '../../../core/record/cell-row.ts';
-import { delayOf } from '../../../core/state/execution.ts';
+import type { SchedulerEffect } from '../../../core/effects.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
+import { failsToStart } from '../../../core/hosts/start-failures.ts';
+import { taskCompletionMs } from '../../../core/record/cell-row.ts';
+import { startDelayMs } from '../../../core/state/execution.ts';
 import { existingGpuMillis } from '../../../core/state/totals.ts';
 import { SAVING_LABELS } from '../../api/saving-status.ts';
-import { Periodic } from '../../async/periodic.ts';
-import { loopIterations } from '../../wire/loop-iterations.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
+import { loopIterationHistogram } from '../../wire/loop-iterations.ts';
 import type { HostVitals } from '../../wire/messages.ts';
-import type { CoreLoop } from '../core-loop.ts';
-import type { Hosts, LiveHost } from '../hosts/hosts.ts';
+import type { HostRegistry, LiveHost } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { storeMetrics } from '../kernels/store-standing.ts';
+import { storeMetrics } from '../kernels/save-status.ts';
 import type { KernelTable } from '../kernels/table.ts';
-import { collected, collectedBy } from './collected.ts';
+import type { SchedulerLoop } from '../scheduler-loop.ts';
 import { BYTES_PER_MB, gpuMetrics } from './gpu-metrics.ts';
-import { useMetrics } from './use-metrics.ts';
+import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
+import { registerUsageMetrics } from './usage-metrics.ts';
 import { waitMetrics } from './wait-metrics.ts';
 
 export interface MetricsOptions {
   registry: Registry;
-  loop: CoreLoop;
+  loop: SchedulerLoop;
   table: KernelTable;
-  hosts: Hosts;
+  hosts: HostRegistry;
   /** number of agent connections refused */
   refused: () => number;
 }
@@ -67,21 +67,21 @@ export function gatewayMetrics(options: MetricsOptions) {
     registers,
   });
   const observeGpus = gpuMetrics(registry, options);
-  const observe = (event: Event, effects: readonly Effect[]): void => {
+  const observe = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     observeGpus(event, effects);
     for (const effect of effects) {
       if (effect.kind === 'execute') elections.inc();
       if (effect.kind !== 'reply') continue;
       cells.inc({ status: effect.status, reason: effect.execution.reason });
       if (effect.status !== 'completed') continue;
-      delay.observe(delayOf(effect.execution) / 1000);
-      tct.observe(tctOf(effect.execution) / 1000);
+      delay.observe(startDelayMs(effect.execution) / 1000);
+      tct.observe(taskCompletionMs(effect.execution) / 1000);
     }
   };
   gauges(options);
   hostGauges(options);
-  collected(registry, storeMetrics(table));
-  useMetrics(registry, options.loop, table);
+  registerScrapedMetrics(registry, storeMetrics(table));
+  registerUsageMetrics(registry, options.loop, table);
   waitMetrics(registry, table);
   return { observe, end: watchLoop(registry) };
 }
@@ -90,7 +90,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
   const { state } = loop.core;
   const { totals } = state;
   const count = (is: (kernel: LiveKernel) => boolean): number => [...table].filter(is).length;
-  collected(registry, [
+  registerScrapedMetrics(registry, [
     ['nbos_kernels', 'Kernels', () => count(({ isRetained }) => !isRetained)],
     [
       'nbos_kernels_asleep',
@@ -116,7 +116,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     ['process_cpu_seconds_total', 'CPU time of the gateway', cpuSeconds],
   ]);
   const saving = ['nbos_kernels_saving', 'Awake kernels, by save status'] as const;
-  collectedBy(registry, 'state', saving, () => [
+  registerLabelledMetric(registry, 'state', saving, () => [
     ...Object.keys(SAVING_LABELS).map((state) => [state, 0] as const),
     ...[...table]
       .filter(({ isRetained, isAsleep }) => !isRetained && !isAsleep)
@@ -152,7 +152,7 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   ];
   const up = (): LiveHost[] => hosts.all().filter(({ number }) => number !== -1);
   const gauge = (name: string, help: string, value: (host: LiveHost) => number, which = up) =>
-    collectedBy(registry, 'host', [`nbos_host_${name}`, help], () =>
+    registerLabelledMetric(registry, 'host', [`nbos_host_${name}`, help], () =>
       // Leave out unknown values (NaN or -1): one such sample would distort hours of forecasts that
       // are computed from the metric.
       which().flatMap((host) => (value(host) >= 0 ? [[host.id, value(host)] as const] : [])),
@@ -187,15 +187,17 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
  */
 function watchLoop(registry: Registry): () => void {
   const late = createHistogram();
-  const sampling = new Periodic(LOOP_RESOLUTION_MS, (lateMs) =>
+  const sampling = new PeriodicTimer(LOOP_RESOLUTION_MS, (lateMs) =>
     late.record(Math.max(1, Math.round(lateMs * 1e6))),
   ).unref();
   const help = 'Duration of busy event loop iterations, since the start';
-  collectedBy(registry, 'percentile', ['nbos_loop_turn_seconds', help], () =>
-    secondsOf(loopIterations),
+  registerLabelledMetric(registry, 'percentile', ['nbos_loop_turn_seconds', help], () =>
+    secondsOf(loopIterationHistogram),
   );
   const timer = `How late a timer of ${LOOP_RESOLUTION_MS} ms was, since the start`;
-  collectedBy(registry, 'percentile', ['nbos_loop_late_seconds', timer], () => secondsOf(late));
+  registerLabelledMetric(registry, 'percentile', ['nbos_loop_late_seconds', timer], () =>
+    secondsOf(late),
+  );
   return () => sampling.stop();
 }
 

@@ -1,7 +1,7 @@
 import type { Registry } from 'prom-client';
 import type { ControlPlane } from '../control-plane.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { collected, collectedBy } from './collected.ts';
+import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 
 const JOB_STATES = ['waiting', 'running', 'suspended'];
 const RENTAL_STATES = ['starting', 'running', 'releasing'];
@@ -12,14 +12,14 @@ export function siteMetrics(
   { hosts, provisioning, drains, loop }: ControlPlane,
   jobs: () => readonly { state: string }[],
 ): void {
-  collectedBy(registry, 'state', ['nbos_jobs', 'Unfinished jobs and terminals'], () =>
+  registerLabelledMetric(registry, 'state', ['nbos_jobs', 'Unfinished jobs and terminals'], () =>
     countsOf(JOB_STATES, jobs()),
   );
   const absent = [
     'nbos_host_absent',
     "1 for a site's own host that this gateway has never heard",
   ] as const;
-  collectedBy(registry, 'host', absent, () =>
+  registerLabelledMetric(registry, 'host', absent, () =>
     hosts
       .all()
       .filter(
@@ -32,8 +32,11 @@ export function siteMetrics(
       const rental = provisioning.rentals?.get(id);
       return rental === undefined || rental.state === 'released' ? [] : [{ ...rental, number }];
     });
-  collectedBy(registry, 'state', ['nbos_rented_machines', 'Machines that the site pays for'], () =>
-    countsOf(RENTAL_STATES, rentals()),
+  registerLabelledMetric(
+    registry,
+    'state',
+    ['nbos_rented_machines', 'Machines that the site pays for'],
+    () => countsOf(RENTAL_STATES, rentals()),
   );
   const priceOf = ({ type, number }: { type?: string | undefined; number: number }): number => {
     const { hostTypes, hosts: used } = loop.core.state;
@@ -45,7 +48,7 @@ export function siteMetrics(
     const minHosts = provisioning.startsHosts && scalesToZero(state) ? 0 : 1;
     return Math.max(minHosts, state.up.length + state.pending.length);
   };
-  collected(registry, [
+  registerScrapedMetrics(registry, [
     ['nbos_hosts_wanted', 'Hosts in service or asked for; 0 only on a site that is idle', wanted],
     [
       'nbos_rented_price_per_hour',

@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { collectedBy } from './collected.ts';
+import { registerLabelledMetric } from './scraped-metrics.ts';
 
 const REASONS = ['earlier-cell', 'no-majority', 'start-failed', 'starting', 'scheduler'] as const;
 type Reason = (typeof REASONS)[number];
@@ -8,7 +8,7 @@ type Reason = (typeof REASONS)[number];
 /** Counts every cell that has not started, whatever it waits for. */
 export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): void {
   const metric = ['nbos_cells_pending', 'Cells that have not started, by reason'] as const;
-  collectedBy(registry, 'reason', metric, () => [
+  registerLabelledMetric(registry, 'reason', metric, () => [
     ...REASONS.map((reason) => [reason, 0] as const),
     ...[...kernels].flatMap((kernel) =>
       kernel.waiting().map((_, at) => [reasonOf(kernel, at), 1] as const),

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { ClassTable, Row } from './class-table.ts';
-import { checkName, foldedName } from './names.ts';
+import type { ClassTable, ClassTableRow } from './class-table.ts';
+import { assertValidUserName, lowerCaseUserName } from './names.ts';
 
 /** A student number that a spreadsheet has formatted, such as 2.02E+07, 1234.0 or 1.234.567. */
 const FORMATTED_NUMBER = /^(\d(\.\d+)?e\+\d+|\d+\.0+|\d{1,3}([.']\d{3})+)$/;
@@ -10,14 +10,14 @@ const TOTAL = /^(Total|TOTAL|Summe|Gesamt)$/;
  * The user names in a class list. `note` is told what was chosen or skipped.
  * @throws NbosError usage
  */
-export function namesInTable(
+export function userNamesInClassList(
   file: string,
   { headings, column, rows }: ClassTable,
   note: (text: string) => void,
 ): string[] {
   if (headings.length > 1)
     note(`${file}: the user names are in the column "${headings[column] ?? ''}"`);
-  const people = new Map<string, Row>();
+  const people = new Map<string, ClassTableRow>();
   const clashes: string[] = [];
   for (const row of rows) {
     const place = `${file}, line ${row.line}: `;
@@ -30,12 +30,12 @@ export function namesInTable(
     const text = row.fields[column] ?? '';
     if (text === '' || TOTAL.test(text))
       throw refused(`${place}this row has no user name`, 'Add the name, or delete the row.');
-    const name = checkedName(text, place);
+    const name = parseUserName(text, place);
     if (FORMATTED_NUMBER.test(name))
       throw refused(`${place}${name} is a formatted number`, 'Format the column as text.');
     const first = people.get(name);
     if (first === undefined) people.set(name, row);
-    else if (foldedName(first.fields.join()) === foldedName(row.fields.join()))
+    else if (lowerCaseUserName(first.fields.join()) === lowerCaseUserName(row.fields.join()))
       note(`${place}${name} repeats line ${first.line}, and counts once`);
     else clashes.push(`${name} (lines ${first.line} and ${row.line})`);
   }
@@ -47,7 +47,7 @@ export function namesInTable(
 }
 
 /** Repeated headings, and the rows that Canvas adds to a gradebook: points, and its test student. */
-function isNoPerson({ fields }: Row, headings: readonly string[]): boolean {
+function isNoPerson({ fields }: ClassTableRow, headings: readonly string[]): boolean {
   if (fields.join() === headings.join()) return true;
   if (!headings.includes('SIS Login ID') || !headings.includes('ID')) return false;
   const [id, login = ''] = ['ID', 'SIS Login ID'].map((each) => fields[headings.indexOf(each)]);
@@ -59,10 +59,10 @@ function refused(message: string, hint: string): NbosError {
 }
 
 /** The user name that somebody means by `text`. @throws NbosError usage */
-export function checkedName(text: string, place = ''): string {
-  const name = foldedName(text.trim());
+export function parseUserName(text: string, place = ''): string {
+  const name = lowerCaseUserName(text.trim());
   try {
-    checkName(name);
+    assertValidUserName(name);
   } catch (error) {
     const { message, hint } = error as NbosError;
     throw refused(place + message, hint);

@@ -20,7 +20,7 @@ const ONLY_HEADING = /^(name|id)$/;
 const OTHER_HEADING =
   /^((sur|first|last|full|given|family|vor|nach|familien)?name|email(add?resse?)?|(pré)?nom|nombre|apellidos?)$/;
 
-export interface Row {
+export interface ClassTableRow {
   line: number;
   fields: string[];
 }
@@ -29,15 +29,15 @@ export interface ClassTable {
   /** empty if the list has no header */
   headings: readonly string[];
   column: number;
-  rows: Row[];
+  rows: ClassTableRow[];
 }
 
 /** The list does not show which column has the user names. The caller says how to choose one. */
-export class UnclearColumn extends NbosError {}
+export class AmbiguousColumnError extends NbosError {}
 
 /**
  * `chunks` is the file's text in UTF-8. `wanted` is a heading, or a column's number from 1.
- * @throws UnclearColumn; NbosError usage, file-corrupt, and what `chunks` throws
+ * @throws AmbiguousColumnError; NbosError usage, file-corrupt, and what `chunks` throws
  */
 export async function readClassTable(
   file: string,
@@ -65,7 +65,11 @@ export async function readClassTable(
   return withoutHeader(file, rowsOf(file, lines, separatorsIn(heads)[0]!, first), wanted);
 }
 
-function withoutHeader(file: string, rows: Row[], wanted: string | undefined): ClassTable {
+function withoutHeader(
+  file: string,
+  rows: ClassTableRow[],
+  wanted: string | undefined,
+): ClassTable {
   const all = rows.map(({ fields }) => fields);
   if (numberIn(wanted) >= 0) return { headings: [], column: numberIn(wanted), rows };
   if (wanted !== undefined) throw unclear(file, `no column has the heading "${wanted}"`, all);
@@ -131,7 +135,12 @@ function separatorsIn(lines: readonly string[]): Separator[] {
 }
 
 /** Unlike a trace, a list that people type may have comments, and rows that lack the last fields. */
-function rowsOf(file: string, lines: string[], delimiter: Separator, skipped: number): Row[] {
+function rowsOf(
+  file: string,
+  lines: string[],
+  delimiter: Separator,
+  skipped: number,
+): ClassTableRow[] {
   try {
     const records = parse('\n'.repeat(skipped) + lines.slice(skipped).join('\n'), {
       comment: '#',
@@ -176,5 +185,5 @@ function unclear(file: string, why: string, rows: readonly string[][]): NbosErro
     const values = sample.map((fields) => JSON.stringify((fields[at] ?? '').slice(0, 30)));
     return `\n  column ${at + 1}: ${values.join(', ')}`;
   });
-  return new UnclearColumn('usage', `${file}: ${why}${columns.join('')}`);
+  return new AmbiguousColumnError('usage', `${file}: ${why}${columns.join('')}`);
 }

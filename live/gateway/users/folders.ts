@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, relative, sep } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import type { User } from './people.ts';
+import type { User } from './known-users.ts';
 
 /** The folder that all replicas of all kernels share, and which parts of it users see. */
 export interface WorkspaceSettings {
@@ -29,7 +29,10 @@ export const SHARED_FOLDER = 'shared';
  * The top-level workspace folders that a user may access: the user's own and the shared one.
  * Undefined means the whole workspace, for administrators or if `isShared`.
  */
-export function foldersOf({ id, admin }: User, isShared: boolean): readonly string[] | undefined {
+export function accessibleFoldersOf(
+  { id, admin }: User,
+  isShared: boolean,
+): readonly string[] | undefined {
   return admin || isShared ? undefined : [id, SHARED_FOLDER];
 }
 
@@ -57,14 +60,14 @@ export async function makeFolders(
  * Creates folders for users who have none, as after an upgrade from a single shared folder. Returns
  * a message for the operator, or '' if none was created.
  */
-export async function firstFolders(
+export async function createInitialFolders(
   settings: WorkspaceSettings,
   users: readonly User[],
 ): Promise<string> {
   const { folder, reached, isShared } = settings;
   const made: string[] = [];
   for (const user of users) {
-    const names = foldersOf(user, isShared);
+    const names = accessibleFoldersOf(user, isShared);
     if (names === undefined || existsSync(join(reached, user.id)) || !existsSync(reached)) continue;
     await makeFolders(settings, names);
     made.push(user.id);
@@ -77,7 +80,7 @@ export async function firstFolders(
 }
 
 /** Whether `path` is `folder` or lies inside it. Does not resolve symbolic links. */
-export function isIn(path: string, folder: string): boolean {
+export function isInsideFolder(path: string, folder: string): boolean {
   const way = relative(folder, path);
   return way !== '..' && !way.startsWith(`..${sep}`);
 }

@@ -1,14 +1,18 @@
-import { defaultsOf, NO_TIMER } from '../../limits.ts';
+import { BEYOND_TIMER_BOUNDS, limitDefaultsOf } from '../../limits.ts';
 
 const TOKEN_LIFE = { type: 'integer', max: 36_500 } as const;
 
-export const TOKENS = {
+export const TOKEN_OPTION_SPECS = {
   mostTokens: [10_000, 'most tokens of all users together'],
   mostUsers: [100_000, 'most users, including removed ones whose names are not released'],
   tokenDays: [90, 'default lifetime of a token', TOKEN_LIFE],
   mostTokenDays: [366, 'longest lifetime of a token', TOKEN_LIFE],
-  cookieMs: [604_800_000, 'lifetime of the cookie that replaces a token in a browser', NO_TIMER],
+  cookieMs: [
+    604_800_000,
+    'lifetime of the cookie that replaces a token in a browser',
+    BEYOND_TIMER_BOUNDS,
+  ],
 } as const;
 
 /** Limits on users and their tokens, with their defaults. */
-export const TOKEN_LIMITS = defaultsOf(TOKENS);
+export const TOKEN_LIMITS = limitDefaultsOf(TOKEN_OPTION_SPECS);

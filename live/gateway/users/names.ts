@@ -7,15 +7,15 @@ const NAME_BYTES = 200;
 
 /**
  * Converts a user name to lower case. A name that is not in Unicode's composed form (NFC) is left
- * unchanged, so that `checkName` refuses it. Otherwise the Kelvin sign would become the letter k,
- * and the name could match another user's.
+ * unchanged, so that `assertValidUserName` refuses it. Otherwise the Kelvin sign would become the
+ * letter k, and the name could match another user's.
  */
-export function foldedName(name: string): string {
+export function lowerCaseUserName(name: string): string {
   return name === name.normalize() ? name.toLowerCase() : name;
 }
 
 /** @throws NbosError request-invalid */
-export function checkName(name: string): void {
+export function assertValidUserName(name: string): void {
   const isPlain = name === name.normalize().toLowerCase() && Buffer.byteLength(name) <= NAME_BYTES;
   if (isPlain && NAME.test(name) && name !== SHARED_FOLDER) return;
   throw new NbosError(

@@ -1,20 +1,20 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import type { Effect } from '../../../core/effects.ts';
+import type { SchedulerEffect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
-import type { Event } from '../../../core/events.ts';
-import { heldGpus } from '../../../core/gpus/stuck.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
+import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
 import { sharedGpuMillis } from '../../../core/sharing/charges.ts';
-import { isShareable, processIn } from '../../../core/state/gpu.ts';
-import { keptAfter } from '../../../core/state/share.ts';
-import type { QuotaChange, Used, UserUsage } from '../../api/admin-types.ts';
+import { isShareable, processInContainer } from '../../../core/state/gpu.ts';
+import { decayFactor } from '../../../core/state/user-share.ts';
+import type { QuotaChange, QuotaUsage, UserUsage } from '../../api/admin-types.ts';
 import { perQuota, QUOTAS, type QuotaKind } from '../../api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../log/entries.ts';
-import { planTrims, unnamedBudget } from '../../log/history.ts';
+import { planHistoryTrims, unnamedStatesBudget } from '../../log/history.ts';
 import type { UserLimits, UserLoad } from '../../wire/user-load.ts';
+import type { PickDependencies } from '../dependencies.ts';
 import { UsageHistory } from '../record/usage.ts';
-import type { Uses } from '../shared.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 const DAY_MS = 86_400_000;
@@ -42,7 +42,7 @@ const STORED = z.object({
 });
 type Stored = z.infer<typeof STORED>;
 
-export interface QuotasOptions extends Uses<'loop' | 'table' | 'log' | 'limits'> {
+export interface QuotasOptions extends PickDependencies<'loop' | 'table' | 'log' | 'limits'> {
   /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
@@ -84,7 +84,7 @@ export class Quotas {
   }
 
   /** Updates users' GPU usage. Must be called after every event of the scheduler. */
-  readonly observe = (event: Event, effects: readonly Effect[]): void => {
+  readonly observe = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     const { containers } = this.#options.loop.core.state;
     if (event.kind === 'cards-kept')
       this.#updateUsage(containers.get(event.container)?.session ?? -1);
@@ -104,13 +104,13 @@ export class Quotas {
     const allocated = state.sessions[session];
     if (allocated === undefined) return 0;
     const ofCell = this.#cellGpuMillis(session);
-    if (!state.sharesGpus) return ofCell + 1000 * heldGpus(state, allocated);
+    if (!state.sharesGpus) return ofCell + 1000 * countOwnStuckGpus(state, allocated);
     const cell = state.executions.slots[allocated.active];
     const isShared = cell?.claim && isShareable(state.hosts[cell.host]?.gpus[cell.sharedDevice]);
     if (ofCell > 0 && !isShared) return ofCell;
     return allocated.replicas.reduce((sum, { host: id, container }) => {
       const host = state.hosts[id];
-      const proc = host && processIn(host, container);
+      const proc = host && processInContainer(host, container);
       return proc === undefined ? sum : sum + sharedGpuMillis(state, host!, proc);
     }, 0);
   }
@@ -219,8 +219,9 @@ export class Quotas {
       (sum, each) => sum + (each.report.historyBytes ?? 0),
       report.unnamedBytes,
     );
-    const excess = bytes - unnamedBudget(bytes, freeBytes);
-    for (const [, entry] of planTrims([[id, report.unnamedBytes]], excess)) propose(id, entry);
+    const excess = bytes - unnamedStatesBudget(bytes, freeBytes);
+    for (const [, entry] of planHistoryTrims([[id, report.unnamedBytes]], excess))
+      propose(id, entry);
   }
 
   #max(name: string, kind: QuotaKind): number {
@@ -279,7 +280,7 @@ export class Quotas {
       const from = day * DAY_MS;
       const to = Math.min(now, from + DAY_MS);
       if (to <= from || !users.has(name)) continue;
-      const part = keptAfter(now - to, usageMemoryMs) - keptAfter(now - from, usageMemoryMs);
+      const part = decayFactor(now - to, usageMemoryMs) - decayFactor(now - from, usageMemoryMs);
       lately += (users.get(name)! / (to - from)) * part;
     }
     return Math.round(lately);
@@ -319,7 +320,7 @@ export class Quotas {
     if (most === 0) return;
     const { table, propose } = this.#options;
     // An archived kernel has no log to record this. Its turn comes once it is restored.
-    for (const [kernel, entry] of planTrims(unnamed, (used - most) * BYTES_PER_MB + 1))
+    for (const [kernel, entry] of planHistoryTrims(unnamed, (used - most) * BYTES_PER_MB + 1))
       if (!table.get(kernel)!.isArchived) propose(kernel, entry);
   }
 
@@ -358,7 +359,7 @@ function refuse(usage: UserUsage, kind: QuotaKind, more: number): void {
   throw new NbosError('quota', `${usedUp(name, kind, usage[kind])}${excess}`, hint(name, kind));
 }
 
-function usedUp(user: string, kind: QuotaKind, { used, most }: Used): string {
+function usedUp(user: string, kind: QuotaKind, { used, most }: QuotaUsage): string {
   return `${user} has ${Math.round(used * 100) / 100} of ${most} ${QUOTAS[kind].unit}`;
 }
 

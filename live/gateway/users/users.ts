@@ -4,20 +4,20 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import type { TokenRecord } from '../../api/admin-types.ts';
-import { parseStored } from '../../files/format-version.ts';
-import { writeWhole } from '../../files/write-whole.ts';
-import { exposed } from '../exposed.ts';
-import { TOKEN_LIMITS } from './limits.ts';
-import { checkName } from './names.ts';
+import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { parseVersionedJson } from '../../files/format-version.ts';
+import { usersExposedError } from '../isolation-errors.ts';
 import {
-  KNOWN_USER,
+  KNOWN_USER_SCHEMA,
   type KnownUser,
-  type Subject,
+  type ProviderAccount,
   type User,
   withLogin,
-  withMerged,
+  withMergedUsers,
   withUser,
-} from './people.ts';
+} from './known-users.ts';
+import { TOKEN_LIMITS } from './limits.ts';
+import { assertValidUserName } from './names.ts';
 
 /**
  * Format version of tokens.json. Version 1 had no `people` list, and stored the identity provider's
@@ -53,7 +53,7 @@ interface StoredToken {
 }
 
 /** The result of authenticating with a token, a secret path or a cookie. */
-export interface Pass {
+export interface AuthResult {
   user: User;
   /** label of the token that was used; '' for a token without a label */
   label: string;
@@ -96,22 +96,22 @@ export class Users {
   }
 
   /** Authenticates a token. Compares it with every stored token, each in constant time. */
-  withToken(token: string): Pass | undefined {
+  withToken(token: string): AuthResult | undefined {
     return this.#find('hash', token);
   }
 
   /** The pass that the first administrator's token gives. */
-  firstAdmin(): Pass {
+  firstAdmin(): AuthResult {
     return this.#passOf(this.#tokens.find((each) => isToken(each, FIRST_USER, ''))!);
   }
 
   /** Authenticates a secret path; see `pathSecret`. */
-  withPath(secret: string): Pass | undefined {
+  withPath(secret: string): AuthResult | undefined {
     return this.#find('path', secret);
   }
 
   /** Authenticates a cookie; see `cookieFor`. */
-  withCookie(cookie: string): Pass | undefined {
+  withCookie(cookie: string): AuthResult | undefined {
     const [, user = '', endsAt = '', code = ''] = COOKIE.exec(cookie) ?? [];
     if (code === '') return undefined;
     const shown = Buffer.from(code, 'hex');
@@ -124,13 +124,13 @@ export class Users {
   }
 
   /** A signed cookie that stands in for a token. It expires with the token, or after `cookieMs`. */
-  cookieFor({ user, label, endsAt }: Pass, cookieMs = TOKEN_LIMITS.cookieMs): string {
+  cookieFor({ user, label, endsAt }: AuthResult, cookieMs = TOKEN_LIMITS.cookieMs): string {
     const stored = this.#tokens.find((each) => isToken(each, user.id, label))!;
     const until = Math.min(endsAt, Date.now() + cookieMs);
     return `${inCookie(user.id)}~${until}~${cookieCode(stored, until).toString('hex')}`;
   }
 
-  #find(field: 'hash' | 'path', presented: string): Pass | undefined {
+  #find(field: 'hash' | 'path', presented: string): AuthResult | undefined {
     const hash = hashed(this.#salt, presented);
     let found: StoredToken | undefined;
     for (const stored of this.#tokens)
@@ -138,7 +138,7 @@ export class Users {
     return found === undefined ? undefined : this.#passOf(found);
   }
 
-  #passOf({ user, label = '', admin, endsAt }: StoredToken): Pass {
+  #passOf({ user, label = '', admin, endsAt }: StoredToken): AuthResult {
     return {
       user: { id: user, admin },
       label,
@@ -200,7 +200,7 @@ export class Users {
     label = '',
     isOwn = false,
   ): Promise<TokenRecord & { token: string }> {
-    checkName(asked);
+    assertValidUserName(asked);
     if (VOUCHERS.includes(label))
       throw new NbosError('request-invalid', `the label ${label} is for those who sign in there`);
     const token = newToken();
@@ -216,7 +216,7 @@ export class Users {
           'Remove it first, or give the new one a --label of its own.',
         );
       const { exposureOf, maySeveral } = this.#settings;
-      const exposure = exposureOf(name) ?? (maySeveral ? undefined : exposed([name]));
+      const exposure = exposureOf(name) ?? (maySeveral ? undefined : usersExposedError([name]));
       if (exposure !== undefined && name !== FIRST_USER) throw exposure;
       const own = storedToken(this.#salt, name, admin, token, endAfter(days));
       stored = label === '' ? own : { ...own, label };
@@ -237,7 +237,7 @@ export class Users {
     let renewed!: StoredToken;
     await this.#change(({ tokens, people }) => {
       const known = tokens.find((each) => isToken(each, name, label));
-      if (known === undefined || VOUCHERS.includes(label)) throw noToken(name, label);
+      if (known === undefined || VOUCHERS.includes(label)) throw noSuchTokenError(name, label);
       renewed = { ...known, endsAt: endAfter(days) };
       return { tokens: tokens.map((each) => (each === known ? renewed : each)), people };
     });
@@ -255,9 +255,9 @@ export class Users {
     admin: boolean,
     by: string,
     days: number,
-    subject?: Subject,
-  ): Promise<Pass> {
-    checkName(told);
+    subject?: ProviderAccount,
+  ): Promise<AuthResult> {
+    assertValidUserName(told);
     if (told === FIRST_USER)
       throw new NbosError(
         'request-invalid',
@@ -298,7 +298,7 @@ export class Users {
     if (label === '') refuseFirstUser(name);
     const isMeant = (each: StoredToken): boolean =>
       label === undefined ? each.user === name : isToken(each, name, label);
-    if (!this.#tokens.some(isMeant)) throw noToken(name, label);
+    if (!this.#tokens.some(isMeant)) throw noSuchTokenError(name, label);
     if (label === undefined) return this.close(name, false);
     await this.#change(({ tokens, people }) => ({
       tokens: tokens.filter((each) => !isMeant(each)),
@@ -342,7 +342,7 @@ export class Users {
         if (VOUCHERS.includes(label)) return [];
         return [{ ...each, user: to, label: `${label} ${from}`.trim() }];
       }),
-      people: withMerged(people, from, to),
+      people: withMergedUsers(people, from, to),
     }));
   }
 
@@ -370,7 +370,7 @@ export class Users {
 }
 
 /** Settings and lookups that `Users` needs from the rest of the gateway. */
-export interface UsersSite {
+export interface UsersDependencies {
   /** The other name of the same person, if there is one: NAME for NAME@domain, and the reverse. */
   twinOf: (name: string) => string | undefined;
   /** Why the connected hosts cannot keep this user apart from others, unless users are trusted. */
@@ -378,7 +378,7 @@ export interface UsersSite {
   mostUsers: number;
 }
 
-interface UsersSettings extends UsersSite {
+interface UsersSettings extends UsersDependencies {
   /** several users are allowed: hosts isolate kernels, or all users trust each other */
   maySeveral: boolean;
   /** the first admin's token was chosen by a person, and is short */
@@ -396,7 +396,7 @@ export async function openUsers(
   token = '',
   maySeveral = true,
   mostTokens = TOKEN_LIMITS.mostTokens,
-  site: Partial<UsersSite> = {},
+  site: Partial<UsersDependencies> = {},
 ): Promise<{ users: Users; adminToken: string }> {
   if (token !== '' && !/^[\x21-\x7e]{8,256}$/.test(token))
     throw new NbosError(
@@ -419,7 +419,7 @@ export async function openUsers(
   const known = stored.tokens.find((each) => isToken(each, FIRST_USER, ''));
   const others = stored.tokens.filter((each) => each !== known);
   const names = new Set(others.map(({ user }) => user).filter((user) => user !== FIRST_USER));
-  if (names.size > 0 && !maySeveral) throw exposed([...names]);
+  if (names.size > 0 && !maySeveral) throw usersExposedError([...names]);
   const endless = others.filter(({ endsAt }) => endsAt === undefined);
   for (const each of endless) each.endsAt = endAfter(TOKEN_LIMITS.tokenDays);
   if (known?.hash !== first.hash || endless.length > 0) {
@@ -438,11 +438,11 @@ export async function openUsers(
 }
 
 /** Names of the users who have a token or a login in the text of a tokens.json. */
-export function usersIn(file: string, text: string): string[] {
+export function userNamesInTokenFile(file: string, text: string): string[] {
   return [...new Set(parseTokens(file, text).tokens.map(({ user }) => user))].sort();
 }
 
-export function noToken(name: string, label?: string): NbosError {
+export function noSuchTokenError(name: string, label?: string): NbosError {
   const which = label === undefined ? '' : ` that is called "${label}"`;
   const list = 'nbos token list shows who has one.';
   return new NbosError('user-unknown', `${name} has no token${which}`, list);
@@ -458,7 +458,7 @@ function refuseFirstUser(name: string): void {
 }
 
 /** Whether the user was authenticated by JupyterHub, OpenID or Unix; see `Users.vouched`. */
-export function isVouched({ label }: Pick<Pass, 'label'>): boolean {
+export function isExternallyAuthenticated({ label }: Pick<AuthResult, 'label'>): boolean {
   return VOUCHERS.includes(label);
 }
 
@@ -533,7 +533,7 @@ async function readTokens(file: string): Promise<TokensFile | undefined> {
 }
 
 function parseTokens(file: string, text: string): TokensFile {
-  const parsed = parseStored(file, text, TOKENS_FORMAT);
+  const parsed = parseVersionedJson(file, text, TOKENS_FORMAT);
   if (!isTokensFile(parsed))
     throw new NbosError(
       'file-corrupt',
@@ -545,12 +545,14 @@ function parseTokens(file: string, text: string): TokensFile {
 
 function fromVersion1({ salt, tokens: stored }: TokensFile): TokensFile {
   const people = new Map<string, KnownUser>();
-  const tokens = stored.map(({ subject, ...token }: StoredToken & { subject?: Subject }) => {
-    const { user: name } = token;
-    const logins = [...(people.get(name)?.logins ?? []), ...(subject ? [subject] : [])];
-    people.set(name, { name, logins });
-    return token;
-  });
+  const tokens = stored.map(
+    ({ subject, ...token }: StoredToken & { subject?: ProviderAccount }) => {
+      const { user: name } = token;
+      const logins = [...(people.get(name)?.logins ?? []), ...(subject ? [subject] : [])];
+      people.set(name, { name, logins });
+      return token;
+    },
+  );
   return { v: TOKENS_FORMAT, salt, tokens, people: [...people.values()] };
 }
 
@@ -559,7 +561,7 @@ function isTokensFile(value: unknown): value is TokensFile {
   const hex = (text: unknown): boolean => typeof text === 'string' && /^[0-9a-f]{64}$/.test(text);
   return (
     typeof file?.salt === 'string' &&
-    KNOWN_USER.array().optional().safeParse(file.people).success &&
+    KNOWN_USER_SCHEMA.array().optional().safeParse(file.people).success &&
     Array.isArray(file.tokens) &&
     file.tokens.every(
       (each) =>
@@ -574,7 +576,7 @@ function isTokensFile(value: unknown): value is TokensFile {
 }
 
 async function write(file: string, text: string): Promise<void> {
-  await writeWhole(file, text).catch((error: Error) => {
+  await writeFileAtomically(file, text).catch((error: Error) => {
     throw new NbosError('file-unwritable', `${file}: ${error.message}`);
   });
 }

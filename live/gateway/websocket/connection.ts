@@ -3,16 +3,16 @@ import type { Logger } from 'pino';
 import type { WebSocket } from 'ws';
 import { NbosError } from '../../../core/errors.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { iterationBegins } from '../../wire/loop-iterations.ts';
-import type { Admitted } from '../http/admission.ts';
+import { startIterationTimer } from '../../wire/loop-iterations.ts';
+import type { AuthenticatedRequest } from '../http/authenticator.ts';
+import type { InboundByteCounter } from '../http/inbound-limiter.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
-import type { Share } from '../http/receiving.ts';
-import type { Attachment, KernelClient } from '../kernels/service.ts';
-import type { User } from '../users/people.ts';
-import type { Pass } from '../users/users.ts';
+import type { ClientHandle, ClientTransport } from '../kernels/service.ts';
+import type { User } from '../users/known-users.ts';
+import type { AuthResult } from '../users/users.ts';
 import type { Framing } from './framing.ts';
-import { Pings } from './pings.ts';
+import { PingReceiptTracker } from './pings.ts';
 
 /** Longest reason of a close frame, in bytes. */
 const REASON_BYTES = 123;
@@ -20,12 +20,12 @@ const REASON_BYTES = 123;
 const CONTROL_BYTES = 6;
 
 /** The socket, user, kernel and services of one client's WebSocket connection. */
-export interface ConnectionParts {
+export interface ClientSocketDependencies {
   ws: WebSocket;
   socket: Duplex;
   /** charges the message being received to the user's limit on incoming bytes */
-  share: Share;
-  pass: Pass & Pick<Admitted, 'isCookie'>;
+  share: InboundByteCounter;
+  pass: AuthResult & Pick<AuthenticatedRequest, 'isCookie'>;
   kernel: string;
   session: string;
   reconnects: boolean;
@@ -40,7 +40,7 @@ export interface ConnectionParts {
  * One client's WebSocket. If its unread backlog exceeds the limit it is dropped, so that the kernel
  * never waits. The client can reconnect and get what it missed.
  */
-export class Connection implements KernelClient {
+export class ClientWebSocket implements ClientTransport {
   readonly user: User;
   readonly kernel: string;
   readonly session: string;
@@ -50,14 +50,14 @@ export class Connection implements KernelClient {
   readonly endsAt: number;
   /** performance.now() of the last message, ping or pong received from the client */
   heardAt = performance.now();
-  readonly #pings = new Pings();
-  readonly #parts: ConnectionParts;
+  readonly #pings = new PingReceiptTracker();
+  readonly #parts: ClientSocketDependencies;
   readonly #uncork: () => void;
   #corked = false;
-  #attachment: Attachment | undefined;
+  #attachment: ClientHandle | undefined;
   #leaving = false;
 
-  constructor(parts: ConnectionParts) {
+  constructor(parts: ClientSocketDependencies) {
     this.#parts = parts;
     this.user = parts.pass.user;
     this.endsAt = parts.pass.endsAt;
@@ -76,7 +76,7 @@ export class Connection implements KernelClient {
       this.terminate();
     });
     ws.on('message', (data: Buffer, binary: boolean) => {
-      iterationBegins();
+      startIterationTimer();
       share.release();
       this.#receive(data, binary);
     });
@@ -100,7 +100,7 @@ export class Connection implements KernelClient {
   }
 
   /** Routes the client's messages to `attachment`, and detaches it when the connection ends. */
-  attach(attachment: Attachment): void {
+  attach(attachment: ClientHandle): void {
     if (this.#leaving || this.#parts.ws.readyState !== this.#parts.ws.OPEN) attachment.detach();
     else this.#attachment = attachment;
   }

@@ -1,8 +1,8 @@
-import { Periodic } from '../../async/periodic.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
-import { Waiters } from '../waiters.ts';
-import type { Connection } from './connection.ts';
+import { ConditionWaiters } from '../waiters.ts';
+import type { ClientWebSocket } from './connection.ts';
 
 const SWEEP_MS = 1_000;
 /** pings without an answer after which a client is gone */
@@ -10,19 +10,19 @@ const SILENT_PINGS = 3;
 
 /** All open WebSockets; one timer pings them, ends silent ones, and bounds their backlogs. */
 export class Connections {
-  readonly #open = new Set<Connection>();
+  readonly #open = new Set<ClientWebSocket>();
   /** the open connections, by kernel id and client session id */
-  readonly #bySession = new Map<string, Connection>();
+  readonly #bySession = new Map<string, ClientWebSocket>();
   readonly #limits: HttpLimits;
   readonly #metrics: HttpMetrics;
-  readonly #waiters = new Waiters();
-  readonly #timer: Periodic;
+  readonly #waiters = new ConditionWaiters();
+  readonly #timer: PeriodicTimer;
 
   constructor(limits: HttpLimits, metrics: HttpMetrics) {
     this.#limits = limits;
     this.#metrics = metrics;
     const every = Math.min(SWEEP_MS, limits.pingMs);
-    this.#timer = new Periodic(every, () => this.#sweep(performance.now()));
+    this.#timer = new PeriodicTimer(every, () => this.#sweep(performance.now()));
     this.#timer.unref();
   }
 
@@ -31,7 +31,7 @@ export class Connections {
   }
 
   /** Adds a connection, and closes an older one of the same session to the same kernel. */
-  add(connection: Connection): void {
+  add(connection: ClientWebSocket): void {
     this.#open.add(connection);
     this.#metrics.webSockets.set(this.#open.size);
     if (connection.session === '') return;
@@ -42,7 +42,7 @@ export class Connections {
     before?.close(1001, 'the same session has connected again');
   }
 
-  delete(connection: Connection): void {
+  delete(connection: ClientWebSocket): void {
     this.#open.delete(connection);
     this.#waiters.changed();
     this.#metrics.webSockets.set(this.#open.size);
@@ -102,6 +102,6 @@ export class Connections {
   }
 }
 
-function keyOf({ kernel, session }: Connection): string {
+function keyOf({ kernel, session }: ClientWebSocket): string {
   return `${kernel} ${session}`;
 }

@@ -1,13 +1,13 @@
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/user-notes.ts';
 import {
   decodeLegacy,
   encodeLegacy,
-  headerOf,
   legacyJson,
+  requireHeader,
 } from '../../jupyter/websocket-legacy.ts';
 import { decodeV1, encodeV1, type FramedMessage } from '../../jupyter/websocket-v1.ts';
-import { BINARY_LEFT_OUT, BinaryNotes } from './binary-notes.ts';
+import { BINARY_DROPPED_TEXT, DroppedBinaryNotes } from './dropped-binary-notes.ts';
 
 /** The payload of a WebSocket frame, and whether it is sent as binary or as text. */
 export interface Frame {
@@ -62,7 +62,7 @@ function bounded(framing: Framing, maxBytes: number): Framing {
 }
 
 function textOnly(maxBytes: number): Framing {
-  const notes = new BinaryNotes();
+  const notes = new DroppedBinaryNotes();
   const text: Framing = {
     name: 'text',
     encode: (channel, message) => [{ data: legacyJson(channel, message), binary: false }],
@@ -75,7 +75,7 @@ function textOnly(maxBytes: number): Framing {
       const frames = encode(channel, message);
       const parent = notes.parentFor(message);
       if (parent === undefined) return frames;
-      return [...frames, ...encode('iopub', note({ ...message, parent }, BINARY_LEFT_OUT))];
+      return [...frames, ...encode('iopub', note({ ...message, parent }, BINARY_DROPPED_TEXT))];
     },
   };
 }
@@ -88,7 +88,7 @@ function tooLarge(
   maxBytes: number,
 ): JupyterMessage {
   const mib = (value: number): string => (value / 2 ** 20).toFixed(1);
-  const { msg_type } = headerOf(message);
+  const { msg_type } = requireHeader(message);
   const why =
     `A ${msg_type} message of ${mib(bytes)} MiB was left out: this client takes ` +
     `${mib(maxBytes)} MiB at most.`;
@@ -103,5 +103,5 @@ function tooLarge(
 
 /** A line on stderr, under the same request as `message`. */
 function note(message: JupyterMessage, text: string): JupyterMessage {
-  return streamNote('output-lost', text, message.parent, headerOf(message).session);
+  return streamNote('output-lost', text, message.parent, requireHeader(message).session);
 }

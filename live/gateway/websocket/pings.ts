@@ -13,7 +13,7 @@ interface Ping {
  * connection, so writes succeed but are lost. A pong proves that everything sent before its ping
  * has arrived.
  */
-export class Pings {
+export class PingReceiptTracker {
   /** unanswered pings, oldest first */
   #open: Ping[] = [];
   #last: Ping = { position: -1, at: performance.now() };

@@ -3,15 +3,21 @@ import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { V1_SUBPROTOCOL } from '../../jupyter/websocket-v1.ts';
-import type { Admission, Admitted } from '../http/admission.ts';
+import type { AuthenticatedRequest, RequestAuthenticator } from '../http/authenticator.ts';
+import type { InboundByteLimiter } from '../http/inbound-limiter.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import type { HttpMetrics, Refused } from '../http/metrics.ts';
-import type { Receiving } from '../http/receiving.ts';
-import { noSuchKernel, Refusal, refusalOf, unavailable, wrongHost } from '../http/responses.ts';
-import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
+import type { HttpMetrics, HttpRefusalReason } from '../http/metrics.ts';
+import {
+  HttpError,
+  noSuchKernelError,
+  toHttpError,
+  unavailableError,
+  wrongHostError,
+} from '../http/responses.ts';
+import { isHostHeaderAllowed, redactUrl, routingPath } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { LabSockets } from '../lab/sockets.ts';
-import { Connection } from './connection.ts';
+import { ClientWebSocket } from './connection.ts';
 import { Connections } from './connections.ts';
 import { framingFor } from './framing.ts';
 
@@ -20,11 +26,11 @@ const CHANNELS_PATH = /^\/api\/kernels\/([^/]+)\/channels$/;
 const CLOSE_HANDSHAKE_MS = 10_000;
 const SESSION_CHARS = 256;
 
-/** Dependencies of `Channels`, which accepts clients' WebSockets to kernels. */
-export interface ChannelsParts {
+/** Dependencies of `KernelChannelsEndpoint`, which accepts clients' WebSockets to kernels. */
+export interface KernelChannelsDependencies {
   service: KernelService;
-  admission: Admission;
-  receiving: Receiving;
+  admission: RequestAuthenticator;
+  receiving: InboundByteLimiter;
   limits: HttpLimits;
   metrics: HttpMetrics;
   log: Logger;
@@ -37,20 +43,20 @@ export interface ChannelsParts {
 }
 
 interface AdmittedClient {
-  pass: Admitted;
+  pass: AuthenticatedRequest;
   kernel: string;
   session: string;
   reconnects: boolean;
 }
 
 /** WebSockets of GET /api/kernels/ID/channels: access is checked before the upgrade. */
-export class Channels {
+export class KernelChannelsEndpoint {
   readonly connections: Connections;
-  readonly #parts: ChannelsParts;
+  readonly #parts: KernelChannelsDependencies;
   readonly #server: WebSocketServer;
   #closing = false;
 
-  constructor(parts: ChannelsParts) {
+  constructor(parts: KernelChannelsDependencies) {
     this.#parts = parts;
     this.connections = new Connections(parts.limits, parts.metrics);
     const options = {
@@ -84,7 +90,7 @@ export class Channels {
           this.#opened(ws, request, socket, admitted),
         );
       },
-      (error) => this.#refuse(request, socket, refusalOf(error, this.#parts.log)),
+      (error) => this.#refuse(request, socket, toHttpError(error, this.#parts.log)),
     );
   };
 
@@ -103,20 +109,20 @@ export class Channels {
   ): Promise<AdmittedClient | undefined> {
     const { service, admission, limits, checkHost, whenReady } = this.#parts;
     const { host = '' } = request.headers;
-    if (checkHost && !hostAllowed(host)) throw this.#counted('host', wrongHost());
+    if (checkHost && !isHostHeaderAllowed(host)) throw this.#counted('host', wrongHostError());
     const url = urlOf(request.url ?? '');
     const pass = await admission.admit(request, url);
-    if (this.#closing) throw unavailable('The gateway restarts');
+    if (this.#closing) throw unavailableError('The gateway restarts');
     const path = routingPath(url.pathname);
     if (this.#parts.labSockets?.take(path, pass, request, socket, head)) return undefined;
     const kernel = CHANNELS_PATH.exec(path)?.[1];
     if (kernel === undefined)
-      throw this.#counted('handshake', new Refusal(404, 'No WebSocket is served here'));
+      throw this.#counted('handshake', new HttpError(404, 'No WebSocket is served here'));
     if (this.connections.size >= limits.webSockets)
-      throw this.#counted('limit', unavailable('Too many WebSockets are open'));
+      throw this.#counted('limit', unavailableError('Too many WebSockets are open'));
     await whenReady();
     if (service.get(kernel, pass.user) === undefined)
-      throw this.#counted('kernel', noSuchKernel(kernel));
+      throw this.#counted('kernel', noSuchKernelError(kernel));
     const session = url.searchParams.get('session_id') ?? '';
     const reconnects = url.searchParams.has('reconnect');
     return { pass, kernel, session: session.slice(0, SESSION_CHARS), reconnects };
@@ -132,7 +138,7 @@ export class Channels {
       limits.tornadoFrameBytes,
     );
     const share = this.#parts.receiving.shareOf(admitted.pass.user.id);
-    const connection = new Connection({
+    const connection = new ClientWebSocket({
       ws,
       socket,
       share,
@@ -153,13 +159,13 @@ export class Channels {
     }
   }
 
-  #counted(why: Refused, refusal: Refusal): Refusal {
+  #counted(why: HttpRefusalReason, refusal: HttpError): HttpError {
     this.#parts.metrics.refused.inc({ why });
     return refusal;
   }
 
-  #refuse(request: IncomingMessage, socket: Duplex, refusal: Refusal): void {
-    const url = redacted(request.url ?? '');
+  #refuse(request: IncomingMessage, socket: Duplex, refusal: HttpError): void {
+    const url = redactUrl(request.url ?? '');
     this.#parts.log.info({ url, status: refusal.status }, refusal.message);
     if (!socket.writable) return void socket.destroy();
     const body = JSON.stringify(refusal.body);
@@ -187,6 +193,6 @@ function urlOf(target: string): URL {
   try {
     return new URL(target, 'http://gateway');
   } catch {
-    throw new Refusal(400, 'The request names no valid URL');
+    throw new HttpError(400, 'The request names no valid URL');
   }
 }

@@ -1,4 +1,4 @@
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
 
 const MIB = 1024 * 1024;
 
@@ -15,6 +15,6 @@ const WORKLOADS = {
 } as const;
 
 /** Limits of trace replays (workloads), with their defaults. */
-export const WORKLOAD_LIMITS = defaultsOf(WORKLOADS);
+export const WORKLOAD_LIMITS = limitDefaultsOf(WORKLOADS);
 export type WorkloadLimits = typeof WORKLOAD_LIMITS;
-export const WORKLOAD_OPTIONS = optionsOf('gateway', WORKLOADS);
+export const WORKLOAD_OPTIONS = limitsToOptions('gateway', WORKLOADS);

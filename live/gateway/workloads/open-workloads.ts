@@ -1,13 +1,13 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { ControlPlane } from '../control-plane.ts';
+import { NbosCommandRunner } from './command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from './limits.ts';
-import { Program } from './program.ts';
-import { Traces } from './traces.ts';
-import { Workloads } from './workloads.ts';
+import { TraceCatalog } from './traces.ts';
+import { WorkloadControl } from './workloads.ts';
 
 /** What the gateway needs to replay recorded or synthetic usage traces against itself. */
-export interface WorkloadParts {
+export interface WorkloadDependencies {
   /** the command line that starts nbos */
   program: readonly string[];
   /** folders of traces that admins may replay, besides uploaded ones */
@@ -20,19 +20,19 @@ export function openWorkloads(
   { data, log, policyName, workloads = { program: [], folders: [] } }: OpenedFor,
   controlPlane: ControlPlane,
   address: () => readonly [url: string, token: string],
-): Workloads {
+): WorkloadControl {
   const { folders, limits: given } = workloads;
   const { config } = controlPlane.loop.core.state;
   const limits = { ...WORKLOAD_LIMITS, ...given };
-  const program = new Program(workloads.program);
+  const program = new NbosCommandRunner(workloads.program);
   const cluster = () => ({
     hosts: config.fixed ? Math.max(1, controlPlane.hosts.all().length) : config.hosts,
     gpusPerHost: controlPlane.allowance.maxOnOneHost(),
   });
   const own = join(data, 'gateway', 'traces');
-  return new Workloads({
+  return new WorkloadControl({
     folder: join(data, 'gateway', 'workloads'),
-    traces: new Traces({ program, own, folders, cluster, limits }),
+    traces: new TraceCatalog({ program, own, folders, cluster, limits }),
     kernels: controlPlane.kernels,
     hostOf: (id) => {
       const kernel = controlPlane.table.get(id);
@@ -50,5 +50,5 @@ interface OpenedFor {
   data: string;
   log: Logger;
   policyName: string;
-  workloads?: WorkloadParts;
+  workloads?: WorkloadDependencies;
 }

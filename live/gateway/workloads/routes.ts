@@ -2,11 +2,11 @@ import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { z } from 'zod';
 import { CHART_COLUMNS, type PlayerReport } from '../../api/workload-types.ts';
-import { readJson, shaped } from '../http/bodies.ts';
+import { readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
-import { TooLarge } from './traces.ts';
-import type { Workloads } from './workloads.ts';
+import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
+import { UploadTooLargeError } from './traces.ts';
+import type { WorkloadControl } from './workloads.ts';
 
 const NAME = z.string().regex(/^[A-Za-z0-9][\w.-]{0,63}$/, 'letters, digits, dots and dashes');
 const TEXT = z.string().max(10_000);
@@ -15,19 +15,19 @@ const MS = z.number().min(0);
 const SPEED = z.number().min(1).max(1_000);
 const GPUS = z.array(z.number().min(0)).max(CHART_COLUMNS);
 
-export const START = z.strictObject({
+export const START_WORKLOAD_BODY = z.strictObject({
   name: NAME,
   trace: z.string().max(100),
   speed: SPEED,
   oversize: z.enum(['error', 'drop', 'clip']).exactOptional(),
   modelGb: z.number().positive().max(1_000).exactOptional(),
 });
-export const CHANGE = z.strictObject({
+export const CHANGE_WORKLOAD_BODY = z.strictObject({
   speed: SPEED.exactOptional(),
   isPaused: z.boolean().exactOptional(),
   isStopped: z.literal(true).exactOptional(),
 });
-export const SYNTHETIC = z.strictObject({
+export const SYNTHETIC_TRACE_BODY = z.strictObject({
   sessions: z.number().int().min(1).max(10_000),
   hours: z.number().min(1).max(719),
   pauses: z.number().min(0).max(1_000),
@@ -39,7 +39,7 @@ const ROW = z.object({
   reason: TEXT,
   host: TEXT,
 });
-export const REPORT: z.ZodType<PlayerReport> = z.object({
+export const PLAYER_REPORT_BODY: z.ZodType<PlayerReport> = z.object({
   player: TEXT,
   isFirst: z.boolean(),
   trace: TEXT,
@@ -65,7 +65,10 @@ export const REPORT: z.ZodType<PlayerReport> = z.object({
 });
 
 /** /nbos/workloads and /nbos/traces: see live/api/workload-types.ts. */
-export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLimits): Route[] {
+export function workloadRoutes(
+  workloads: WorkloadControl | undefined,
+  limits: HttpLimits,
+): Route[] {
   if (workloads === undefined) return [];
   const named = (context: ApiContext): string => context.req.param('name') ?? '';
   const { bodyBytes } = limits;
@@ -82,7 +85,10 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
       path: all,
       admin: true,
       handle: async (context) =>
-        context.json(await workloads.start(await readJson(context, START, bodyBytes)), 201),
+        context.json(
+          await workloads.start(await readJsonBody(context, START_WORKLOAD_BODY, bodyBytes)),
+          201,
+        ),
     },
     {
       method: 'GET',
@@ -110,7 +116,7 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
       path: one,
       admin: true,
       handle: async (context) => {
-        const change = await readJson(context, CHANGE, bodyBytes);
+        const change = await readJsonBody(context, CHANGE_WORKLOAD_BODY, bodyBytes);
         return context.json(workloads.change(named(context), change));
       },
     },
@@ -128,8 +134,8 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
       path: `${one}/report`,
       admin: true,
       handle: async (context) => {
-        const report = await readJson(context, REPORT, bodyBytes);
-        return context.json(workloads.report(shaped(named(context), NAME), report));
+        const report = await readJsonBody(context, PLAYER_REPORT_BODY, bodyBytes);
+        return context.json(workloads.report(validateShape(named(context), NAME), report));
       },
     },
     ...traceRoutes(workloads, named, bodyBytes),
@@ -137,7 +143,7 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
 }
 
 function traceRoutes(
-  { traces }: Workloads,
+  { traces }: WorkloadControl,
   named: (context: ApiContext) => string,
   bodyBytes: number,
 ): Route[] {
@@ -167,7 +173,7 @@ function traceRoutes(
         const check = await traces
           .upload(named(context), body, context.req.query('columns'))
           .catch((error) => {
-            throw error instanceof TooLarge ? refused(max) : error;
+            throw error instanceof UploadTooLargeError ? refused(max) : error;
           });
         return context.json(check, check.usable ? 201 : 422);
       },
@@ -177,17 +183,17 @@ function traceRoutes(
       path: one,
       admin: true,
       handle: async (context) => {
-        const wanted = await readJson(context, SYNTHETIC, bodyBytes);
+        const wanted = await readJsonBody(context, SYNTHETIC_TRACE_BODY, bodyBytes);
         return context.json(await traces.synthesize(named(context), wanted), 201);
       },
     },
   ];
 }
 
-function refused(max: number): Refusal {
+function refused(max: number): HttpError {
   const size = `${Math.round(max / 1024 / 1024)} MiB`;
   const hint = 'Put it into a folder that the gateway is given with --traces, or raise traceBytes.';
-  return new Refusal(413, `A trace that is uploaded may have ${size}`, {
+  return new HttpError(413, `A trace that is uploaded may have ${size}`, {
     reason: hint,
     extra: { code: 'request-invalid', hint },
     headers: { connection: 'close' },

@@ -5,9 +5,9 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { ReadableStream } from 'node:stream/web';
 import { NbosError } from '../../../core/errors.ts';
-import type { SyntheticTrace, TraceCheck, TraceFile } from '../../api/workload-types.ts';
+import type { SyntheticTraceRequest, TraceCheck, TraceFile } from '../../api/workload-types.ts';
+import type { NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';
-import type { Program } from './program.ts';
 
 const NAME = /^[A-Za-z0-9][\w. -]{0,99}$/;
 /** Prefix of uploads that are not checked yet. No valid trace name begins with it. */
@@ -18,8 +18,8 @@ interface Checked extends TraceCheck {
   findings: (TraceCheck['findings'][number] & { code: string })[];
 }
 
-export interface TracesOptions {
-  program: Program;
+export interface TraceCatalogOptions {
+  program: NbosCommandRunner;
   /** folder of uploaded and synthetic traces */
   own: string;
   /** folders that the operator named with --traces */
@@ -30,11 +30,11 @@ export interface TracesOptions {
 }
 
 /** The traces that admins may replay. Clients refer to them by name, never by path. */
-export class Traces {
-  readonly #options: TracesOptions;
+export class TraceCatalog {
+  readonly #options: TraceCatalogOptions;
   #parts = 0;
 
-  constructor(options: TracesOptions) {
+  constructor(options: TraceCatalogOptions) {
     this.#options = options;
   }
 
@@ -76,7 +76,7 @@ export class Traces {
         const counted = async function* (source: AsyncIterable<Uint8Array>) {
           for await (const chunk of source) {
             bytes += chunk.length;
-            if (bytes > traceBytes) throw new TooLarge();
+            if (bytes > traceBytes) throw new UploadTooLargeError();
             yield chunk;
           }
         };
@@ -88,7 +88,7 @@ export class Traces {
   }
 
   /** Generates a synthetic trace modelled on published ones. */
-  synthesize(name: string, trace: SyntheticTrace): Promise<TraceCheck> {
+  synthesize(name: string, trace: SyntheticTraceRequest): Promise<TraceCheck> {
     const { sessions, hours, pauses, profile } = trace;
     const { program, limits } = this.#options;
     const wanted = ['--sessions', sessions, '--hours', hours, '--gap-factor', pauses].map(String);
@@ -189,4 +189,4 @@ export class Traces {
 }
 
 /** An upload that is longer than allowed. */
-export class TooLarge extends Error {}
+export class UploadTooLargeError extends Error {}

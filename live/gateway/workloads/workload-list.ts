@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { writeWholeFile } from '../../../traces/files/output.ts';
 import type { SessionRow, Workload } from '../../api/workload-types.ts';
-import { refuseNewer } from '../../files/format-version.ts';
+import { assertSupportedVersion } from '../../files/format-version.ts';
 
 /** The gateway's state for one workload, which is a replay of a usage trace against this system. */
-export interface Entry {
+export interface WorkloadEntry {
   readonly workload: Workload;
   rows: Record<string, SessionRow>;
   /** a gateway of this system, not a user, started the process that replays the workload */
@@ -19,7 +19,7 @@ const FILE = 'workload.json';
 const FORMAT = 1;
 
 /** Persists the list of workloads, with one folder for each. */
-export class Records {
+export class WorkloadStore {
   readonly #folder: string;
   readonly #log: Logger;
 
@@ -32,14 +32,14 @@ export class Records {
     return join(this.#folder, name);
   }
 
-  all(): Entry[] {
+  all(): WorkloadEntry[] {
     if (!existsSync(this.#folder)) return [];
     const entries = readdirSync(this.#folder).flatMap((name) => {
       try {
         const path = join(this.#folder, name, FILE);
         const kept = JSON.parse(readFileSync(path, 'utf8'));
-        refuseNewer(path, kept, FORMAT);
-        const { workload, rows, isOurs } = kept as Entry;
+        assertSupportedVersion(path, kept, FORMAT);
+        const { workload, rows, isOurs } = kept as WorkloadEntry;
         return [{ workload, rows, isOurs, heardAt: performance.now() }];
       } catch (error) {
         this.#log.warn({ err: error, name }, 'a workload cannot be read and is left out');
@@ -53,7 +53,7 @@ export class Records {
    * Saves a workload to disk. A failure is only logged, and the workload then stays in memory until
    * the gateway restarts.
    */
-  write({ workload, rows, isOurs }: Entry): void {
+  write({ workload, rows, isOurs }: WorkloadEntry): void {
     const folder = this.folderOf(workload.name);
     try {
       mkdirSync(folder, { recursive: true, mode: 0o700 });

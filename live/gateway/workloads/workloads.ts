@@ -5,21 +5,21 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import type {
-  ChangeWorkload,
-  Outcome,
+  ChangeWorkloadRequest,
   PlayerOrders,
   PlayerReport,
-  StartWorkload,
+  StartWorkloadRequest,
   Workload,
+  WorkloadOutcome,
 } from '../../api/workload-types.ts';
-import { inBackground } from '../../async/background.ts';
-import { Periodic } from '../../async/periodic.ts';
+import { runInBackground } from '../../async/background.ts';
+import { PeriodicTimer } from '../../async/periodic.ts';
 import type { KernelService } from '../kernels/service.ts';
-import { Waiters } from '../waiters.ts';
+import { ConditionWaiters } from '../waiters.ts';
+import { lastLogLine, type NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';
-import { lastWords, type Program } from './program.ts';
-import type { Traces } from './traces.ts';
-import { type Entry, Records } from './workload-list.ts';
+import type { TraceCatalog } from './traces.ts';
+import { type WorkloadEntry, WorkloadStore } from './workload-list.ts';
 
 const POLL_MS = 1_000;
 /** How long trace replay processes may take to close their notebooks when the system stops. */
@@ -32,11 +32,11 @@ const END_MS = 10_000;
 const REPORT_FILE = 'report.html';
 const EVERYONE = { id: '', admin: true };
 
-export interface WorkloadsOptions {
+export interface WorkloadControlOptions {
   /** the directory that holds each trace replay's saved state, log and reports */
   folder: string;
-  program: Program;
-  traces: Traces;
+  program: NbosCommandRunner;
+  traces: TraceCatalog;
   kernels: Pick<KernelService, 'list' | 'remove' | 'sessionOf'>;
   /** host on which a kernel ran last; '' for none */
   hostOf: (kernel: string) => string;
@@ -53,26 +53,26 @@ export interface WorkloadsOptions {
  * player process, which reports every second and gets its orders in the response. So a replay
  * survives a gateway restart.
  */
-export class Workloads {
-  readonly traces: Traces;
-  readonly #options: WorkloadsOptions;
-  readonly #records: Records;
-  readonly #entries = new Map<string, Entry>();
-  readonly #waiters = new Waiters();
-  readonly #timer: Periodic;
+export class WorkloadControl {
+  readonly traces: TraceCatalog;
+  readonly #options: WorkloadControlOptions;
+  readonly #records: WorkloadStore;
+  readonly #entries = new Map<string, WorkloadEntry>();
+  readonly #waiters = new ConditionWaiters();
+  readonly #timer: PeriodicTimer;
   #isClosed = false;
 
-  constructor(options: WorkloadsOptions) {
+  constructor(options: WorkloadControlOptions) {
     this.#options = options;
     this.traces = options.traces;
-    this.#records = new Records(options.folder, options.log);
+    this.#records = new WorkloadStore(options.folder, options.log);
     for (const entry of this.#records.all()) {
       // The saved per-session rows of an active workload are stale. Its replay process resends
       // them.
       if (isActive(entry.workload)) entry.rows = {};
       this.#entries.set(entry.workload.name, entry);
     }
-    this.#timer = new Periodic(POLL_MS, () => this.#poll());
+    this.#timer = new PeriodicTimer(POLL_MS, () => this.#poll());
     this.#timer.unref();
   }
 
@@ -124,7 +124,7 @@ export class Workloads {
    * Starts a process that replays a trace.
    * @throws NbosError change-refused, file-not-found
    */
-  async start(wanted: StartWorkload): Promise<Workload> {
+  async start(wanted: StartWorkloadRequest): Promise<Workload> {
     const { name, trace, speed, oversize = 'error', modelGb } = wanted;
     const path = await this.traces.pathOf(trace);
     if (this.#entries.has(name))
@@ -134,7 +134,7 @@ export class Workloads {
         'Give this one another name, or delete that one.',
       );
     const workload = { ...newWorkload(name), trace, speed };
-    const entry: Entry = { workload, rows: {}, isOurs: true, heardAt: performance.now() };
+    const entry: WorkloadEntry = { workload, rows: {}, isOurs: true, heardAt: performance.now() };
     this.#entries.set(name, entry);
     const folder = this.#records.folderOf(name);
     mkdirSync(folder, { recursive: true, mode: 0o700 });
@@ -168,7 +168,7 @@ export class Workloads {
    * Changes a workload's speed, or pauses or stops it. The replay process learns of the change in
    * the response to its next report.
    */
-  change(name: string, { speed, isPaused, isStopped }: ChangeWorkload): Workload {
+  change(name: string, { speed, isPaused, isStopped }: ChangeWorkloadRequest): Workload {
     const entry = this.#known(name);
     const { workload } = entry;
     if (!isActive(workload))
@@ -230,7 +230,7 @@ export class Workloads {
     this.#isClosed = true;
   }
 
-  #known(name: string): Entry {
+  #known(name: string): WorkloadEntry {
     const entry = this.#entries.get(name);
     if (entry !== undefined) return entry;
     const names = [...this.#entries.keys()].join(', ');
@@ -242,7 +242,7 @@ export class Workloads {
   }
 
   /** Handles the first report of a replay process, started by this gateway or by `nbos replay`. */
-  #joined(name: string, { player, speed, trace }: PlayerReport): Entry {
+  #joined(name: string, { player, speed, trace }: PlayerReport): WorkloadEntry {
     const known = this.#entries.get(name);
     if (known !== undefined && isActive(known.workload)) {
       if (known.workload.player === player) return known;
@@ -253,7 +253,7 @@ export class Workloads {
       );
     }
     const workload = { ...newWorkload(name), player, speed, trace };
-    const entry: Entry = { workload, rows: {}, isOurs: false, heardAt: performance.now() };
+    const entry: WorkloadEntry = { workload, rows: {}, isOurs: false, heardAt: performance.now() };
     this.#entries.set(name, entry);
     this.#records.write(entry);
     this.#forgetOldest();
@@ -261,16 +261,16 @@ export class Workloads {
   }
 
   /** Marks a workload as failed if its replay process has exited without reporting an outcome. */
-  #ended(entry: Entry, how: string): void {
+  #ended(entry: WorkloadEntry, how: string): void {
     // If this gateway has closed, the next gateway will notice that the process has exited.
     if (this.#isClosed || !isActive(entry.workload)) return;
-    const said = lastWords(logOf(this.#records.folderOf(entry.workload.name)));
+    const said = lastLogLine(logOf(this.#records.folderOf(entry.workload.name)));
     this.#end(entry, 'failed', said === '' ? `its player has ended: ${how}` : said);
   }
 
   #end(
-    entry: Entry,
-    state: Outcome,
+    entry: WorkloadEntry,
+    state: WorkloadOutcome,
     reason: string,
     comparison: Workload['comparison'] = undefined,
   ): void {
@@ -280,7 +280,7 @@ export class Workloads {
     this.#records.write(entry);
     const { log } = this.#options;
     log.info({ workload: workload.name, state, reason }, 'a workload has ended');
-    inBackground(log, 'notebooks of a workload are left', this.#shutDown(workload.name));
+    runInBackground(log, 'notebooks of a workload are left', this.#shutDown(workload.name));
   }
 
   /** Shuts down the kernels that the workload's replay process left behind. */

@@ -3,24 +3,24 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { Message } from '../../../core/raft/index.ts';
+import type { RaftMessage } from '../../../core/raft/index.ts';
 import { startAgent } from '../../../live/agent/agent.ts';
 import type {
   Agent,
   AgentOptions,
-  FreshReplica,
+  NewReplicaOptions,
   ReplicaParts,
 } from '../../../live/agent/agent-options.ts';
+import type { ReplicaHandle } from '../../../live/agent/interfaces.ts';
 import type { KernelRuntime, RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { AgentLimits } from '../../../live/agent/limits.ts';
-import type { Replica } from '../../../live/agent/ports.ts';
-import { AllowList, allow, keyPair } from '../../../live/keys/keys.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/keys/keys.ts';
 import type { KernelMeta, LogEntry } from '../../../live/log/entries.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import type {
   AgentFault,
   AgentHello,
-  AgentNotice,
+  AgentNotification,
   KernelReport,
 } from '../../../live/wire/messages.ts';
 import { NO_EVENTS } from '../stub-runtime.ts';
@@ -51,7 +51,7 @@ export function metaOf(kernel: string): KernelMeta {
 }
 
 /** A replica that writes down what it is told, and keeps its member in the store. */
-export class PaperReplica implements Replica {
+export class PaperReplica implements ReplicaHandle {
   readonly vacateGpu = async (): Promise<boolean> => false;
   suspend = async () => ({ refused: 'busy' as const });
   resume = async () => ({ isResumed: false });
@@ -70,7 +70,10 @@ export class PaperReplica implements Replica {
     this.runtime = parts.makeRuntime(meta, parts.niced, true, NO_EVENTS);
   }
 
-  static async open(parts: ReplicaParts, fresh: FreshReplica | undefined): Promise<PaperReplica> {
+  static async open(
+    parts: ReplicaParts,
+    fresh: NewReplicaOptions | undefined,
+  ): Promise<PaperReplica> {
     if (fresh === undefined) {
       const { identity } = (await parts.store.load(parts.kernel))!;
       const { member, meta } = JSON.parse(identity);
@@ -86,7 +89,7 @@ export class PaperReplica implements Replica {
     return new PaperReplica(parts, member, meta);
   }
 
-  step(messages: readonly Message[]): void {
+  step(messages: readonly RaftMessage[]): void {
     for (const { type } of messages) this.said.push(`step ${type}`);
   }
   tick(): void {
@@ -138,13 +141,13 @@ export class PaperReplica implements Replica {
     throw new Error('a paper replica has no variables');
   }
 
-  async flush(): ReturnType<Replica['flush']> {
+  async flush(): ReturnType<ReplicaHandle['flush']> {
     this.said.push('flush');
     return { unreplicated: [], pinned: [], stateBytes: 0 };
   }
   async describe(): Promise<undefined> {}
 
-  async save(): ReturnType<Replica['save']> {
+  async save(): ReturnType<ReplicaHandle['save']> {
     this.said.push('save');
     return { checked: 'listed' };
   }
@@ -214,7 +217,7 @@ export interface PaperHost {
 export class PaperSystem {
   readonly folder: string;
   readonly hellos: AgentHello[] = [];
-  readonly notices: { host: string; notice: AgentNotice; frames: readonly Buffer[] }[] = [];
+  readonly notices: { host: string; notice: AgentNotification; frames: readonly Buffer[] }[] = [];
   /** lines of the agents' logs */
   readonly said: string[] = [];
   links: AgentLinks | undefined;
@@ -234,7 +237,7 @@ export class PaperSystem {
   async startGateway(): Promise<void> {
     this.links = await new AgentLinks({
       endpoint: this.endpoint,
-      keys: await keyPair(this.folder, 'gateway'),
+      keys: await loadOrCreateKeyPair(this.folder, 'gateway'),
       allowed: new AllowList(this.folder),
       log,
       onHello: (_, hello) => {
@@ -260,15 +263,18 @@ export class PaperSystem {
     limits: Partial<AgentLimits> = {},
     parts: Partial<AgentOptions> = {},
   ): Promise<PaperHost> {
-    const keys = await keyPair(this.folder, host);
-    await allow(this.folder, host, keys.publicKey);
+    const keys = await loadOrCreateKeyPair(this.folder, host);
+    await allowKey(this.folder, host, keys.publicKey);
     const replicas = new Map<string, PaperReplica>();
     const runtimes = new PaperRuntimes();
     const agent = await startAgent({
       host,
       folder: join(this.folder, host),
       runtimeDir: join(this.folder, 'run'),
-      gateway: { endpoint: this.endpoint, key: (await keyPair(this.folder, 'gateway')).publicKey },
+      gateway: {
+        endpoint: this.endpoint,
+        key: (await loadOrCreateKeyPair(this.folder, 'gateway')).publicKey,
+      },
       keys,
       allowed: new AllowList(this.folder),
       capacity: { gpus: 2, cpuMillis: 1000, memoryMb: 100, vramMb: 10 },

@@ -4,8 +4,8 @@ import { ClassicLevel } from 'classic-level';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import type { OpenReplica } from '../../../live/agent/agent-options.ts';
-import type { AgentNotice, GatewayRequest } from '../../../live/wire/messages.ts';
+import type { ReplicaOpener } from '../../../live/agent/agent-options.ts';
+import type { AgentNotification, GatewayRequest } from '../../../live/wire/messages.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 import { metaOf, type PaperHost, PaperReplica, PaperSystem } from './agent-parts.ts';
 
@@ -39,9 +39,9 @@ async function codeOf(failing: Promise<unknown>): Promise<string> {
   );
 }
 
-function noticesOf<Kind extends AgentNotice['t']>(kind: Kind) {
+function noticesOf<Kind extends AgentNotification['t']>(kind: Kind) {
   return system.notices.flatMap(({ notice }) =>
-    notice.t === kind ? [notice as Extract<AgentNotice, { t: Kind }>] : [],
+    notice.t === kind ? [notice as Extract<AgentNotification, { t: Kind }>] : [],
   );
 }
 
@@ -277,7 +277,7 @@ test('a replica that fails to open for a passing reason is opened again', async 
   await one.agent.close();
   let tries = 0;
   let isOpen = false;
-  const openReplica: OpenReplica = async (parts, fresh) => {
+  const openReplica: ReplicaOpener = async (parts, fresh) => {
     if (++tries <= 2) throw new Error('too many open files');
     const replica = await PaperReplica.open(parts, fresh);
     isOpen = true;
@@ -298,7 +298,7 @@ test('a log that a full disk keeps closed survives requests about another member
   await ask(start(K1));
   await one.agent.close();
   let isFull = true;
-  const openReplica: OpenReplica = async (parts, fresh) => {
+  const openReplica: ReplicaOpener = async (parts, fresh) => {
     if (isFull) throw new NbosError('disk-full', 'no space');
     return PaperReplica.open(parts, fresh);
   };

@@ -5,11 +5,14 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
-import { withoutMuchInline } from '../../../live/agent/kernel/state/state-files.ts';
+import { spillInlineBlobs } from '../../../live/agent/kernel/state/state-files.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
-import { ReplicaSaving, type SavingDependencies } from '../../../live/agent/replica/saving.ts';
-import { KernelTable } from '../../../live/agent/replica/state-table.ts';
-import type { Unit } from '../../../live/log/entries.ts';
+import {
+  type SaveSchedulerDependencies,
+  StoreSaveScheduler,
+} from '../../../live/agent/replica/saving.ts';
+import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
+import type { StateUnit } from '../../../live/log/entries.ts';
 import { beginCell, NO_CHANGE } from '../log/logged-cells.ts';
 
 const HASH = 'a'.repeat(64);
@@ -17,22 +20,19 @@ const root = mkdtempSync(join(tmpdir(), 'nbos-collect-'));
 const blobs = new PeerBlobs('h1', root, () => false, pino({ level: 'silent' }));
 test.after(() => rmSync(root, { recursive: true }));
 
-async function tableOf(kernel: string): Promise<[KernelTable, string]> {
+async function tableOf(kernel: string): Promise<[ReplicaStateTable, string]> {
   await blobs.prepare(kernel);
-  return [new KernelTable({ ...REPLICA_LIMITS, kernel, blobs }), join(root, kernel, HASH)];
+  return [new ReplicaStateTable({ ...REPLICA_LIMITS, kernel, blobs }), join(root, kernel, HASH)];
 }
 
 test('files of inline values outlast a slow load, and go with their variables', async () => {
   const [table, file] = await tableOf('inline');
   const skeleton = { hash: HASH, bytes: 600_000, mac: '', inline: 'A'.repeat(800_000) };
-  const units: Unit[] = [
+  const units: StateUnit[] = [
     { id: 'x', version: 1, kind: 'names', names: ['x'], skeleton, buffers: [] },
   ];
   beginCell(table.log)({ delta: { ...NO_CHANGE, units } });
-  await withoutMuchInline(
-    { reset: false, units, dropped: [], count: 1 },
-    blobs.directory('inline'),
-  );
+  await spillInlineBlobs({ reset: false, units, dropped: [], count: 1 }, blobs.directory('inline'));
   utimesSync(file, 1, 1);
   await table.removeOldFiles([]);
   assert.ok(existsSync(file));
@@ -56,7 +56,7 @@ test('nothing is collected while the log has entries that are not applied', () =
   const group = { applied: 4, node: { last: 5 } };
   const table = { removeOldFiles: () => new Promise(() => runs++) };
   const parts = { group, table, changes: { files: () => [] }, now: () => 1 };
-  const saving = new ReplicaSaving(parts as unknown as SavingDependencies);
+  const saving = new StoreSaveScheduler(parts as unknown as SaveSchedulerDependencies);
   saving.outdated();
   saving.tick();
   assert.is(runs, 0);

@@ -7,11 +7,11 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { BlobFiles } from '../../../live/agent/blobs/files.ts';
 import { BlobReceiver } from '../../../live/agent/blobs/receiver.ts';
-import type { Carry } from '../../../live/agent/blobs/sender.ts';
-import { hashOf } from '../../../live/files/hash-threads.ts';
+import type { SendToPeer } from '../../../live/agent/blobs/sender.ts';
+import { sha256Hex } from '../../../live/files/hash-threads.ts';
 
 const DATA = Buffer.from('weights');
-const BLOB = { hash: hashOf(DATA), bytes: DATA.length };
+const BLOB = { hash: sha256Hex(DATA), bytes: DATA.length };
 const probe = await open(process.execPath);
 const handles = Object.getPrototypeOf(probe) as FileHandle;
 const { datasync } = handles;
@@ -40,7 +40,7 @@ test.after.each(() => {
 /** Sends the blob, and resolves with the answer and with what had been synced at that moment. */
 function receive(): Promise<{ ok: boolean; synced: number[] }> {
   return new Promise((resolve) => {
-    const carry: Carry = (_host, message) => {
+    const carry: SendToPeer = (_host, message) => {
       if (message.t === 'blob-stored') resolve({ ok: message.ok, synced: [...synced] });
       return true;
     };

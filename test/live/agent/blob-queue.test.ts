@@ -5,14 +5,14 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
-import { type Carry, CHUNK_BYTES } from '../../../live/agent/blobs/sender.ts';
+import { CHUNK_BYTES, type SendToPeer } from '../../../live/agent/blobs/sender.ts';
 import { eventually } from '../wire/eventually.ts';
 
 test("a kernel's file is sent while the many files of its neighbour are under way", async () => {
   const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
   const sentFor: string[] = [];
   // The other host wants every file, and never says that it has stored one.
-  const carry: Carry = (host, message) => {
+  const carry: SendToPeer = (host, message) => {
     if (message.t === 'blob') sentFor.push(message.kernel);
     if (message.t !== 'offer-blobs') return true;
     const { id, hashes: missing } = message;
@@ -48,7 +48,7 @@ for (const [short, away, copied] of [
     const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
     const file = { hash: '0'.repeat(64), bytes: 2 * CHUNK_BYTES, mac: '' };
     const sentTo = new Set<string>();
-    const carry: Carry = (host, message) => {
+    const carry: SendToPeer = (host, message) => {
       if (host === away) return false;
       if (message.t === 'blob') sentTo.add(host);
       if (message.t !== 'offer-blobs') return true;

@@ -4,8 +4,8 @@ import { mkdir, readdir, readFile, stat, unlink, utimes, writeFile } from 'node:
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { takeBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
-import { withChecks } from '../../../live/agent/kernel/state/state-files.ts';
+import { moveSpooledBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
+import { markVerifiedBlobs } from '../../../live/agent/kernel/state/state-files.ts';
 import type { Blob } from '../../../live/log/entries.ts';
 import { eventually } from '../wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
@@ -105,10 +105,12 @@ test('a process is spared the hash only of files that were checked and not writt
   await writeFile(join(folder, damaged.hash), 'damage', { flag: 'r+' });
   // What the helper has just hashed comes through the spool.
   const own = await spooled(third, bytes(MIB));
-  await takeBlobs({ spool: third.blobs.directory(KERNEL), shown: folder, blobs: folder }, [own]);
+  await moveSpooledBlobs({ spool: third.blobs.directory(KERNEL), shown: folder, blobs: folder }, [
+    own,
+  ]);
   const buffers = [kept, damaged, unchecked, own];
   const unit = { id: 'u', version: 1, kind: 'names', names: [], skeleton: kept, buffers } as const;
-  const { units } = await withChecks(
+  const { units } = await markVerifiedBlobs(
     { reset: false, units: [unit], dropped: [], count: 0 },
     folder,
   );

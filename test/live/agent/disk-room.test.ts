@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DiskRoom } from '../../../live/agent/undo/disk-room.ts';
+import { UndoStatePruner } from '../../../live/agent/undo/undo-state-pruner.ts';
 import { until } from '../gateway/control-plane-kit.ts';
 
 test('the largest history gives way while the disk still has room', async () => {
@@ -18,7 +18,7 @@ test('the largest history gives way while the disk still has room', async () => 
     propose: async ([entry]: readonly unknown[]) =>
       left.set(kernel, Object(entry).unnamedBytes) as never,
   }));
-  new DiskRoom(folder, (work) => kernels.forEach(work), pino({ level: 'silent' })).poll();
+  new UndoStatePruner(folder, (work) => kernels.forEach(work), pino({ level: 'silent' })).poll();
   await until(() => left.size > 0, 'a history is trimmed');
   rmSync(folder, { recursive: true });
   assert.equal([...left.keys()], ['large']);

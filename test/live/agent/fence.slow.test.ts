@@ -5,15 +5,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Blobs, LogStore, StoredGroup } from '../../../live/agent/ports.ts';
+import type { HostBlobStore, LogStore, StoredGroup } from '../../../live/agent/interfaces.ts';
 import { restoreGroup } from '../../../live/agent/raft/restore.ts';
-import type { Savable } from '../../../live/agent/saving/saved-kernel.ts';
-import { Saver } from '../../../live/agent/saving/saver.ts';
-import { filesOf } from '../../../live/log/delta.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
+import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
+import { fileBlobsOf } from '../../../live/log/delta.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';
 import { metaOf } from './agent-parts.ts';
 import { SteppedStore } from './stepped-store.ts';
@@ -25,30 +25,30 @@ await mkdir(join(root, K));
 const written = new Set<string>();
 
 /** A host that has, or begins, the only log of the kernel. */
-class Host implements Savable {
+class Host implements SavableReplica {
   readonly name: string;
   readonly steps: SteppedStore;
   readonly store: KernelStore;
-  readonly saver: Saver;
-  log = new KernelLog();
+  readonly saver: HostSaver;
+  log = new KernelLogStateMachine();
   /** indexes that its saver has told its log of, by generation */
   readonly told: { generation: number; index: number }[] = [];
   /** index of the table that it began with; undefined before */
   base: number | undefined;
   failure: unknown;
 
-  constructor(name: string, raw: ShakyStore, seal: Seal) {
+  constructor(name: string, raw: ShakyStore, seal: StoreCipher) {
     this.name = name;
     this.steps = new SteppedStore(name, raw);
-    this.store = new KernelStore(new CheckedStore(this.steps, { tries: 1 }), seal);
-    const blobs: Partial<Blobs> = {
+    this.store = new KernelStore(new RetryingStore(this.steps, { tries: 1 }), seal);
+    const blobs: Partial<HostBlobStore> = {
       directory: () => join(root, K),
       ensure: async () => undefined,
     };
     const say = (): void => undefined;
-    this.saver = new Saver({
+    this.saver = new HostSaver({
       store: this.store,
-      blobs: blobs as Blobs,
+      blobs: blobs as HostBlobStore,
       log: { info: say, warn: say },
       now: () => performance.now(),
       // As much is removed as may be.
@@ -58,7 +58,7 @@ class Host implements Savable {
 
   expected(): undefined {}
 
-  unsaved(): ReturnType<Savable['unsaved']> {
+  unsaved(): ReturnType<SavableReplica['unsaved']> {
     if (this.isSaved(this.log.changedAt)) return undefined;
     return { index: this.log.applied, state: this.log.state(), hosts: [this.name] };
   }
@@ -129,7 +129,7 @@ class Host implements Savable {
       return false;
     }
     const { state } = JSON.parse(String(made!.snapshot!.data)) as { state: unknown };
-    this.log = KernelLog.from(state);
+    this.log = KernelLogStateMachine.from(state);
     return true;
   }
 
@@ -156,7 +156,7 @@ async function readAll(
 
 interface Pair {
   raw: ShakyStore;
-  seal: Seal;
+  seal: StoreCipher;
   old: Host;
   next: Host;
 }
@@ -164,7 +164,7 @@ interface Pair {
 /** A kernel that is on one host, with some of it saved, and another host that is to have it. */
 async function pair(): Promise<Pair> {
   const raw = new ShakyStore();
-  const seal = new Seal(randomBytes(32));
+  const seal = new StoreCipher(randomBytes(32));
   const old = new Host('old', raw, seal);
   old.begin();
   old.does(async () => {
@@ -227,11 +227,11 @@ test('who saves for a group that was replaced takes nothing from the one in its 
     assert.ok(old.steps.steps - before <= OLD_STEPS && next.steps.steps <= NEXT_STEPS);
     for (const { index } of old.told)
       assert.ok(index <= next.base!, `${where}: ${index} was told as saved, begun at ${next.base}`);
-    const reader = new KernelStore(new CheckedStore(raw), seal);
+    const reader = new KernelStore(new RetryingStore(raw), seal);
     const table = await reader.latestTable(K);
     assert.is(table?.index, next.told.at(-1)?.index, where);
     assert.is(table?.state.meta?.name, 'next', where);
-    await readAll(reader, filesOf(table?.state.units ?? []));
+    await readAll(reader, fileBlobsOf(table?.state.units ?? []));
     assert.is(await old.cell('content S'), false, `${where}: the old one saves still`);
     assert.is((await reader.latestTable(K))?.key, table?.key, where);
   }
@@ -272,7 +272,7 @@ test('a kernel that goes on where it was has the store again, unless it began el
     });
     await play(hosts, turns);
     const where = JSON.stringify(turns);
-    const reader = new KernelStore(new CheckedStore(raw), seal);
+    const reader = new KernelStore(new RetryingStore(raw), seal);
     const begun = await reader.claims.begun(K, await reader.claims.list(K));
     const owner = begun?.generation === old.log.generation ? old : next;
     const other = owner === old ? next : old;
@@ -281,7 +281,7 @@ test('a kernel that goes on where it was has the store again, unless it began el
     assert.ok(await owner.cell('content T'), `${where}: ${owner.name} has it`);
     const table = await reader.latestTable(K);
     assert.is(table?.index, owner.told.at(-1)?.index, where);
-    await readAll(reader, filesOf(table?.state.units ?? []));
+    await readAll(reader, fileBlobsOf(table?.state.units ?? []));
     if (other.base !== undefined || other === old) assert.is(await other.cell('content S'), false);
     assert.is((await reader.latestTable(K))?.key, table?.key, where);
   }

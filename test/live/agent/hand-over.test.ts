@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { handedOver } from '../../../live/agent/hand-over.ts';
+import { waitUntilDrained } from '../../../live/agent/drain-wait.ts';
 import type { KernelReport } from '../../../live/wire/messages.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
@@ -26,12 +26,12 @@ async function took(work: Promise<void>): Promise<number> {
 }
 
 test('a host without kernels can be left at once', async () => {
-  assert.ok((await took(handedOver(host(0, 0), LONG_MS, LONG_MS, resting))) < QUIET_MS);
+  assert.ok((await took(waitUntilDrained(host(0, 0), LONG_MS, LONG_MS, resting))) < QUIET_MS);
 });
 
 test('a cell that runs is waited for, and kernels that leave are', async () => {
   const busy = host(2, 1);
-  const left = took(handedOver(busy, LONG_MS, QUIET_MS, resting));
+  const left = took(waitUntilDrained(busy, LONG_MS, QUIET_MS, resting));
   setTimeout(() => (busy.running = 0), 4 * QUIET_MS);
   setTimeout(() => (busy.size = 0), 4 * QUIET_MS + 50);
   assert.ok((await left) >= 4 * QUIET_MS);
@@ -39,14 +39,16 @@ test('a cell that runs is waited for, and kernels that leave are', async () => {
 
 test('a kernel whose next host takes long to load it is waited for', async () => {
   const moving = host(1, 0);
-  const left = took(handedOver(moving, LONG_MS, QUIET_MS, () => moving.size > 0));
+  const left = took(waitUntilDrained(moving, LONG_MS, QUIET_MS, () => moving.size > 0));
   setTimeout(() => (moving.size = 0), 4 * QUIET_MS);
   assert.ok((await left) >= 4 * QUIET_MS);
 });
 
 test('kernels that have nowhere to go are not waited for, nor is a cell without end', async () => {
-  assert.ok((await took(handedOver(host(2, 0), LONG_MS, QUIET_MS, resting))) >= QUIET_MS);
-  assert.ok((await took(handedOver(host(2, 1), 3 * QUIET_MS, QUIET_MS, resting))) >= 3 * QUIET_MS);
+  assert.ok((await took(waitUntilDrained(host(2, 0), LONG_MS, QUIET_MS, resting))) >= QUIET_MS);
+  assert.ok(
+    (await took(waitUntilDrained(host(2, 1), 3 * QUIET_MS, QUIET_MS, resting))) >= 3 * QUIET_MS,
+  );
 });
 
 test.run();

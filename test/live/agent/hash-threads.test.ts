@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FileHash, hashOf, StreamHash } from '../../../live/files/hash-threads.ts';
+import { FileHash, StreamHash, sha256Hex } from '../../../live/files/hash-threads.ts';
 
 const DATA = Buffer.alloc(17 * 2 ** 20, randomBytes(1_001));
 const folder = mkdtempSync(join(tmpdir(), 'nbos-hash-'));
@@ -21,7 +21,7 @@ test('files and streams that share threads each get their own hash', async () =>
       await ofStream.room();
     }
     const found = await Promise.all([ofFile.finish(bytes), ofStream.digest()]);
-    assert.equal(found, [hashOf(data), hashOf(data)]);
+    assert.equal(found, [sha256Hex(data), sha256Hex(data)]);
   };
   await Promise.all([DATA.length, 0, 100, 300_000].map(check));
 });

@@ -2,21 +2,21 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import type { CommandResult } from '../../../live/agent/supervisor/events.ts';
-import type { Saving } from '../../../live/agent/supervisor/tasks.ts';
-import { runCommand } from '../../../live/agent/undo/commands.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
+import type { UndoCommandResult } from '../../../live/agent/supervisor/events.ts';
+import type { VariableSaver } from '../../../live/agent/supervisor/tasks.ts';
+import { runUndoCommand } from '../../../live/agent/undo/commands.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 
-function keep(flush: Saving['flush']): Promise<CommandResult> {
+function keep(flush: VariableSaver['flush']): Promise<UndoCommandResult> {
   const parts = {
-    table: { log: new KernelLog(), historyLimits: { states: 5, bytes: 1_000 } },
-    saving: { flush } as Saving,
+    table: { log: new KernelLogStateMachine(), historyLimits: { states: 5, bytes: 1_000 } },
+    saving: { flush } as VariableSaver,
     whyOff: '',
     usesGpus: () => true,
     ensure: async () => undefined,
     select: async () => undefined,
   };
-  return runCommand(parts, { name: 'keep', words: ['best'] });
+  return runUndoCommand(parts, { name: 'keep', words: ['best'] });
 }
 
 test('%keep names the state only after the latest changes are saved', async () => {

@@ -2,12 +2,12 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
-import type { Message } from '../../../core/raft/index.ts';
+import type { RaftMessage } from '../../../core/raft/index.ts';
 import { type BlobLimits, PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
+import type { ForwardedEntriesReply } from '../../../live/agent/interfaces.ts';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { PeerLinks } from '../../../live/agent/links/peers.ts';
-import type { ForwardAnswer } from '../../../live/agent/ports.ts';
-import { AllowList, allow, keyPair } from '../../../live/keys/keys.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/keys/keys.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import type { HostAddress } from '../../../live/wire/messages.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -19,9 +19,9 @@ export interface LinkedHost {
   faults: LinkFaults;
   address: HostAddress;
   /** Raft messages heard, by group */
-  raft: { kernel: string; message: Message }[];
+  raft: { kernel: string; message: RaftMessage }[];
   /** what a forwarded proposal is answered with */
-  answer: (kernel: string, entries: readonly LogEntry[]) => Promise<ForwardAnswer>;
+  answer: (kernel: string, entries: readonly LogEntry[]) => Promise<ForwardedEntriesReply>;
   folder: string;
   /** how many messages its blobs have sent */
   sent: number;
@@ -67,8 +67,8 @@ async function linkedHost(
   host: string,
   limits: Partial<BlobLimits>,
 ): Promise<LinkedHost> {
-  const keys = await keyPair(folder, host);
-  await allow(folder, host, keys.publicKey);
+  const keys = await loadOrCreateKeyPair(folder, host);
+  await allowKey(folder, host, keys.publicKey);
   const log = pino({ level: process.env['NBOS_LOG'] ?? 'silent' });
   const faults = new LinkFaults((error) => log.error(error));
   const made = {

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { availableHostMemory } from '../../../live/agent/memory/available-memory.ts';
 import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
-import { memoryRoom } from '../../../live/agent/memory/room.ts';
 import { spareMb } from '../../../live/wire/memory-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
@@ -17,7 +17,7 @@ for (const [line, mount, limit, usage, cache] of LAYOUTS)
   test(`the nearer of the machine's end and an ancestor's ${limit} counts`, () => {
     const root = scratchFolder();
     const files = { proc: join(root, 'proc'), cgroups: join(root, 'cgroups') };
-    assert.is(memoryRoom(false, files), undefined);
+    assert.is(availableHostMemory(false, files), undefined);
     const machineHas = (mb: number) =>
       put(join(files.proc, 'meminfo'), `MemTotal:  8192000 kB\nMemAvailable: ${mb * 1024} kB\n`);
     const service = join(files.cgroups, mount, 'service');
@@ -28,11 +28,15 @@ for (const [line, mount, limit, usage, cache] of LAYOUTS)
     put(join(service, 'memory.stat'), `shmem ${50 * MB}\n${cache} ${400 * MB}\n`);
 
     machineHas(3_000);
-    const { pool, ...ofService } = memoryRoom(false, files)!;
+    const { pool, ...ofService } = availableHostMemory(false, files)!;
     assert.equal(ofService, { totalMb: 2_000, availableMb: 500 });
-    assert.is(memoryRoom(true, files)!.availableMb, 3_000, 'containers are outside the service');
+    assert.is(
+      availableHostMemory(true, files)!.availableMb,
+      3_000,
+      'containers are outside the service',
+    );
     machineHas(300);
-    const ofMachine = memoryRoom(false, files)!;
+    const ofMachine = availableHostMemory(false, files)!;
     assert.equal([ofMachine.totalMb, ofMachine.availableMb], [8_000, 300]);
     assert.is.not(ofMachine.pool, pool);
   });
@@ -40,10 +44,10 @@ for (const [line, mount, limit, usage, cache] of LAYOUTS)
 test("ZFS's cache counts as available, down to its least size", () => {
   const files = { proc: scratchFolder(), cgroups: '' };
   put(join(files.proc, 'meminfo'), 'MemTotal: 262144000 kB\nMemAvailable: 20480000 kB\n');
-  assert.is(spareMb(memoryRoom(false, files)!), 20_000 - 8_192, 'the reserve is bounded');
+  assert.is(spareMb(availableHostMemory(false, files)!), 20_000 - 8_192, 'the reserve is bounded');
   const stats = `name type data\nc_min  4  ${8_000 * MB}\nl2_size  4  1\nsize  4  ${208_000 * MB}\n`;
   put(join(files.proc, 'spl/kstat/zfs/arcstats'), stats);
-  assert.is(memoryRoom(false, files)!.availableMb, 220_000);
+  assert.is(availableHostMemory(false, files)!.availableMb, 220_000);
 });
 
 test('granted memory counts as taken until it is released', () => {

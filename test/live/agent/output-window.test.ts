@@ -4,16 +4,16 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { OutputLimits } from '../../../live/agent/kernel/limits.ts';
+import type { OutputBufferLimits } from '../../../live/agent/kernel/limits.ts';
 import { KernelOutputs } from '../../../live/agent/kernel/outputs/numbered-outputs.ts';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { OutputWindow } from '../../../live/agent/links/output-window.ts';
-import { OutputGate } from '../../../live/agent/replica/output-gate.ts';
-import { bytesOf, textOf } from '../../../live/jupyter/headers.ts';
+import { OutputForwarder } from '../../../live/agent/replica/output-forwarder.ts';
+import { decodeUtf8, encodeUtf8 } from '../../../live/jupyter/headers.ts';
 import { newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { jupyterOf } from '../../../live/wire/codec.ts';
+import { framesToJupyterMessage } from '../../../live/wire/codec.ts';
 import { streamOutput } from '../../support/stream-output.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -31,11 +31,15 @@ interface Host {
   faults: LinkFaults;
   link: GatewayLink;
   /** Has a new kernel print so many lines in one turn of the loop. */
-  print(kernel: string, lines: number): { gate: OutputGate; outputs: KernelOutputs };
+  print(kernel: string, lines: number): { gate: OutputForwarder; outputs: KernelOutputs };
 }
 
 /** The kernels of a host, their link, and the gateway's end of it. */
-function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host) => unknown) {
+function withHost(
+  name: string,
+  limits: Partial<OutputBufferLimits>,
+  body: (host: Host) => unknown,
+) {
   test(name, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'nbos-window-'));
     const keys = newKeyPair();
@@ -49,8 +53,8 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
       onLost: () => undefined,
       onNotice: (_host, notice, frames) => {
         if (notice.t !== 'output') return;
-        const { content, parent } = jupyterOf(frames)!;
-        got.push({ ...notice, content: textOf(content), parent: textOf(parent) });
+        const { content, parent } = framesToJupyterMessage(frames)!;
+        got.push({ ...notice, content: decodeUtf8(content), parent: decodeUtf8(parent) });
       },
     }).open();
     const faults = new LinkFaults(() => undefined);
@@ -70,7 +74,7 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
     const print: Host['print'] = (kernel, lines) => {
       const outputs = new KernelOutputs(join(folder, kernel), 0, limits);
       kept.push(outputs);
-      const gate = new OutputGate({
+      const gate = new OutputForwarder({
         kernel,
         member: 1,
         outputs,
@@ -79,7 +83,7 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
         notify: (notice, frames) => link.notify(notice, frames),
       });
       for (let line = 0; line < lines; line++)
-        gate.add(streamOutput(LINE, bytesOf(PARENT), kernel));
+        gate.add(streamOutput(LINE, encodeUtf8(PARENT), kernel));
       return { gate, outputs };
     };
     try {
@@ -142,7 +146,7 @@ withHost(
 
 test('nothing waits for a gateway that returns no marks, or whose link has ended', async () => {
   const window = new OutputWindow(10, () => undefined);
-  window.sent([bytesOf(LINE)]);
+  window.sent([encodeUtf8(LINE)]);
   assert.is(window.room(), undefined);
   window.confirm(0);
   const waiting = window.room();

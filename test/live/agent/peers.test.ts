@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { configurationOf, type Entry, type Message } from '../../../core/raft/index.ts';
-import { PIECE_CHARS } from '../../../live/log/chunked-json.ts';
+import { configurationOf, type RaftEntry, type RaftMessage } from '../../../core/raft/index.ts';
+import { JSON_CHUNK_CHARS } from '../../../live/log/chunked-json.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
+import { decodeRaftGroups, encodeRaftGroups } from '../../../live/wire/raft-frames.ts';
 import { longestJsonDuring } from '../log/longest-json.ts';
 import { eventually } from '../wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
@@ -18,16 +18,16 @@ test.before(async () => {
 });
 test.after(() => cluster.close());
 
-function entry(index: number, data: string | Uint8Array): Entry {
+function entry(index: number, data: string | Uint8Array): RaftEntry {
   return { v: 1, term: 1, index, kind: 'data', data };
 }
 
-function append(entries: readonly Entry[], prevIndex = 0): Message {
+function append(entries: readonly RaftEntry[], prevIndex = 0): RaftMessage {
   const envelope = { from: 1, to: 2, term: 1 };
   return { ...envelope, type: 'append', prevIndex, prevTerm: 0, entries, commit: 0 };
 }
 
-function heartbeat(round: number): Message {
+function heartbeat(round: number): RaftMessage {
   return { from: 1, to: 2, term: 1, type: 'heartbeat', commit: 0, round, rest: false };
 }
 
@@ -58,7 +58,7 @@ test('a request for fingerprints that is never answered ends with its verificati
 
 test('raft messages arrive as they were, in order, with their payloads', async () => {
   const config = configurationOf([1, 2, 3]);
-  const messages: Message[] = [
+  const messages: RaftMessage[] = [
     append([
       entry(1, 'text é " \\ '),
       entry(2, new Uint8Array([0, 255, 10])),
@@ -72,7 +72,7 @@ test('raft messages arrive as they were, in order, with their payloads', async (
       term: 2,
       type: 'snapshot',
       snapshot: { v: 1, index: 4, term: 1, config, data: 'the state' },
-    } as Message,
+    } as RaftMessage,
   ];
   first.links.sendRaft('h2', 'k1', messages.slice(0, 1));
   first.links.sendRaft('h2', 'k2', [heartbeat(7)]);
@@ -85,7 +85,7 @@ test('raft messages arrive as they were, in order, with their payloads', async (
 });
 
 test('what is no message of a member is left out, the rest is taken', () => {
-  const { groups, frames } = packGroups([
+  const { groups, frames } = encodeRaftGroups([
     { kernel: 'k', messages: [append([entry(1, 'x')]), heartbeat(1)] },
   ]);
   const messages = groups[0]!.messages as Record<string, unknown>[];
@@ -108,8 +108,8 @@ test('what is no message of a member is left out, the rest is taken', () => {
     { kernel: 'k', messages: [{ ...messages[0], entries: [null] }] },
     { kernel: 'k', messages: [{ ...messages[0], type: 'snapshot', snapshot: 3 }] },
   ];
-  assert.equal(unpackGroups(wrong, frames), []);
-  assert.is(unpackGroups([...wrong, ...groups], frames)[0]!.messages.length, 2);
+  assert.equal(decodeRaftGroups(wrong, frames), []);
+  assert.is(decodeRaftGroups([...wrong, ...groups], frames)[0]!.messages.length, 2);
 });
 
 test('proposals are forwarded and answered; silence and absence are told', async () => {
@@ -140,7 +140,7 @@ test('large entries are forwarded as they are, and never parsed or written in on
     await first.links.forward('h2', 'k1', entries).catch(() => undefined);
     await eventually(() => arrived !== undefined);
   });
-  assert.ok(longest < 2 * PIECE_CHARS, `${longest} characters`);
+  assert.ok(longest < 2 * JSON_CHUNK_CHARS, `${longest} characters`);
   assert.equal(arrived, entries);
 });
 

@@ -6,15 +6,15 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Agent } from '../../../live/agent/agent-options.ts';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
+import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import type {
-  AgentNotice,
+  AgentNotification,
   GatewayRequest,
   KernelReport,
   RestoreAnswer,
@@ -28,12 +28,12 @@ const test = suite('per-cell kernels');
 /** A prewarmed process starts at the lowest priority, which takes long beside other tests. */
 const LONGEST_MS = 200_000;
 let system: PaperSystem;
-let seal: Seal;
+let seal: StoreCipher;
 let epoch = 0;
 
 test.before(async () => {
   system = await PaperSystem.make();
-  seal = new Seal(randomBytes(32));
+  seal = new StoreCipher(randomBytes(32));
 });
 test.after(() => system.close());
 
@@ -47,7 +47,7 @@ async function start(host: string): Promise<Agent> {
     {
       runtimes: new KernelFactory(quietHost('')),
       openReplica: replicaOpener({}),
-      store: new KernelStore(new CheckedStore(new FileStore(shelf()), { tries: 1 }), seal),
+      store: new KernelStore(new RetryingStore(new FileStore(shelf()), { tries: 1 }), seal),
     },
   );
   await until(`${host} is there`, () => system.hosts.has(host));
@@ -73,18 +73,18 @@ async function until(what: string, holds: () => boolean | Promise<boolean>): Pro
   }
 }
 
-async function heard<Kind extends AgentNotice['t']>(
+async function heard<Kind extends AgentNotification['t']>(
   kind: Kind,
-  fits: (notice: Extract<AgentNotice, { t: Kind }>) => boolean,
-): Promise<Extract<AgentNotice, { t: Kind }>> {
-  let found: AgentNotice | undefined;
+  fits: (notice: Extract<AgentNotification, { t: Kind }>) => boolean,
+): Promise<Extract<AgentNotification, { t: Kind }>> {
+  let found: AgentNotification | undefined;
   await until(kind, () => {
     found = system.notices.find(
-      ({ notice }) => notice.t === kind && fits(notice as Extract<AgentNotice, { t: Kind }>),
+      ({ notice }) => notice.t === kind && fits(notice as Extract<AgentNotification, { t: Kind }>),
     )?.notice;
     return found !== undefined;
   });
-  return found as Extract<AgentNotice, { t: Kind }>;
+  return found as Extract<AgentNotification, { t: Kind }>;
 }
 
 async function report(host: string, kernel: string): Promise<KernelReport> {

@@ -2,15 +2,21 @@ import { mock } from 'node:test';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Processes } from '../../../live/agent/pool.ts';
-import type { AgentNotice } from '../../../live/wire/messages.ts';
+import { PrewarmedProcessPool } from '../../../live/agent/prewarm-pool.ts';
+import type { AgentNotification } from '../../../live/wire/messages.ts';
 import { StubFactory } from '../stub-runtime.ts';
 
 test('the gateway is reminded of a prewarmed process that nobody has taken', async () => {
   mock.timers.enable({ apis: ['setTimeout'] });
-  const told: AgentNotice[] = [];
+  const told: AgentNotification[] = [];
   const log = pino({ level: 'silent' });
-  const pool = new Processes(new StubFactory(), '', 15_000, (notice) => told.push(notice), log);
+  const pool = new PrewarmedProcessPool(
+    new StubFactory(),
+    '',
+    15_000,
+    (notice) => told.push(notice),
+    log,
+  );
   try {
     for (const name of ['left', 'ended', 'promised']) await pool.start(name, 'python3', []);
     await pool.stop('ended');

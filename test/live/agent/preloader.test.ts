@@ -3,7 +3,7 @@ import pino from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { Preloader } from '../../../live/agent/undo/preloader.ts';
+import { ImportPreloader } from '../../../live/agent/undo/preloader.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
 
 const MB = 500;
@@ -12,7 +12,11 @@ const HOUR_MS = 3_600_000;
 function host() {
   const world = { now: 0, freeMb: 10_000, imports: true, started: 0, living: new Set<string>() };
   const memory = { fits: (_user: string, mb: number) => mb <= world.freeMb };
-  const preloader = new Preloader({ memory, log: pino({ enabled: false }), now: () => world.now });
+  const preloader = new ImportPreloader({
+    memory,
+    log: pino({ enabled: false }),
+    now: () => world.now,
+  });
   const metaOf = (kernel: string, stateKey = kernel) =>
     ({ kernel, stateKey, userId: 'ann' }) as KernelMeta;
   const want = (kernel: string, stateKey = kernel): void => {

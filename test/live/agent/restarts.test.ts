@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Restarts } from '../../../live/agent/replica/restarts.ts';
+import { DiskFullRestarter } from '../../../live/agent/replica/disk-full-restarter.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbr-'));
 const log = pino({ level: 'silent' });
@@ -23,7 +23,7 @@ test('what stopped goes on after a while, later and later while it stops again',
       stopped = 0;
     },
   };
-  const restarts = new Restarts(replicas, folder, log, () => now);
+  const restarts = new DiskFullRestarter(replicas, folder, log, () => now);
   for (now = 0; now <= 60_000; now += 1_000) {
     // It stops again as soon as it has begun.
     if (now >= 3_000) stopped = 2;
@@ -37,10 +37,10 @@ test('what stopped goes on after a while, later and later while it stops again',
 
 test('nothing is tried while nothing has stopped, nor where the folder is gone', async () => {
   let tries = 0;
-  const restarts = (stopped: number, at: string): Restarts => {
+  const restarts = (stopped: number, at: string): DiskFullRestarter => {
     let now = 0;
     const replicas = { stopped, restartStopped: async () => void tries++ };
-    return new Restarts(replicas, at, log, () => (now += 60_000));
+    return new DiskFullRestarter(replicas, at, log, () => (now += 60_000));
   };
   for (const each of [restarts(0, folder), restarts(1, join(folder, 'none'))])
     for (let poll = 0; poll < 5; poll++) await each.poll();

@@ -5,16 +5,16 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
+import type { HostBlobStore } from '../../../live/agent/interfaces.ts';
 import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
-import type { Blobs } from '../../../live/agent/ports.ts';
-import type { Savable } from '../../../live/agent/saving/saved-kernel.ts';
-import { Saver } from '../../../live/agent/saving/saver.ts';
-import { filesOf } from '../../../live/log/delta.ts';
-import type { Blob, Unit } from '../../../live/log/entries.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
+import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
+import { fileBlobsOf } from '../../../live/log/delta.ts';
+import type { Blob, StateUnit } from '../../../live/log/entries.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { append, beginCell } from '../log/logged-cells.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -24,9 +24,9 @@ const root = await mkdtemp(join(tmpdir(), 'nbos-saver-'));
 test.after(() => rm(root, { recursive: true, force: true }));
 
 /** A kernel whose log is here, with blobs as files. */
-class Kernel implements Savable {
+class Kernel implements SavableReplica {
   readonly id: string;
-  readonly log = new KernelLog();
+  readonly log = new KernelLogStateMachine();
   leads = true;
   refuses = false;
   readonly #world: SaverWorld;
@@ -46,7 +46,7 @@ class Kernel implements Savable {
     await writeFile(join(folder, hash), data);
     const blob = { hash, bytes, mac: '' };
     const skeleton = { hash: 'f'.repeat(64), bytes: 1, mac: '', inline: 'eA==' };
-    const unit: Unit = {
+    const unit: StateUnit = {
       id: name,
       version: this.log.applied,
       kind: 'names',
@@ -60,15 +60,15 @@ class Kernel implements Savable {
     return blob;
   }
 
-  unsaved(): ReturnType<Savable['unsaved']> {
+  unsaved(): ReturnType<SavableReplica['unsaved']> {
     if (!this.leads || this.log.saved >= this.log.changedAt) return undefined;
     return { index: this.log.applied, state: this.log.state(), hosts: ['h1'] };
   }
 
-  expected(): ReturnType<Savable['expected']> {
+  expected(): ReturnType<SavableReplica['expected']> {
     const { saved, changedAt, generation, units } = this.log;
     if (!this.leads || saved < changedAt) return undefined;
-    return { changedAt, generation, files: filesOf([...units.values()]) };
+    return { changedAt, generation, files: fileBlobsOf([...units.values()]) };
   }
 
   isSaved(changedAt: number): boolean {
@@ -88,24 +88,24 @@ class Kernel implements Savable {
 class SaverWorld {
   readonly raw = new ShakyStore();
   readonly store: KernelStore;
-  readonly saver: Saver;
+  readonly saver: HostSaver;
   readonly said: string[] = [];
   readonly lost = new Set<string>();
   now = 1;
 
   constructor(stallMs = 60_000) {
-    const checked = new CheckedStore(this.raw, { tries: 1, stallMs });
-    this.store = new KernelStore(checked, new Seal(randomBytes(32)));
-    const blobs: Partial<Blobs> = {
+    const checked = new RetryingStore(this.raw, { tries: 1, stallMs });
+    this.store = new KernelStore(checked, new StoreCipher(randomBytes(32)));
+    const blobs: Partial<HostBlobStore> = {
       directory: (kernel) => join(root, kernel),
       ensure: async (kernel, files) => {
         if (files.some(({ hash }) => this.lost.has(hash))) throw new NbosError('blob-lost', kernel);
       },
     };
     const say = (_: object, message: string): void => void this.said.push(message);
-    this.saver = new Saver({
+    this.saver = new HostSaver({
       store: this.store,
-      blobs: blobs as Blobs,
+      blobs: blobs as HostBlobStore,
       log: { info: say, warn: say },
       now: () => this.now,
       limits: { garbageBytes: 1_000 },
@@ -141,7 +141,7 @@ test('what changed is brought to the store, and the log is told', async () => {
   assert.is(Buffer.concat(got).length, bytes);
   const table = await world.store.latestTable('first');
   assert.equal(
-    KernelLog.from(table?.state)
+    KernelLogStateMachine.from(table?.state)
       .state()
       .units.map(({ id }) => id),
     ['x', 'y'],
@@ -333,7 +333,7 @@ test('a removal that is always refused holds up no save, and is told once', asyn
 /** Names of the variables that a restore would find, with all their bytes. */
 async function restorable({ store }: SaverWorld, id: string): Promise<string[]> {
   const units = (await store.latestTable(id))?.state.units ?? [];
-  for (const blob of filesOf(units)) assert.ok(await store.readBlob(id, blob, async () => {}));
+  for (const blob of fileBlobsOf(units)) assert.ok(await store.readBlob(id, blob, async () => {}));
   return units.map((unit) => unit.id);
 }
 

@@ -1,13 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { LoadWatch } from '../../../live/agent/supervisor/load-watch.ts';
-import { OpenQuestions } from '../../../live/async/open-questions.ts';
-import { isOverWithin } from '../../../live/async/within.ts';
+import { LoadStallDetector } from '../../../live/agent/supervisor/load-stall-detector.ts';
+import { PendingRequests } from '../../../live/async/pending-requests.ts';
+import { finishesWithin } from '../../../live/async/with-timeout.ts';
 
 test('an answer that is read just after a stall is in time', async () => {
-  const questions = new OpenQuestions<string, void>();
-  const answered = isOverWithin(
+  const questions = new PendingRequests<string, void>();
+  const answered = finishesWithin(
     questions.expect('kernel', 1, 100, () => new Error('late')),
     100,
   );
@@ -18,7 +18,7 @@ test('an answer that is read just after a stall is in time', async () => {
 
 test("the agent's stall does not count against a process that loads variables", () => {
   let now = 0;
-  const watch = new LoadWatch({} as KernelRuntime, 60_000, () => now);
+  const watch = new LoadStallDetector({} as KernelRuntime, 60_000, () => now);
   now = 100_000;
   watch.tick(false);
   assert.not(watch.isStalled);

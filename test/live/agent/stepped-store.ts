@@ -1,9 +1,9 @@
 import type {
-  Content,
+  ObjectContent,
   ObjectInfo,
   ObjectStore,
+  OpenedObject,
   PutMode,
-  Reading,
 } from '../../../live/stores/store.ts';
 import type { ShakyStore } from '../stores/shaky-store.ts';
 
@@ -62,11 +62,16 @@ export class SteppedStore implements ObjectStore {
     this.done = false;
   }
 
-  async put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  async put(
+    key: string,
+    content: ObjectContent,
+    mode: PutMode,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     return this.#let(() => this.#raw.put(key, content, mode, signal));
   }
 
-  async get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  async get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     return this.#let(() => this.#raw.get(key, from, signal));
   }
 

@@ -5,9 +5,9 @@ import { ClassicLevel } from 'classic-level';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { configurationOf, type Entry, type Snapshot } from '../../../core/raft/index.ts';
-import type { StoredGroup } from '../../../live/agent/ports.ts';
-import { LevelStore } from '../../../live/agent/raft/log-store.ts';
+import { configurationOf, type RaftEntry, type RaftSnapshot } from '../../../core/raft/index.ts';
+import type { StoredGroup } from '../../../live/agent/interfaces.ts';
+import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import { Dice } from '../../random-run.ts';
 import { FIRST_SEED } from '../../seeds.ts';
 
@@ -20,19 +20,19 @@ test.before(async () => {
 });
 test.after(() => rm(folder, { recursive: true }));
 
-function open(path = join(folder, `log${++made}`)): Promise<LevelStore> {
-  return LevelStore.open(path, log);
+function open(path = join(folder, `log${++made}`)): Promise<LevelDbLogStore> {
+  return LevelDbLogStore.open(path, log);
 }
 
-function entry(index: number, term = 1, data: string | Uint8Array = `entry ${index} é`): Entry {
+function entry(index: number, term = 1, data: string | Uint8Array = `entry ${index} é`): RaftEntry {
   return { v: 1, term, index, kind: 'data', data };
 }
 
-function snapshot(index: number, term = 1): Snapshot {
+function snapshot(index: number, term = 1): RaftSnapshot {
   return { v: 1, index, term, config: configurationOf([1, 2, 3]), data: `state ${index}` };
 }
 
-function group(entries: readonly Entry[] = []): StoredGroup {
+function group(entries: readonly RaftEntry[] = []): StoredGroup {
   const hardState = { term: 1, vote: 2, commit: 0 };
   return { identity: '{"member":2}', hardState, snapshot: snapshot(0, 0), entries };
 }
@@ -42,7 +42,7 @@ test('what is written is there after a restart', async () => {
   const store = await open(path);
   await store.create('k1', group());
   const bytes = new Uint8Array([0, 10, 255]);
-  const config: Entry = { ...entry(3), kind: 'config', config: configurationOf([1, 2], [3]) };
+  const config: RaftEntry = { ...entry(3), kind: 'config', config: configurationOf([1, 2], [3]) };
   await store.write('k1', { entries: [entry(1), entry(2, 1, bytes), config], mustSync: true });
   await store.write('k1', { hardState: { term: 2, vote: 1, commit: 3 }, mustSync: true });
   await store.write('k1', { identity: '{"member":2,"x":1}', mustSync: false });
@@ -211,7 +211,7 @@ test('any sequence of writes leaves what a list in memory has', async () => {
   let base = 0;
   let baseTerm = 0;
   let term = 1;
-  let entries: Entry[] = [];
+  let entries: RaftEntry[] = [];
   for (let step = 0; step < 300; step++) {
     const last = entries.at(-1)?.index ?? base;
     const kind = below(10);

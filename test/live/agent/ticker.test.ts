@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
 import { Ticker } from '../../../live/agent/ticker.ts';
-import { Periodic } from '../../../live/async/periodic.ts';
+import { PeriodicTimer } from '../../../live/async/periodic.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
 const test = virtualSuite();
@@ -14,7 +14,7 @@ function host(busyFrom: number, busyUntil: number): { ticker: Ticker; ticks: num
     tick: () => void ticks.push(performance.now()),
     isBusy: () => performance.now() >= busyFrom && performance.now() < busyUntil,
   });
-  new Periodic(250, () => ticker.heartbeat());
+  new PeriodicTimer(250, () => ticker.heartbeat());
   return { ticker, ticks };
 }
 
@@ -34,10 +34,10 @@ test('the next heartbeat finds work that woke nobody', async () => {
 
 test('periodic work that began at different times shares its wake-ups', async () => {
   const times = new Set<number>();
-  const timers: Periodic[] = [];
+  const timers: PeriodicTimer[] = [];
   for (const everyMs of [250, 250, 500, 1000]) {
     await sleep(33);
-    timers.push(new Periodic(everyMs, () => times.add(performance.now())));
+    timers.push(new PeriodicTimer(everyMs, () => times.add(performance.now())));
   }
   await sleep(1000);
   for (const timer of timers) timer.stop();

@@ -14,8 +14,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
-import { kernelsFolder } from '../../../live/agent/kernel/connection/connection-file.ts';
-import type { KernelFactory } from '../../../live/agent/kernel/processes.ts';
+import { kernelWritableFolder } from '../../../live/agent/kernel/connection/connection-file.ts';
+import type { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import { testWithPart } from '../../skip.ts';
 import {
   containersLeft,
@@ -130,7 +130,7 @@ print(json.dumps({
 attack(
   "it sees neither its neighbour's processes nor sockets, nor the agent's folders",
   async () => {
-    const [own, sockets] = [ann, bob].map(({ options }) => kernelsFolder(options.directory));
+    const [own, sockets] = [ann, bob].map(({ options }) => kernelWritableFolder(options.directory));
     const given = `own, sockets, workspace = ${JSON.stringify([own, sockets, workspace])}`;
     const seen = await told<Record<string, unknown>>(ann, `${given}${LOOKS}`);
     // The first process of a container is the engine's init, which has the kernel's command in it.
@@ -142,7 +142,7 @@ attack(
 );
 
 attack("links to its neighbour's sockets bring it nothing", async () => {
-  const neighbours = join(kernelsFolder(bob.options.directory), 's');
+  const neighbours = join(kernelWritableFolder(bob.options.directory), 's');
   const argv = ['python3', '-c', LINKS, '{connection_file}', neighbours];
   const hostile = kernelOf('ann');
   Object.assign(hostile.options.meta, { argv, language: 'other' });

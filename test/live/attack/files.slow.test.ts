@@ -3,7 +3,7 @@ import { link, mkdir, readdir, readFile, symlink, truncate, writeFile } from 'no
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { refuseUnheld } from '../../../live/gateway/contents/user-files.ts';
+import { assertSafePathSupport } from '../../../live/gateway/contents/user-files.ts';
 import { HIDDEN, type Served, served } from '../gateway/http-server.ts';
 
 /** Ann tries to reach files that are not hers, by the address and by what her kernel can make. */
@@ -195,9 +195,12 @@ test("the system's own folders are not there, whatever leads to them", async () 
 
 test('where folders cannot be held open, none of kernels in containers are served', () => {
   const here = { folder: '/w', reached: '/w', isShared: false, hidden: [] };
-  refuseUnheld({ ...here, isContained: false }, false);
-  refuseUnheld({ ...here, isContained: true }, true);
-  assert.throws(() => refuseUnheld({ ...here, isContained: true }, false), /Files are not served/);
+  assertSafePathSupport({ ...here, isContained: false }, false);
+  assertSafePathSupport({ ...here, isContained: true }, true);
+  assert.throws(
+    () => assertSafePathSupport({ ...here, isContained: true }, false),
+    /Files are not served/,
+  );
 });
 
 test('one workspace for all is one for all', async () => {

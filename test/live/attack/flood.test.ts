@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { withinSize } from '../../../live/agent/links/report-size.ts';
+import { truncateReports } from '../../../live/agent/links/report-size.ts';
 import { parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { INBOX_LIMITS, isFull } from '../../../live/jupyter/inbox.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
+import { INBOX_LIMITS, isInboxFull } from '../../../live/jupyter/inbox.ts';
 import { decodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
-import { framesOf } from '../../../live/wire/codec.ts';
-import type { AgentNotice, KernelReport } from '../../../live/wire/messages.ts';
+import { jupyterMessageToFrames } from '../../../live/wire/codec.ts';
+import type { AgentNotification, KernelReport } from '../../../live/wire/messages.ts';
 import { Client, create, startKit, stopKit, until } from '../gateway/control-plane-kit.ts';
 
 const LEASE_MS = 200;
@@ -20,7 +20,7 @@ test('a host whose heartbeats wait behind the outputs of one kernel is not lost 
     agents.cut('h1', true);
     const end = performance.now() + 4 * LEASE_MS;
     for (let seq = 0; performance.now() < end; seq++) {
-      const output: AgentNotice = { t: 'output', kernel, ...numbers, seq };
+      const output: AgentNotification = { t: 'output', kernel, ...numbers, seq };
       controlPlane.notice('h1', output, []);
       assert.ok(controlPlane.hosts.isUp('h1'), `lost after ${seq} outputs`);
       await new Promise(setImmediate);
@@ -96,7 +96,7 @@ test("a host's report stays small whatever kernels reply, and other kernels keep
   };
   const modest = reportOf('x'.repeat(2_000), ['socket']);
   const huge = reportOf('x'.repeat(250_000), ['n'.repeat(8e6)]);
-  const [first, ...others] = withinSize([modest, ...new Array(25).fill(huge)], 2 ** 22);
+  const [first, ...others] = truncateReports([modest, ...new Array(25).fill(huge)], 2 ** 22);
   assert.is(first, modest);
   assert.ok(JSON.stringify(others).length < 2 ** 22);
   assert.is(others[0]!.decided.length, 64);
@@ -130,8 +130,8 @@ test('empty buffers count against the limits on bytes', async () => {
   try {
     const header = newHeader('execute_request', 'a');
     const buffers = new Array(60_000).fill(new Uint8Array());
-    const message = { ...messageOf({ header, content: { code: 'print 1' } }), buffers };
-    assert.ok(isFull(new Array(10).fill({ message }), INBOX_LIMITS));
+    const message = { ...buildMessage({ header, content: { code: 'print 1' } }), buffers };
+    assert.ok(isInboxFull(new Array(10).fill({ message }), INBOX_LIMITS));
     const client = new Client('a').attach(kit.controlPlane, await create(kit));
     client.attachment!.receive('shell', message);
     assert.is((await client.reply(header.msg_id))['ename'], 'CellRejected');
@@ -151,7 +151,7 @@ test('a cell that calls nbos.output() in a loop has the gateway do the work once
     const { executor: member, running } = kit.controlPlane.table.get(kernel)!;
     const { streams } = kit.controlPlane.table.get(kernel)!.audience;
     const [header, parent] = [newHeader('nbos_output', 'k'), { msg_id: asking }];
-    const frames = framesOf(messageOf({ header, parent, content: { count: 1 } }));
+    const frames = jupyterMessageToFrames(buildMessage({ header, parent, content: { count: 1 } }));
     for (let call = 0; call < 2; call++) {
       const numbers = { member, cell: running!.cell, attempt: 1, after: streams.last };
       kit.controlPlane.notice(

@@ -1,11 +1,11 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FoldedOutputs } from '../../../live/jupyter/folded-outputs.ts';
+import { CellOutputCollector } from '../../../live/jupyter/output-collector.ts';
 
 const MIB = 1024 * 1024;
 
 test('one update of many displays does not become gigabytes', () => {
-  const folded = new FoldedOutputs();
+  const folded = new CellOutputCollector();
   const transient = { display_id: 'same' };
   for (let at = 0; at < 1_000; at++)
     folded.addOutput('display_data', { data: { 'text/plain': '' }, transient });
@@ -22,7 +22,7 @@ test('one update of many displays does not become gigabytes', () => {
 });
 
 test('many updates of many displays take no time to speak of', () => {
-  const folded = new FoldedOutputs();
+  const folded = new CellOutputCollector();
   const say = (type: string, text: string): void =>
     folded.addOutput(type, { data: { 'text/plain': text }, transient: { display_id: 'same' } });
   // Changing each display for each update would take ten billion steps.
@@ -34,7 +34,7 @@ test('many updates of many displays take no time to speak of', () => {
 });
 
 test('a long line that is written over and over takes no time to speak of', () => {
-  const folded = new FoldedOutputs();
+  const folded = new CellOutputCollector();
   const say = (text: string): void => folded.addOutput('stream', { name: 'stdout', text });
   const [line, over] = [8 * MIB, MIB];
   say('x'.repeat(line));

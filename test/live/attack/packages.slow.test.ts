@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import type { PooledKernel, PooledOptions } from '../../../live/agent/kernel/runtime.ts';
-import { Processes } from '../../../live/agent/pool.ts';
+import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
+import type { PrewarmedProcess, PrewarmOptions } from '../../../live/agent/kernel/runtime.ts';
+import { PrewarmedProcessPool } from '../../../live/agent/prewarm-pool.ts';
 import { FIRST_USER } from '../../../live/gateway/users/users.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
 import { POOLED_HASH_SEED } from '../../../live/log/entries.ts';
@@ -88,7 +88,7 @@ for (const { what, folders, ofOperator } of WORKPLACES)
 class Watched extends KernelFactory {
   readonly pids: number[] = [];
 
-  override async startPooled(options: PooledOptions): Promise<PooledKernel> {
+  override async startPooled(options: PrewarmOptions): Promise<PrewarmedProcess> {
     const pooled = await super.startPooled(options);
     this.pids.push(pooled.pid);
     return pooled;
@@ -99,7 +99,13 @@ testWithPart(test, MISSING_PYTHON, 'a process that was started ahead is one user
   const workspace = mkdtempSync(join(scratch, 'w-'));
   const factory = new Watched(quietHost(workspace));
   const log = { info: () => {}, warn: () => {} } as unknown as Logger;
-  const pool = new Processes(factory, mkdtempSync(join(scratch, 'r-')), 15_000, () => {}, log);
+  const pool = new PrewarmedProcessPool(
+    factory,
+    mkdtempSync(join(scratch, 'r-')),
+    15_000,
+    () => {},
+    log,
+  );
   const meta = metaOf(workspace, { hashSeed: POOLED_HASH_SEED });
   /** Whether a kernel of this user's takes what was started ahead before it. */
   const takes = async (userId: string): Promise<boolean> => {

@@ -15,9 +15,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { pickRecord } from '../../../live/agent/kernel/state/records.ts';
-import { type BlobFolders, takeBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
-import type { Blob, Unit } from '../../../live/log/entries.ts';
+import { consumeChangeReportFile } from '../../../live/agent/kernel/state/change-reports.ts';
+import {
+  type BlobFolders,
+  moveSpooledBlobs,
+} from '../../../live/agent/kernel/state/spooled-blobs.ts';
+import type { Blob, StateUnit } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
 import { MISSING_PYTHON, TestKernel } from '../kernel/kernel-kit.ts';
 
@@ -38,7 +41,14 @@ function spoolWith(place: (buffer: string) => void, home = folder): BlobFolders 
   const [spool, blobs] = [join(own, 'spool'), join(folder, `r${count}`, 'blobs')];
   for (const each of [spool, blobs]) mkdirSync(each, { recursive: true });
   const skeleton: Blob = { hash: HASH, bytes: 6, mac: 'ab' };
-  const unit: Unit = { id: 'u', version: 1, kind: 'names', names: ['x'], skeleton, buffers: [] };
+  const unit: StateUnit = {
+    id: 'u',
+    version: 1,
+    kind: 'names',
+    names: ['x'],
+    skeleton,
+    buffers: [],
+  };
   const delta = { units: [unit], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
   writeFileSync(join(spool, 'r.json'), JSON.stringify({ v: 1, delta }));
   place(join(spool, HASH));
@@ -46,7 +56,7 @@ function spoolWith(place: (buffer: string) => void, home = folder): BlobFolders 
 }
 
 async function refusal(folders: BlobFolders): Promise<string> {
-  return pickRecord(folders, 'r').then(
+  return consumeChangeReportFile(folders, 'r').then(
     () => 'taken',
     (error: Error) => error.message,
   );
@@ -81,7 +91,7 @@ test('forged fields of a record do not reach the log', async () => {
   const file = join(folders.spool, 'r.json');
   const honest = readFileSync(file, 'utf8');
   writeFileSync(file, honest.replaceAll('{', '{"forged":[[1]],'));
-  assert.equal((await pickRecord(folders, 'r'))?.delta, JSON.parse(honest).delta);
+  assert.equal((await consumeChangeReportFile(folders, 'r'))?.delta, JSON.parse(honest).delta);
 });
 
 test('a record without end is not read', async () => {
@@ -128,7 +138,7 @@ test('the event loop runs while a record names many blobs that the host has alre
   for (const { hash } of blobs) writeFileSync(join(folders.blobs, hash), '');
   let hasTurned = false;
   setImmediate(() => (hasTurned = true));
-  await takeBlobs(folders, blobs);
+  await moveSpooledBlobs(folders, blobs);
   assert.ok(hasTurned);
 });
 

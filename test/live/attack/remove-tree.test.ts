@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { removeTree } from '../../../live/agent/kernel/remove-tree.ts';
-import { holdsFolders } from '../../../live/files/open-folder.ts';
+import { supportsFolderHandles } from '../../../live/files/open-folder.ts';
 import { testWithPart } from '../../skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nba-'));
@@ -42,7 +42,7 @@ test('all of it goes, and nothing that links lead to', async () => {
   await removeTree(tree);
 });
 
-const missing = holdsFolders ? '' : 'folders cannot be held open here';
+const missing = supportsFolderHandles ? '' : 'folders cannot be held open here';
 testWithPart(
   test,
   missing,

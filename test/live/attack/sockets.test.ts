@@ -5,13 +5,13 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Publisher } from 'zeromq';
-import { KernelClient } from '../../../live/agent/kernel/connection/client.ts';
+import { ZmqKernelClient } from '../../../live/agent/kernel/connection/client.ts';
 import {
-  kernelsFolder,
-  writeConnection,
+  kernelWritableFolder,
+  writeConnectionFile,
 } from '../../../live/agent/kernel/connection/connection-file.ts';
 import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { testWithPart } from '../../skip.ts';
 import { MISSING_PYTHON, PYTHON, TestKernel } from '../kernel/kernel-kit.ts';
@@ -24,7 +24,7 @@ function isLink(path: string): boolean {
 }
 
 function socketsOf(kernel: TestKernel): string {
-  return join(kernelsFolder(kernel.options.directory), 's');
+  return join(kernelWritableFolder(kernel.options.directory), 's');
 }
 
 testWithPart(test, MISSING_PYTHON, "links to a neighbour's sockets are not followed", async () => {
@@ -91,17 +91,17 @@ testWithPart(test, MISSING_PYTHON, 'nor are those that come later', async () => 
 
 test('who does not know the key of a kernel is not heard', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'nba-'));
-  const connection = await writeConnection(directory);
+  const connection = await writeConnectionFile(directory);
   const publisher = new Publisher();
   await publisher.bind(connection.iopub);
   const heard: string[] = [];
   const log = pino({ level: 'silent' });
-  const client = new KernelClient(connection, KERNEL_LIMITS, log, (_, message) => {
+  const client = new ZmqKernelClient(connection, KERNEL_LIMITS, log, (_, message) => {
     heard.push(Buffer.from(message.content).toString());
   });
   try {
     const send = (text: string, key: string): Promise<void> => {
-      const message = messageOf({ header: newHeader('stream', 'x'), content: { text } });
+      const message = buildMessage({ header: newHeader('stream', 'x'), content: { text } });
       return publisher.send(zmqFrames(message, key) as Buffer[]);
     };
     for (let tries = 0; tries < 200 && heard.length === 0; tries++) {
@@ -120,17 +120,22 @@ test('who does not know the key of a kernel is not heard', async () => {
 
 test('a busy agent does not queue all that a kernel publishes', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'nba-'));
-  const connection = await writeConnection(directory);
+  const connection = await writeConnectionFile(directory);
   // Without a timeout, `send` would not resolve before the loop has turned and the client has read.
   const publisher = new Publisher({ sendTimeout: 0, sendHighWaterMark: 100 });
   await publisher.bind(connection.iopub);
   const heard: string[] = [];
   const limits = { ...KERNEL_LIMITS, unreadMessages: 100 };
-  const client = new KernelClient(connection, limits, pino({ level: 'silent' }), (_, message) => {
-    heard.push(Buffer.from(message.content).toString());
-  });
+  const client = new ZmqKernelClient(
+    connection,
+    limits,
+    pino({ level: 'silent' }),
+    (_, message) => {
+      heard.push(Buffer.from(message.content).toString());
+    },
+  );
   const send = (text: string): Promise<void> => {
-    const message = messageOf({ header: newHeader('stream', 'x'), content: { text } });
+    const message = buildMessage({ header: newHeader('stream', 'x'), content: { text } });
     return publisher.send(zmqFrames(message, connection.key) as Buffer[]);
   };
   const pass = async (text: string): Promise<void> => {

@@ -7,7 +7,7 @@ import { buffer, text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LAB_PACKAGES } from '../../../cli/live/install/jupyterlab.ts';
-import { LAB_ENVIRONMENT } from '../../../cli/live/options/lab-places.ts';
+import { JUPYTERLAB_VENV_FOLDER } from '../../../cli/live/options/jupyterlab-paths.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { readInstallation } from '../../../live/gateway/lab/installation.ts';
 import { BOOTSTRAPPED_BASE } from '../../../live/image/bootstrap.ts';
@@ -72,7 +72,9 @@ testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks'
       buildargs,
     });
     const container = await docker.createContainer({ Image: TAG, Cmd: ['true'] });
-    const input = await buffer(await container.getArchive({ path: `${LAB_ENVIRONMENT}/share` }));
+    const input = await buffer(
+      await container.getArchive({ path: `${JUPYTERLAB_VENV_FOLDER}/share` }),
+    );
     await container.remove();
     execFileSync('tar', ['-xC', folder], { input });
     const { version, extensions } = await readInstallation(join(folder, 'share/jupyter'));

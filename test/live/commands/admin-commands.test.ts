@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostsText } from '../../../cli/live/inspect/status-text.ts';
-import { readyText } from '../../../cli/live/install/actions.ts';
-import { holdRunning, runningSystems } from '../../../live/client/running.ts';
-import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
+import { installSuccessText } from '../../../cli/live/install/actions.ts';
+import { registerRunningSystem, runningSystems } from '../../../live/client/running-systems.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/exit-diagnosis.ts';
 import { inFolder } from '../../cli/nbos.ts';
 import { FakeGateway, kernelStatus, TOKEN } from './fake-gateway.ts';
 import { refuses, works } from './run-here.ts';
@@ -64,8 +64,14 @@ test('the list of hosts shows the types and sizes of real GPUs', () => {
 
 test("the installer's hints make the Unix accounts that they need", () => {
   for (const user of [undefined, 'root'])
-    assert.match(readyText(undefined, 1, user), /useradd .*YOUR_NAME.*token add YOUR_NAME/s);
-  assert.match(readyText(undefined, 1, 'ann'), /token add ann --admin.*NAME --create-accounts/s);
+    assert.match(
+      installSuccessText(undefined, 1, user),
+      /useradd .*YOUR_NAME.*token add YOUR_NAME/s,
+    );
+  assert.match(
+    installSuccessText(undefined, 1, 'ann'),
+    /token add ann --admin.*NAME --create-accounts/s,
+  );
 });
 
 test('status, hosts and kernels for people', async () => {
@@ -262,7 +268,10 @@ test('without NBOS_URL the newest running system of the user is found', () =>
     writeFileSync(join(folder, 'dead.json'), JSON.stringify(dead));
     writeFileSync(join(folder, 'damaged.json'), '{');
     const system = { v: 1 as const, url: gateway.url, token: TOKEN, pid: process.pid, data: dir };
-    const withdraw = holdRunning(folder, system.pid)({ ...system, startedAt: Date.now() });
+    const withdraw = registerRunningSystem(
+      folder,
+      system.pid,
+    )({ ...system, startedAt: Date.now() });
     assert.is(statSync(join(folder, `${process.pid}.json`)).mode & 0o777, 0o600);
     assert.match(await works(['hosts'], env), /^h1\s+up/m);
     assert.equal(
@@ -270,7 +279,7 @@ test('without NBOS_URL the newest running system of the user is found', () =>
       [gateway.url],
     );
     const other = { ...system, url: 'http://127.0.0.1:1', pid: process.ppid, startedAt: 1 };
-    const withdrawOther = holdRunning(folder, other.pid)(other);
+    const withdrawOther = registerRunningSystem(folder, other.pid)(other);
     const { status, stderr } = await runNbos(['hosts'], env);
     assert.is(status, 0);
     assert.match(stderr, `${gateway.url} was started last and is used;`);
@@ -293,7 +302,13 @@ test('explain and recover report a shortage of hosts', async () => {
 test('doctor finds a crash by the name of the notebook, and refuses an unknown name', () =>
   inFolder(async (data) => {
     mkdirSync(join(data, 'logs'));
-    const line = { time: 1, part: 'h3', kernel: ID, exit: 'signal SIGKILL', msg: DEATH_LOGGED };
+    const line = {
+      time: 1,
+      part: 'h3',
+      kernel: ID,
+      exit: 'signal SIGKILL',
+      msg: KERNEL_DEATH_LOG_MESSAGE,
+    };
     writeFileSync(join(data, 'logs', 'h3.ndjson'), JSON.stringify(line));
     const doctor = ['doctor', '--data', data, '--kernel'];
     const { stdout } = await runNbos([...doctor, 'train.ipynb'], gateway.env);

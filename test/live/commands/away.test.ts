@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { AWAY_MS } from '../../../cli/live/kernelspec/actions.ts';
+import { GATEWAY_RECONNECT_MS } from '../../../cli/live/kernelspec/actions.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
-import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
+import { statusMessage } from '../../../live/gateway/delivery/jupyter-replies.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { eventually } from '../wire/eventually.ts';
 import { echo, FakeGateway, TOKEN } from './fake-gateway.ts';
 
@@ -21,7 +21,7 @@ test('a kernel of an open notebook is not given up after an hour without its gat
   const lost: string[] = [];
   const notebook = await RemoteKernel.create(client, {
     ...wanted,
-    awayMs: AWAY_MS,
+    awayMs: GATEWAY_RECONNECT_MS,
     onLost: () => lost.push('notebook'),
   });
   const other = await RemoteKernel.create(client, { ...wanted, onLost: () => lost.push('other') });
@@ -62,7 +62,7 @@ test('a cell that a gateway did not answer before it ended is sent again, others
   const run = (code: string): void =>
     kernel.send(
       'shell',
-      messageOf({ header: newHeader('execute_request', 'me'), content: { code } }),
+      buildMessage({ header: newHeader('execute_request', 'me'), content: { code } }),
     );
   const seen: string[] = [];
   let endsAt = 'b';
@@ -97,7 +97,7 @@ test('a cell that is sent again names the cell behind which it was queued', asyn
   gateway.respond = (_channel, { metadata }) => void seen.push(parseObject(metadata)!['nbos']);
   try {
     for (const header of headers)
-      kernel.send('shell', messageOf({ header, metadata: { nbos: { gpus: 1 } } }));
+      kernel.send('shell', buildMessage({ header, metadata: { nbos: { gpus: 1 } } }));
     await eventually(() => seen.length === 2);
     for (const socket of gateway.sockets) socket.terminate();
     await eventually(() => seen.length === 4);
@@ -118,9 +118,9 @@ test('messages that a gateway repeats after a reconnect are passed on once', asy
     path: '',
     onMessage: (_channel, _message, header) => types.push(header.msg_type),
   });
-  const request = messageOf({ header: newHeader('execute_request', 'me') });
+  const request = buildMessage({ header: newHeader('execute_request', 'me') });
   const answer = (type: string) =>
-    messageOf({ header: newHeader(type, 'k'), parent: request.header });
+    buildMessage({ header: newHeader(type, 'k'), parent: request.header });
   const [output, prompt] = [answer('stream'), answer('input_request')];
   gateway.respond = (_channel, _message, send) => {
     send('iopub', output);
@@ -156,7 +156,7 @@ test('an interrupt during an outage is sent after the reconnect', async () => {
     client.switchGateway = resolve;
   });
   try {
-    kernel.send('shell', messageOf({ header: newHeader('execute_request', 'me') }));
+    kernel.send('shell', buildMessage({ header: newHeader('execute_request', 'me') }));
     for (const socket of gateway.sockets) socket.terminate();
     await disconnected;
     await kernel.interrupt();

@@ -4,22 +4,22 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { followFiles } from '../../../cli/live/serve/changed-files.ts';
-import type { Changeable } from '../../../live/gateway/gateway.ts';
+import { watchConfigFiles } from '../../../cli/live/serve/config-file-watcher.ts';
+import type { ChangeableSettings } from '../../../live/gateway/gateway.ts';
 import { eventually } from '../wire/eventually.ts';
 
 test('a file of options that has changed is used, unless it is wrong', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-changed-'));
   const config = join(folder, 'options.json');
   writeFileSync(config, '{"maxCellMs": 1000}');
-  const used: Changeable[] = [];
+  const used: ChangeableSettings[] = [];
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   // A key that cannot be read keeps nothing else from being used.
   const tls = { 'tls-cert': join(folder, 'cert'), 'tls-key': join(folder, 'key') };
   const given = { ...tls, config, set: ['kernelsPerUser=3'] };
   const refused = new Map<string, string>();
-  const end = followFiles(given, log, (now) => used.push(now), refused, 20);
+  const end = watchConfigFiles(given, log, (now) => used.push(now), refused, 20);
   // The watcher takes its first poll in the background, and misses a change made before that.
   await eventually(() => {
     writeFileSync(config, '{"maxCellMs": 99000}');

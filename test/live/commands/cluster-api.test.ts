@@ -9,8 +9,8 @@ import { text } from 'node:stream/consumers';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Cluster } from '../../../cli/live/cluster-api.ts';
-import { makeSecret } from '../../../cli/live/keys-secret.ts';
+import type { KubernetesApi } from '../../../cli/live/kubernetes-api.ts';
+import { createKubernetesSecret } from '../../../cli/live/kubernetes-secret.ts';
 import { labelLeadingPod } from '../../../cli/live/serve/leading-pod.ts';
 import { testWithPart } from '../../skip.ts';
 import { errorOf } from '../wire/eventually.ts';
@@ -28,7 +28,7 @@ interface Asked {
 
 async function withCluster(
   answers: number[],
-  act: (cluster: Cluster, asked: Asked[]) => Promise<void>,
+  act: (cluster: KubernetesApi, asked: Asked[]) => Promise<void>,
 ): Promise<void> {
   const account = mkdtempSync(join(tmpdir(), 'nbos-account-'));
   const [key, cert] = [join(account, 'key.pem'), join(account, 'ca.crt')];
@@ -59,7 +59,7 @@ testWithPart(test, missing, 'a pod makes the secret of keys once, by its own acc
   withCluster([201, 409, 403], async (cluster, asked) => {
     for (const name of ['gateway', 'agents'])
       writeFileSync(join(cluster.account, `${name}.keys`), `{${name}}`);
-    const make = () => makeSecret('mine', cluster.account, cluster);
+    const make = () => createKubernetesSecret('mine', cluster.account, cluster);
     assert.is(await make(), true);
     assert.is(await make(), false);
     assert.match((await errorOf(make())).message, /answers 403: no rights/);

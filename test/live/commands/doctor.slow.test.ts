@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { refuses, runNbos } from './run-nbos.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbc-'));
@@ -14,7 +14,7 @@ test.after(() => rmSync(folder, { recursive: true, force: true }));
 test('each finding is one object with --json, and nothing is left in the workspace', async () => {
   const { status, stdout, stderr } = await runNbos(['doctor', '--json', ...HERE], env);
   assert.is(stderr, '');
-  const findings = JSON.parse(stdout) as Finding[];
+  const findings = JSON.parse(stdout) as DoctorFinding[];
   assert.is(status, findings.some(({ level }) => level === 'problem') ? 1 : 0);
   for (const { check, found } of findings) assert.ok(check !== '' && found !== '');
   const checks = new Set(findings.map(({ check }) => check));
@@ -49,7 +49,7 @@ test("a site file's option that only the simulator reads is a warning", async ()
   const file = join(folder, 'site.json');
   writeFileSync(file, '{"pinnedShare": 0.5, "keepDeletedDays": 3}');
   const { stdout } = await runNbos(['doctor', '--json', '--config', file, ...HERE], env);
-  const found = (JSON.parse(stdout) as Finding[]).filter(({ check }) => check === 'options');
+  const found = (JSON.parse(stdout) as DoctorFinding[]).filter(({ check }) => check === 'options');
   assert.equal(
     found.map(({ level, found }) => [level, found.split(' ')[0]]),
     [['warning', 'pinnedShare']],

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { untilSafeToStop } from '../../../cli/live/inspect/drain-wait.ts';
+import { waitUntilSafeToStop } from '../../../cli/live/inspect/drain-wait.ts';
 import type { HostStatus, KernelStatus } from '../../../live/api/admin-types.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
@@ -25,7 +25,7 @@ async function waitThrough(states: object[], host = 'h1'): Promise<string> {
     ],
   });
   const told: string[] = [];
-  const end = await untilSafeToStop(status, host, 60_000, (text) => told.push(text)).then(
+  const end = await waitUntilSafeToStop(status, host, 60_000, (text) => told.push(text)).then(
     () => 'safe',
     ({ code, message }) => `${code}: ${message}`,
   );

@@ -3,10 +3,10 @@ import type { AddressInfo } from 'node:net';
 import { type WebSocket, WebSocketServer } from 'ws';
 import type { CellRecord, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../../../live/jupyter/websocket-v1.ts';
-import { STANDBY } from '../../../live/wire/leadership.ts';
+import { STANDBY_HEADER } from '../../../live/wire/leadership.ts';
 
 export const TOKEN = 'fake-token-1';
 
@@ -140,7 +140,7 @@ export class FakeGateway {
       response.end(typeof value === 'string' ? value : JSON.stringify(value));
     };
     if (this.waits) {
-      response.setHeader(STANDBY, 'yes');
+      response.setHeader(STANDBY_HEADER, 'yes');
       return send(503, {});
     }
     if (request.headers.authorization !== `token ${TOKEN}`)
@@ -211,7 +211,7 @@ export const echo: Respond = (channel, message, send) => {
   const header = parseHeader(message.header)!;
   const parent = message.header;
   const answer = (to: Channel, type: string, content: object): void =>
-    send(to, messageOf({ header: newHeader(type, 'fake'), parent, content }));
+    send(to, buildMessage({ header: newHeader(type, 'fake'), parent, content }));
   if (channel !== 'shell') return;
   if (header.msg_type === 'kernel_info_request') {
     const info = { status: 'ok', protocol_version: '5.4', implementation: 'fake' };

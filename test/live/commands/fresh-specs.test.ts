@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freshSpecs } from '../../../cli/live/serve/fresh-specs.ts';
+import { reloadingKernelspecs } from '../../../cli/live/serve/kernelspec-reload.ts';
 import { findKernelSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
 
 test('a kernelspec that is installed while the system runs is offered', async () => {
@@ -17,7 +17,7 @@ test('a kernelspec that is installed while the system runs is offered', async ()
     isReadable
       ? findKernelSpecs(python, { JUPYTER_PATH: folder, HOME: folder })
       : Promise.reject(new Error('no such folder'));
-  const specs = freshSpecs(await find(), find, pino({ level: 'silent' }), () => now);
+  const specs = reloadingKernelspecs(await find(), find, pino({ level: 'silent' }), () => now);
   const isThere = async (): Promise<boolean> => (await specs()).specs['fresh-one'] !== undefined;
   mkdirSync(join(folder, 'kernels', 'fresh-one'), { recursive: true });
   const spec = { argv: ['sh', '{connection_file}'], display_name: 'Fresh', language: 'sh' };

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { kernelNamed } from '../../../live/client/admin-client.ts';
+import { findKernelByName } from '../../../live/client/admin-client.ts';
 import { kernelStatus } from './fake-gateway.ts';
 
 const KERNELS = [
@@ -21,15 +21,16 @@ test('a kernel is named by its id, its notebook, or the end of either path', () 
     'eval.ipynb': 'cccc-4',
     'ann/eval.ipynb': 'cccc-4',
   };
-  for (const [word, id] of Object.entries(expected)) assert.is(kernelNamed(KERNELS, word).id, id);
+  for (const [word, id] of Object.entries(expected))
+    assert.is(findKernelByName(KERNELS, word).id, id);
   const [first] = KERNELS;
-  assert.is(kernelNamed([first!, KERNELS[4]!], '/work/a/train.ipynb'), first);
+  assert.is(findKernelByName([first!, KERNELS[4]!], '/work/a/train.ipynb'), first);
 });
 
 test('several kernels that fit are listed with their notebooks, and parts of names do not fit', () => {
   const refusal = (word: string) => {
     try {
-      return kernelNamed(KERNELS, word).id;
+      return findKernelByName(KERNELS, word).id;
     } catch (error) {
       const { message, hint } = error as Error & { hint: string };
       return `${message}. ${hint}`;

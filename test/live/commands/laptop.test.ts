@@ -7,9 +7,9 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
-import { kernelNamed } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running.ts';
-import { Lab } from '../../../live/gateway/lab/lab.ts';
+import { findKernelByName } from '../../../live/client/admin-client.ts';
+import { findSystem } from '../../../live/client/running-systems.ts';
+import { ServedJupyterLab } from '../../../live/gateway/lab/lab.ts';
 import { ended } from '../../cli/nbos.ts';
 import { PROGRAM } from '../../program.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
@@ -21,7 +21,7 @@ const env = { HOME, XDG_STATE_HOME: HOME };
 let http: Served;
 test.before(async () => {
   http = await served({
-    lab: new Lab({ lab: [], extensions: [] }, HOME, pino({ level: 'silent' })),
+    lab: new ServedJupyterLab({ lab: [], extensions: [] }, HOME, pino({ level: 'silent' })),
   });
 });
 test.after(() => http.stop());
@@ -98,7 +98,7 @@ test('a folder goes to the server and comes back byte for byte', async () => {
 
 test("a session of VS Code is known by its notebook's name", () => {
   const path = `ann/train-jvsc-${crypto.randomUUID().repeat(2)}.ipynb`;
-  assert.is(kernelNamed([{ id: 'k', path } as KernelStatus], 'train.ipynb').id, 'k');
+  assert.is(findKernelByName([{ id: 'k', path } as KernelStatus], 'train.ipynb').id, 'k');
 });
 
 test('without JupyterLab on the server, its page says how to install it', async () => {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LocalNotebook } from '../../../cli/live/inspect/notebook-file.ts';
-import { codeCell } from '../../../cli/live/inspect/notebook-text.ts';
+import { newCodeCell } from '../../../cli/live/inspect/notebook-text.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { cell, notebook } from '../notebook/notebooks.ts';
 
@@ -45,7 +45,7 @@ const open = (path: string) =>
 const idsIn = (path: string): string[] =>
   JSON.parse(readFileSync(path, 'utf8')).cells.map(({ id }: { id: string }) => id);
 const appendLast = (path: string) =>
-  open(path).change((text) => text.insert(text.cells.length, codeCell('last', '', 1, [])));
+  open(path).change((text) => text.insert(text.cells.length, newCodeCell('last', '', 1, [])));
 
 test('processes that change one notebook at once lose no cell', async () => {
   const path = join(scratchFolder(), 'a.ipynb');

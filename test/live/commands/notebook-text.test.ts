@@ -3,25 +3,29 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { hasJournal, isInEffect, withJournal } from '../../../cli/live/exec/cell-journal.ts';
-import { FoldedText } from '../../../cli/live/exec/folded-text.ts';
-import { readOutputs } from '../../../cli/live/inspect/kept-outputs.ts';
-import { codeCell, NotebookText } from '../../../cli/live/inspect/notebook-text.ts';
+import {
+  hasExecJournal,
+  isCellInEffect,
+  withExecJournal,
+} from '../../../cli/live/exec/cell-journal.ts';
+import { RedrawnLineFilter } from '../../../cli/live/exec/redrawn-line-filter.ts';
+import { NotebookJsonEditor, newCodeCell } from '../../../cli/live/inspect/notebook-text.ts';
+import { readOutputs } from '../../../cli/live/inspect/stored-outputs.ts';
 
 const ODD = `"metadata": {"b": 1.0, "2": 12345678901234567890, "cells": ["\\u00e9 \\" ] }\\\\"]}`;
 const CELL = `{"cell_type": "code", ${ODD}, "source": "x", "outputs": [ ], "execution_count": null}`;
 const OUTPUT = { output_type: 'stream', name: 'stdout', text: 'a\nb' };
 
 const STORED = { name: 'stdout', output_type: 'stream', text: ['a\n', 'b'] };
-const textOf = ({ bytes }: NotebookText): string => Buffer.concat(bytes.pieces).toString();
+const textOf = ({ bytes }: NotebookJsonEditor): string => Buffer.concat(bytes.pieces).toString();
 
 for (const [layout, newline] of Object.entries({ compact: '', Unix: '\n ', Windows: '\r\n\t' }))
   test(`edits leave the rest of a ${layout} notebook as it is`, () => {
     const text = `{${newline}${ODD},"cells":[${CELL} , ${CELL}],"nbformat":4,"nbformat_minor":4}`;
-    const notebook = new NotebookText(Buffer.from(text), 'a.ipynb');
+    const notebook = new NotebookJsonEditor(Buffer.from(text), 'a.ipynb');
     assert.is(textOf(notebook), text);
     for (const at of [0, 1, 2]) {
-      notebook.insert(at, codeCell('new', 'y\nz', 3, [OUTPUT]));
+      notebook.insert(at, newCodeCell('new', 'y\nz', 3, [OUTPUT]));
       const { id, source } = JSON.parse(textOf(notebook)).cells[at];
       assert.equal([id, source], [undefined, ['y\n', 'z']], 'nbformat 4.4 has no ids');
       notebook.remove(at);
@@ -36,8 +40,8 @@ for (const [layout, newline] of Object.entries({ compact: '', Unix: '\n ', Windo
 test('a first cell is laid out as Jupyter would', () => {
   const laidOut = (cells: object[]): string =>
     JSON.stringify({ cells, metadata: {}, nbformat: 4, nbformat_minor: 5 }, null, 1);
-  const notebook = new NotebookText(Buffer.from(laidOut([])), 'a.ipynb');
-  const cell = codeCell('a', 'x', 1, [OUTPUT]);
+  const notebook = new NotebookJsonEditor(Buffer.from(laidOut([])), 'a.ipynb');
+  const cell = newCodeCell('a', 'x', 1, [OUTPUT]);
   notebook.insert(0, cell);
   assert.is(textOf(notebook), laidOut([{ ...cell, outputs: [STORED], source: ['x'] }]));
   notebook.remove(0);
@@ -50,7 +54,7 @@ test('a damaged notebook is refused', () => {
   torn.push(`${whole}}`, whole.replace('[ ]', '[<<<<<<< HEAD]'), whole.replace('[ ]', '[1,]'));
   for (const text of ['', 'null', '{"nbformat":4}', '{"nbformat":4,"cells":[null]}', ...torn])
     assert.throws(
-      () => new NotebookText(Buffer.from(text), 'a.ipynb'),
+      () => new NotebookJsonEditor(Buffer.from(text), 'a.ipynb'),
       /a.ipynb is not a notebook/,
     );
 });
@@ -61,7 +65,8 @@ test('an undo of an undo brings back the cells of the state that it returns to',
     { count: 5, to: 2 },
     { count: 7, to: 4 },
   ];
-  const after = (now: number) => [1, 2, 4, 6].filter((count) => isInEffect({ undos }, count, now));
+  const after = (now: number) =>
+    [1, 2, 4, 6].filter((count) => isCellInEffect({ undos }, count, now));
   assert.equal([2, 4, 6, Infinity].map(after), [
     [1, 2],
     [1, 4],
@@ -75,12 +80,12 @@ test('commands take turns with a journal, also where the state directory is clos
   writeFileSync(join(top, 'nbos'), 'no directory');
   Object.assign(process.env, { XDG_STATE_HOME: top, TMPDIR: top });
   try {
-    assert.not(hasJournal('k'));
+    assert.not(hasExecJournal('k'));
     const add = (count: number) =>
-      withJournal('k', ({ undos }) => void undos.push({ count, to: 0 }));
+      withExecJournal('k', ({ undos }) => void undos.push({ count, to: 0 }));
     await Promise.all([1, 2, 3].map(add));
-    assert.ok(hasJournal('k'));
-    await withJournal('k', ({ undos }) => assert.is(undos.length, 3));
+    assert.ok(hasExecJournal('k'));
+    await withExecJournal('k', ({ undos }) => assert.is(undos.length, 3));
   } finally {
     rmSync(top, { recursive: true });
   }
@@ -88,7 +93,7 @@ test('commands take turns with a journal, also where the state directory is clos
 
 function folded(...pieces: string[]): string {
   let all = '';
-  const text = new FoldedText((part) => {
+  const text = new RedrawnLineFilter((part) => {
     all += part;
   });
   for (const piece of pieces) text.write(piece);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LocalNotebook } from '../../../cli/live/inspect/notebook-file.ts';
-import { codeCell } from '../../../cli/live/inspect/notebook-text.ts';
+import { newCodeCell } from '../../../cli/live/inspect/notebook-text.ts';
 import { testWithPart } from '../../skip.ts';
 
 const test = suite('trust in notebooks');
@@ -37,7 +37,7 @@ const shows = (type: string): object[] => [
 
 /** The metadata has what a signature leaves out, and numbers that JavaScript would change. */
 function write(type: string): void {
-  const cells = [{ ...codeCell('a', '', 1, shows(type)), metadata: { trusted: true } }];
+  const cells = [{ ...newCodeCell('a', '', 1, shows(type)), metadata: { trusted: true } }];
   const text = JSON.stringify({ nbformat: 4, nbformat_minor: 5, cells });
   const metadata = '"signature": "x", "b": 1.0, "a": [1e-7, 12345678901234567890]';
   writeFileSync(file, `{"metadata": {${metadata}}, ${text.slice(1)}`);
@@ -52,7 +52,7 @@ async function append(type: string): Promise<{ notes: string[]; requests: object
     return '';
   };
   await new LocalNotebook(file, { send }, (text) => notes.push(text)).change((notebook) =>
-    notebook.insert(0, codeCell(`c${notebook.cells.length}`, '', 2, shows(type))),
+    notebook.insert(0, newCodeCell(`c${notebook.cells.length}`, '', 2, shows(type))),
   );
   return { notes, requests };
 }

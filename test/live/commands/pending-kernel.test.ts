@@ -1,21 +1,22 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PendingKernel } from '../../../cli/live/kernelspec/pending-kernel.ts';
-import { messageOf, newHeader, textOf } from '../../../live/jupyter/headers.ts';
+import { buildMessage, decodeUtf8, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 
 test('cells of a kernel without hosts show why, and run later unless interrupted', async () => {
   const seen: string[] = [];
   const pending = new PendingKernel(
     {
-      answer: (to, { content }, { msg_type }) => seen.push(`${to} ${msg_type} ${textOf(content)}`),
+      answer: (to, { content }, { msg_type }) =>
+        seen.push(`${to} ${msg_type} ${decodeUtf8(content)}`),
     },
     'python',
     'one host is up',
   );
   const news = (): string => seen.splice(0).join('\n');
   const ask = (type: string): JupyterMessage => {
-    const message = messageOf({ header: newHeader(type, 'client') });
+    const message = buildMessage({ header: newHeader(type, 'client') });
     pending.send('shell', message);
     return message;
   };
@@ -36,9 +37,9 @@ test('cells of a kernel without hosts show why, and run later unless interrupted
 
 test('a cell that cannot gain by waiting ends at once, with the reason', () => {
   const seen: string[] = [];
-  const answer = (_: unknown, { content }: JupyterMessage) => seen.push(textOf(content));
+  const answer = (_: unknown, { content }: JupyterMessage) => seen.push(decodeUtf8(content));
   const pending = new PendingKernel({ answer }, 'python', 'wrong token', false);
-  pending.send('shell', messageOf({ header: newHeader('execute_request', 'client') }));
+  pending.send('shell', buildMessage({ header: newHeader('execute_request', 'client') }));
   assert.match(seen.join(), /did not run: wrong token.*aborted.*idle/);
 });
 

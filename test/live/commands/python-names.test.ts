@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { hasSyntaxError, unmadeNames } from '../../../cli/live/exec/python-names.ts';
+import { hasSyntaxError, undefinedNames } from '../../../cli/live/exec/python-names.ts';
 
 /** Code, and the names that it reads from earlier cells. */
 const READS: Record<string, string> = {
@@ -29,19 +29,26 @@ const READS: Record<string, string> = {
 };
 
 for (const [code, names] of Object.entries(READS))
-  test(`unmadeNames finds ${names || 'nothing'} in ${JSON.stringify(code)}`, () => {
-    assert.is(unmadeNames(code, []).sort().join(' '), names.split(' ').sort().join(' '));
+  test(`undefinedNames finds ${names || 'nothing'} in ${JSON.stringify(code)}`, () => {
+    assert.is(undefinedNames(code, []).sort().join(' '), names.split(' ').sort().join(' '));
     assert.not(hasSyntaxError(code));
   });
 
-test('unmadeNames counts only what earlier cells make globally', () => {
+test('undefinedNames counts only what earlier cells make globally', () => {
   const earlier = ['# a\nf(b=1).c', 'def g(d):\n    e = 1', '%%capture h\ni = 1', 'j.k = 1'];
-  assert.equal(unmadeNames('a, b, c, d, e, g, h, i, j', earlier), ['a', 'b', 'c', 'd', 'e', 'j']);
+  assert.equal(undefinedNames('a, b, c, d, e, g, h, i, j', earlier), [
+    'a',
+    'b',
+    'c',
+    'd',
+    'e',
+    'j',
+  ]);
 });
 
-test('unmadeNames claims nothing after code that can make any name', () => {
+test('undefinedNames claims nothing after code that can make any name', () => {
   for (const code of ['from numpy import *', '%run setup.py', 'exec(text)'])
-    assert.equal(unmadeNames('x', [code]), []);
+    assert.equal(undefinedNames('x', [code]), []);
 });
 
 test('hasSyntaxError finds an open bracket and a missing colon', () => {

@@ -5,9 +5,13 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dealer, Request, Subscriber } from 'zeromq';
-import { type ConnectionFile, Relay, type Relayed } from '../../../cli/live/kernelspec/relay.ts';
+import {
+  type ConnectionFile,
+  Relay,
+  type RelayedKernel,
+} from '../../../cli/live/kernelspec/relay.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { ended, inFolder } from '../../cli/nbos.ts';
@@ -20,7 +24,7 @@ const KEY = 'a-key-of-the-connection-file';
 const WAIT_MS = 60_000;
 
 /** A kernel in memory: what the relay sends it is answered by `respond`. */
-class MemoryKernel implements Relayed {
+class MemoryKernel implements RelayedKernel {
   readonly session = 'memory';
   readonly received: { channel: Channel; message: JupyterMessage }[] = [];
   respond: Respond = echo;
@@ -89,7 +93,7 @@ async function withRelay(act: (partner: Partner) => Promise<void>): Promise<void
 }
 
 function request(type: string, content: object = {}): JupyterMessage {
-  return messageOf({ header: newHeader(type, 'client'), content });
+  return buildMessage({ header: newHeader(type, 'client'), content });
 }
 
 async function reply(socket: Dealer | Subscriber): Promise<JupyterMessage> {
@@ -153,7 +157,7 @@ test('input_request reaches the client that executes, its answer the kernel', ()
     kernel.respond = (channel, message, send) => {
       if (channel !== 'shell') return;
       const header = newHeader('input_request', 'kernel');
-      send('stdin', messageOf({ header, parent: message.header, content: { prompt: '?' } }));
+      send('stdin', buildMessage({ header, parent: message.header, content: { prompt: '?' } }));
     };
     await shell.send(zmqFrames(request('execute_request', { code: 'input()' }), KEY) as Buffer[]);
     const question = await reply(stdin);

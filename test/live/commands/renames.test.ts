@@ -3,12 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { NotebookFile } from '../../../cli/live/kernelspec/renames.ts';
+import { NotebookRenameTracker } from '../../../cli/live/kernelspec/renames.ts';
 
 let top: string;
 let startedAt: number;
 const at = (name: string) => join(top, 'work', `${name}.ipynb`);
-const located = async (name: string) => (await NotebookFile.find(at(name), startedAt)).locate();
+const located = async (name: string) =>
+  (await NotebookRenameTracker.find(at(name), startedAt)).locate();
 
 /** Renames a notebook that was saved long ago. */
 function rename(from: string, to: string): void {
@@ -30,7 +31,7 @@ test('a notebook that was renamed before the relay looked is found beside a save
 });
 
 test('a rename while the kernel starts is reported, even if the old name is used again', async () => {
-  const notebook = await NotebookFile.find(at('Untitled'), startedAt);
+  const notebook = await NotebookRenameTracker.find(at('Untitled'), startedAt);
   rename('Untitled', 'train');
   writeFileSync(at('Untitled'), '{}');
   const reported = new Promise((resolve) => void notebook.follow(async (path) => resolve(path)));

@@ -5,7 +5,11 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
-import { findSystem, holdRunning, runningData } from '../../../live/client/running.ts';
+import {
+  findSystem,
+  registerRunningSystem,
+  runningDataFolder,
+} from '../../../live/client/running-systems.ts';
 import { eventually } from '../wire/eventually.ts';
 import { FakeGateway, TOKEN } from './fake-gateway.ts';
 
@@ -45,12 +49,19 @@ test('a kernel of an open notebook goes on at the other gateway', async () => {
 test('a local system is recognised by its whole URL, also as one of two', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-running-'));
   const url = 'http://127.0.0.1:888';
-  holdRunning(folder)({ v: 1, url, token: TOKEN, pid: process.pid, data: '/d', startedAt: 0 });
+  registerRunningSystem(folder)({
+    v: 1,
+    url,
+    token: TOKEN,
+    pid: process.pid,
+    data: '/d',
+    startedAt: 0,
+  });
   try {
     const both = { NBOS_URL: `http://127.0.0.1:999,${url}/` };
     assert.is(findSystem(both, folder).token, TOKEN);
-    assert.is(runningData(both, folder), '/d');
-    assert.is(runningData({ NBOS_URL: `${url}8` }, folder), undefined);
+    assert.is(runningDataFolder(both, folder), '/d');
+    assert.is(runningDataFolder({ NBOS_URL: `${url}8` }, folder), undefined);
   } finally {
     rmSync(folder, { recursive: true });
   }

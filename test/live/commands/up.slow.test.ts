@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { runtimeFolder } from '../../../cli/live/options/runtime-folder.ts';
+import { createSocketFolder } from '../../../cli/live/options/runtime-folder.ts';
 import { ended } from '../../cli/nbos.ts';
 import { testWithPart } from '../../skip.ts';
 import { refuses, runNbos, works } from './run-nbos.ts';
@@ -241,7 +241,7 @@ test('a workspace that holds what is secret is refused, with a better place', as
 });
 
 test('sockets get a short private folder', () => {
-  const folder = runtimeFolder(join(home, 'x'.repeat(200)), { XDG_RUNTIME_DIR: home });
+  const folder = createSocketFolder(join(home, 'x'.repeat(200)), { XDG_RUNTIME_DIR: home });
   assert.ok(folder.startsWith(home));
   assert.ok(folder.length - home.length < 30, folder);
 });

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { PROGRAM } from '../../program.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
@@ -54,7 +54,7 @@ testWithPart(test, missingEngines, 'variables are saved with the data directory 
       ['doctor', '--json', '--data', system.data, ...flags],
       240_000,
     );
-    const findings = (JSON.parse(doctor.stdout) as Finding[]).filter(
+    const findings = (JSON.parse(doctor.stdout) as DoctorFinding[]).filter(
       ({ check }) => check === 'recording',
     );
     assert.equal(

@@ -5,9 +5,13 @@ import Docker from 'dockerode';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type ContainerHost, containerFactory } from '../../../live/agent/container/containers.ts';
-import { DEFAULT_IMAGE, KERNEL_ARGV, LABELS } from '../../../live/agent/container/names.ts';
-import type { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import type { PooledKernel, RuntimeOptions } from '../../../live/agent/kernel/runtime.ts';
+import {
+  CONTAINER_LABELS,
+  DEFAULT_IMAGE,
+  KERNEL_ARGV,
+} from '../../../live/agent/container/names.ts';
+import type { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
+import type { PrewarmedProcess, RuntimeOptions } from '../../../live/agent/kernel/runtime.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
 import { TestKernel } from '../kernel/kernel-kit.ts';
@@ -78,7 +82,7 @@ export interface ContainerOptions {
   host?: Partial<ContainerHost>;
   options?: Partial<RuntimeOptions>;
   meta?: Partial<KernelMeta>;
-  pooled?: PooledKernel;
+  pooled?: PrewarmedProcess;
 }
 
 /** A kernel in a container, not started yet. */
@@ -92,7 +96,7 @@ export async function containerKernel(given: ContainerOptions = {}): Promise<Tes
 /** The container of a kernel, or of what was started in `directory`. */
 export async function containerIn(directory: string): Promise<Docker.Container> {
   const { docker } = await engineOf();
-  const label = [`${LABELS.directory}=${directory}`];
+  const label = [`${CONTAINER_LABELS.directory}=${directory}`];
   const [found] = await docker.listContainers({ all: true, filters: { label } });
   assert.ok(found, `no container for ${directory}`);
   return docker.getContainer(found.Id);
@@ -101,7 +105,7 @@ export async function containerIn(directory: string): Promise<Docker.Container> 
 /** Containers of the tests' system that are there, in whatever state. */
 export async function containersLeft(): Promise<string[]> {
   const { docker } = await engineOf();
-  const label = [`${LABELS.system}=${SYSTEM}`];
+  const label = [`${CONTAINER_LABELS.system}=${SYSTEM}`];
   const found = await docker.listContainers({ all: true, filters: { label } });
   return found.map(({ Names }) => Names.join());
 }

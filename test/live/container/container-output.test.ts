@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ContainerOutput } from '../../../live/agent/container/container-output.ts';
-import { engineAt } from '../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../live/agent/container/engine.ts';
 import { logPiece } from '../doctor/fake-engine.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -27,7 +27,7 @@ async function following(limits: typeof LIMITS) {
     info: (fields: object) => void said.push((fields as { output: string }).output),
     warn: (_: object, text: string) => void said.push(text),
   };
-  const engine = engineAt(`unix://${join(folder, 'sock')}`, {});
+  const engine = createEngineClient(`unix://${join(folder, 'sock')}`, {});
   const output = new ContainerOutput({ engine, id: 'c1', pid: 7, log }, limits);
   await eventually(() => answers.length === 1);
   const stop = (): void => {

@@ -8,8 +8,8 @@ import type { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { KERNEL_ARGV, LABELS } from '../../../live/agent/container/names.ts';
-import type { PooledOptions } from '../../../live/agent/kernel/runtime.ts';
+import { CONTAINER_LABELS, KERNEL_ARGV } from '../../../live/agent/container/names.ts';
+import type { PrewarmOptions } from '../../../live/agent/kernel/runtime.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { checkAgentLoss, importOf } from '../kernel/agent-loss.ts';
 import {
@@ -30,7 +30,7 @@ const KIT = JSON.stringify(join(PROJECT_ROOT, 'test/live/container/container-kit
 const OTHER_USER = 1234;
 const root = mkdtempSync(join(tmpdir(), 'nbc-'));
 
-function pooledOptions(name: string): PooledOptions {
+function pooledOptions(name: string): PrewarmOptions {
   return {
     pooled: name,
     spec: 'python3',
@@ -162,7 +162,7 @@ containerTest('an agent that comes back ends what it left, and nothing of others
     assert.is(ended.length, 1);
     assert.equal((await containersLeft()).length, 1);
     const labels = (await (await containerIn(join(root, 'f'))).inspect()).Config.Labels;
-    assert.is(labels[LABELS.host], 'h2');
+    assert.is(labels[CONTAINER_LABELS.host], 'h2');
     assert.equal(readdirSync(join(data, 'processes')).length, 1);
   } finally {
     await stays.stop();

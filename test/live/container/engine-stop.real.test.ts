@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';
@@ -43,7 +43,9 @@ async function startTraining() {
 }
 
 function containers(kind: string) {
-  return machine.docker.listContainers({ filters: { label: [`${LABELS.kind}=${kind}`] } });
+  return machine.docker.listContainers({
+    filters: { label: [`${CONTAINER_LABELS.kind}=${kind}`] },
+  });
 }
 
 testWithPart(

@@ -6,17 +6,17 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { textOf } from '../../../live/agent/container/container-exit.ts';
-import { launchInside } from '../../../live/agent/container/container-launch.ts';
-import { creationOf } from '../../../live/agent/container/container-request.ts';
+import { demuxDockerLog } from '../../../live/agent/container/container-exit.ts';
+import { buildContainerLaunch } from '../../../live/agent/container/container-launch.ts';
+import { containerCreateOptions } from '../../../live/agent/container/container-request.ts';
 import { containerFactory } from '../../../live/agent/container/containers.ts';
-import { engineAt, statusOf } from '../../../live/agent/container/engine.ts';
+import { withDefaultLimits } from '../../../live/agent/container/default-limits.ts';
+import { createEngineClient, engineErrorStatus } from '../../../live/agent/container/engine.ts';
 import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
 import { seccompProfile } from '../../../live/agent/container/seccomp.ts';
-import { limitsOn } from '../../../live/agent/container/standard-limits.ts';
 import {
-  coversOf,
-  ownerOf,
+  maskingMountsOf,
+  parseContainerUser,
   workspaceMountOf,
 } from '../../../live/agent/container/workspace-mount.ts';
 
@@ -57,23 +57,32 @@ const HOST = {
 };
 
 test('addresses of engines', () => {
-  assert.is(engineAt('', {}).place, 'unix:///var/run/docker.sock');
-  assert.is(engineAt('', { DOCKER_HOST: 'tcp://10.0.0.1:2375' }).place, 'tcp://10.0.0.1:2375');
-  assert.is(engineAt('unix:///x', { DOCKER_HOST: 'tcp://10.0.0.1:2375' }).place, 'unix:///x');
+  assert.is(createEngineClient('', {}).place, 'unix:///var/run/docker.sock');
+  assert.is(
+    createEngineClient('', { DOCKER_HOST: 'tcp://10.0.0.1:2375' }).place,
+    'tcp://10.0.0.1:2375',
+  );
+  assert.is(
+    createEngineClient('unix:///x', { DOCKER_HOST: 'tcp://10.0.0.1:2375' }).place,
+    'unix:///x',
+  );
   for (const wrong of ['/var/run/docker.sock', 'tcp://host', 'ssh://host', 'unix://'])
-    assert.throws(() => engineAt(wrong, {}), /expected unix:\/\/\/PATH or tcp:\/\/HOST:PORT/);
+    assert.throws(
+      () => createEngineClient(wrong, {}),
+      /expected unix:\/\/\/PATH or tcp:\/\/HOST:PORT/,
+    );
   const secured = { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: folder };
-  assert.throws(() => engineAt('tcp://10.0.0.1:2376', secured), /ca\.pem cannot be read/);
+  assert.throws(() => createEngineClient('tcp://10.0.0.1:2376', secured), /ca\.pem cannot be read/);
   for (const name of ['ca.pem', 'cert.pem', 'key.pem']) writeFileSync(join(folder, name), '');
-  assert.is(engineAt('tcp://10.0.0.1:2376', secured).place, 'tcp://10.0.0.1:2376');
+  assert.is(createEngineClient('tcp://10.0.0.1:2376', secured).place, 'tcp://10.0.0.1:2376');
 });
 
 test('an engine that hangs, or hangs up, is waited for no longer than said', async () => {
-  const silent = engineAt(await listening(() => undefined), {});
+  const silent = createEngineClient(await listening(() => undefined), {});
   const late = await failureOf(silent.ask('its word', (docker) => docker.info(), { ms: 50 }));
   assert.is(late.code, 'engine-absent');
   assert.match(late.message, /its word: no answer within 50 ms/);
-  const rude = engineAt(await listening((request) => request.socket.destroy()), {});
+  const rude = createEngineClient(await listening((request) => request.socket.destroy()), {});
   assert.is(
     (await failureOf(rude.ask('its word', (docker) => docker.info()))).code,
     'engine-absent',
@@ -86,11 +95,11 @@ test('what an engine refuses is told in its words', async () => {
     response.writeHead(image ? 404 : 500, { 'Content-Type': 'application/json' });
     response.end(JSON.stringify({ message: image ? 'No such image: a/b' : 'no room' }));
   });
-  const engine = engineAt(address, {});
+  const engine = createEngineClient(address, {});
   const failure = await failureOf(engine.ask('its word', (docker) => docker.info()));
   assert.is(failure.code, 'engine-failed');
   assert.match(failure.message, /its word: .*no room/);
-  assert.is(statusOf(failure), 500);
+  assert.is(engineErrorStatus(failure), 500);
   const inspect = engine.ask('x', (docker) => docker.getImage('a/b').inspect(), { image: 'a/b' });
   const missing = await failureOf(inspect);
   assert.is(missing.code, 'image-missing');
@@ -124,28 +133,33 @@ test('workspaces, what is hidden in them, users', async () => {
       (await failureOf(workspaceMountOf({ ...HOST, workspaceMount: wrong }))).message,
       /expected a folder/,
     );
-  const covers = coversOf({ ...HOST, hidden: ['/w/data', '/elsewhere', '/w2'] });
+  const covers = maskingMountsOf({ ...HOST, hidden: ['/w/data', '/elsewhere', '/w2'] });
   assert.equal(
     covers.map(({ Type, Target }) => [Type, Target]),
     [['tmpfs', '/w/data']],
   );
   for (const wrong of ['0:0', 'root', '1000', '1000:1000:1'])
-    assert.throws(() => ownerOf(wrong), /expected UID:GID/);
+    assert.throws(() => parseContainerUser(wrong), /expected UID:GID/);
 });
 
 test('a kernel gets a share of its machine, unless something else was said', () => {
   const asked = { cpus: 0, memoryMb: 0, pids: 9, shmMb: 8 };
   const machine = { NCPU: 10, MemTotal: 64 * 2 ** 30 };
-  assert.equal(limitsOn(machine, asked), { cpus: 7.5, memoryMb: 32_768, pids: 9, shmMb: 8 });
+  assert.equal(withDefaultLimits(machine, asked), {
+    cpus: 7.5,
+    memoryMb: 32_768,
+    pids: 9,
+    shmMb: 8,
+  });
   const own = { ...asked, cpus: 1, memoryMb: 500 };
-  assert.equal(limitsOn(machine, own), own);
+  assert.equal(withDefaultLimits(machine, own), own);
   // This engine would refuse to start anything.
-  assert.is(limitsOn({ ...machine, CpuCfsQuota: false }, asked).cpus, 0);
+  assert.is(withDefaultLimits({ ...machine, CpuCfsQuota: false }, asked).cpus, 0);
 });
 
 test('no option of a container opens it', () => {
   const settings = { ...HOST, seccomp: true, gpus: { devices: [], deviceRequests: [], env: {} } };
-  const { HostConfig, User, Entrypoint, Cmd } = creationOf(
+  const { HostConfig, User, Entrypoint, Cmd } = containerCreateOptions(
     { ...settings, user: '1000:1000' },
     {
       name: 'n',
@@ -211,7 +225,10 @@ test("of this machine's environment only what applies in a container goes in", a
   const inside = { workspace: folder, isHere: true, searched: '/bin', outer, named };
   const python = { argv: KERNEL_ARGV, language: 'python', hashSeed: 3 };
   const asked = { ...python, env: { KERNEL_A: '1' }, userId: 'ann' };
-  const { env, cwd, argv } = await launchInside(inside, { ...asked, cwd: join(folder, 'none') });
+  const { env, cwd, argv } = await buildContainerLaunch(inside, {
+    ...asked,
+    cwd: join(folder, 'none'),
+  });
   assert.is(cwd, folder);
   for (const [name, value] of Object.entries(applies)) assert.is(env[name], value, name);
   for (const name of Object.keys(staysOut)) assert.is(env[name], undefined, name);
@@ -219,13 +236,16 @@ test("of this machine's environment only what applies in a container goes in", a
   assert.is(env['PYTHONHASHSEED'], '3');
   assert.is(env['PATH'], `/bin:${folder}/.nbos/ann/python/bin`);
   assert.is(env['HOME'], '/tmp', 'kernels cannot write in this workspace');
-  const owned = await launchInside({ ...inside, uid: process.getuid!() }, { ...asked, cwd });
+  const owned = await buildContainerLaunch(
+    { ...inside, uid: process.getuid!() },
+    { ...asked, cwd },
+  );
   assert.is(owned.env['HOME'], folder);
-  const apart = await launchInside(inside, { ...asked, cwd, folders: ['ann', 'shared'] });
+  const apart = await buildContainerLaunch(inside, { ...asked, cwd, folders: ['ann', 'shared'] });
   assert.is(apart.env['HOME'], join(folder, 'ann'));
   assert.is(env['JPY_PARENT_PID'], undefined);
   assert.ok(argv.includes('--HistoryManager.hist_file=:memory:'));
-  const outside = await launchInside(inside, { ...asked, cwd: '/usr' });
+  const outside = await buildContainerLaunch(inside, { ...asked, cwd: '/usr' });
   assert.is(outside.cwd, folder);
 });
 
@@ -237,8 +257,8 @@ test("a container's log comes in pieces of two streams", () => {
     return Buffer.concat([head, Buffer.from(text)]);
   };
   const log = Buffer.concat([piece(1, 'one\n'), piece(2, 'twö\n')]);
-  assert.is(textOf(log), 'one\ntwö\n');
-  assert.is(textOf(log.subarray(0, 10)), 'on');
+  assert.is(demuxDockerLog(log), 'one\ntwö\n');
+  assert.is(demuxDockerLog(log.subarray(0, 10)), 'on');
 });
 
 test.after(() => {

@@ -1,7 +1,7 @@
 // time-limit: 1200 s
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../live/agent/container/names.ts';
 import { failureCases } from '../e2e/failure-cases.ts';
 import { System } from '../e2e/system.ts';
 import { missingEngines, startEngines } from './engines.ts';
@@ -21,7 +21,10 @@ const test = failureCases('failures in containers', missingEngines, async () => 
   );
   const stop = async (): Promise<unknown[]> => {
     const processes = await system.stop();
-    const ours = await docker.listContainers({ all: true, filters: { label: [LABELS.system] } });
+    const ours = await docker.listContainers({
+      all: true,
+      filters: { label: [CONTAINER_LABELS.system] },
+    });
     return [...processes, ...ours.map(({ Names }) => Names), ...engines.stop()];
   };
   return { system, files, stop };

@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DEFAULT_IMAGE, LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS, DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import { textOf } from '../e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../e2e/system.ts';
@@ -36,7 +36,7 @@ test.before(async () => {
 test.after(async () => {
   if (missingEngines !== '') return;
   const left = (await system?.stop()) ?? [];
-  const filters = { label: [LABELS.system] };
+  const filters = { label: [CONTAINER_LABELS.system] };
   const containers = await machine.docker.listContainers({ all: true, filters });
   assert.equal([...left, ...containers.map(({ Names }) => Names), ...engines.stop()], []);
 });

@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import { type NotebookClient, textOf } from '../e2e/notebook-client.ts';
 import { isAlive } from '../e2e/system.ts';
@@ -60,9 +60,9 @@ async function containerOf(host: string, pid: number) {
 
 /** What this project made in the engine of a host: each one's folder and state. */
 async function containersOn(host: string): Promise<string[]> {
-  const filters = { label: [LABELS.system] };
+  const filters = { label: [CONTAINER_LABELS.system] };
   const all = await machineOf(host).docker.listContainers({ all: true, filters });
-  return all.map(({ Labels, State }) => `${host} ${Labels[LABELS.directory]} ${State}`);
+  return all.map(({ Labels, State }) => `${host} ${Labels[CONTAINER_LABELS.directory]} ${State}`);
 }
 
 async function allReady(kernel: string): Promise<void> {

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { engineAt } from '../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../live/agent/container/engine.ts';
 
 test('a request does not turn the sockets of other containers into text', async () => {
   const server = createServer((request, response) => request.url === '/_ping' && response.end());
@@ -16,7 +16,10 @@ test('a request does not turn the sockets of other containers into text', async 
     const { socket } = message as { socket: object };
     Object.assign(socket, { [inspect.custom]: () => ++seen.inspected });
   });
-  const engine = engineAt(`tcp://127.0.0.1:${(server.address() as AddressInfo).port}`, {});
+  const engine = createEngineClient(
+    `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    {},
+  );
   const waits = Promise.allSettled(['a', 'b'].map((id) => engine.exitCode(id)));
   await engine.ask('a ping', (docker) => docker.ping());
   server.close().closeAllConnections();

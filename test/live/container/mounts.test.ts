@@ -15,10 +15,16 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { datasetMountsOf, withDatasetName } from '../../../live/agent/container/dataset-mounts.ts';
-import { workspaceMountOf, writerOf } from '../../../live/agent/container/workspace-mount.ts';
-import { checkedPlace } from '../../../live/agent/grants/checked-place.ts';
-import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
+import {
+  datasetMountsOf,
+  rewordDatasetError,
+} from '../../../live/agent/container/dataset-mounts.ts';
+import {
+  chooseContainerUser,
+  workspaceMountOf,
+} from '../../../live/agent/container/workspace-mount.ts';
+import { withFolderCheck } from '../../../live/agent/grants/folder-check-launcher.ts';
+import { createLocalLauncher } from '../../../live/agent/kernel/local/local-launcher.ts';
 import { testWithPart } from '../../skip.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -80,7 +86,12 @@ testWithPart(test, missingRoot, 'other data sets are mounted by their real paths
 
 /** The working directory of a user's plain process, or why it is not launched. */
 function launched(userId: string, cwd: string, ms: number): Promise<string> {
-  const plain = localPlace({ outer: {}, workspace, userSite: '', log: pino({ level: 'silent' }) });
+  const plain = createLocalLauncher({
+    outer: {},
+    workspace,
+    userSite: '',
+    log: pino({ level: 'silent' }),
+  });
   const kernel = {
     userId,
     folders: [userId],
@@ -90,7 +101,7 @@ function launched(userId: string, cwd: string, ms: number): Promise<string> {
     hashSeed: 0,
     env: {},
   };
-  return checkedPlace(plain, workspace, ms)
+  return withFolderCheck(plain, workspace, ms)
     .launch(kernel)
     .then(
       (launch) => launch.cwd,
@@ -140,7 +151,7 @@ testWithPart(test, missingRoot, 'a silent path fails its users, and is asked onc
 
 testWithPart(test, missingRoot, "kernels run as the gateway's user in its folders", async () => {
   const [usual, gateway] = [1000, 998].map((uid) => ({ uid, gid: uid }));
-  const writer = (path: string) => writerOf(path, usual!, gateway, MS);
+  const writer = (path: string) => chooseContainerUser(path, usual!, gateway, MS);
   assert.equal(await writer(folder('work/ann', 998)), gateway);
   assert.equal(await writer(folder('work/bob', 1000)), usual);
   assert.equal(await writer(folder('work/eve', 1005)), usual);
@@ -151,9 +162,9 @@ test("the engine's refusal of a missing data set gets the data set's name", asyn
   const datasets = [{ name: 'pictures', path: '/no/such', writable: false }];
   const mounts = await datasetMountsOf(datasets, { workspace }, MS);
   const text = 'invalid mount config for type "bind": bind source path does not exist: /no/such';
-  assert.match(String(withDatasetName(new Error(text), mounts)), 'data set pictures (/no/such)');
+  assert.match(String(rewordDatasetError(new Error(text), mounts)), 'data set pictures (/no/such)');
   const other = new Error(`${text}/home`);
-  assert.is(withDatasetName(other, mounts), other);
+  assert.is(rewordDatasetError(other, mounts), other);
 });
 
 test.run();

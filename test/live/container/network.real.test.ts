@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ICC_OPTION } from '../../../live/grants/network.ts';
+import { INTER_CONTAINER_OPTION } from '../../../live/grants/network.ts';
 import { testWithPart } from '../../skip.ts';
 import { NO_POOL } from '../e2e/system.ts';
 import { missingRoot, Site } from '../grants/site-kit.ts';
@@ -16,7 +16,10 @@ test.before(async () => {
   const machine = engines.all[0]!;
   await machine.start({ hasFirewall: true });
   await machine.docker.createNetwork({ Name: 'open' });
-  await machine.docker.createNetwork({ Name: 'apart', Options: { [ICC_OPTION]: 'false' } });
+  await machine.docker.createNetwork({
+    Name: 'apart',
+    Options: { [INTER_CONTAINER_OPTION]: 'false' },
+  });
 });
 test.after.each(() => site?.stop());
 test.after(() => assert.equal(engines?.stop() ?? [], []));
@@ -63,7 +66,7 @@ testWithPart(test, missing, 'an open network gets no second user', async () => {
   await start('open');
   const { status, body } = await site.ask('admin', 'POST', '/nbos/tokens', { name: 'ann' });
   assert.is(status, 403);
-  assert.match(body.hint, `docker network create -o ${ICC_OPTION}=false`);
+  assert.match(body.hint, `docker network create -o ${INTER_CONTAINER_OPTION}=false`);
 });
 
 test.run();

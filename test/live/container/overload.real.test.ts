@@ -5,7 +5,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../live/agent/container/names.ts';
 import { testWithPart } from '../../skip.ts';
 import type { NotebookClient } from '../e2e/notebook-client.ts';
 import { Witness } from '../e2e/witness.ts';
@@ -102,7 +102,10 @@ function machineOf(host: string) {
 
 async function containersOn(host: string) {
   const { docker } = machineOf(host);
-  const all = await docker.listContainers({ all: true, filters: { label: [LABELS.system] } });
+  const all = await docker.listContainers({
+    all: true,
+    filters: { label: [CONTAINER_LABELS.system] },
+  });
   return Promise.all(all.map(({ Id }) => docker.getContainer(Id).inspect()));
 }
 
@@ -120,7 +123,7 @@ async function untruth(): Promise<string> {
     for (const { Name, State, Config } of await containersOn(host)) {
       const ofKernel = pids.delete(`${host} ${State.Pid}`);
       if (ofKernel && State.Status !== 'running') return `${Name} of a kernel is ${State.Status}`;
-      const isSpare = Config.Labels[LABELS.kind] === 'pooled' && State.Running;
+      const isSpare = Config.Labels[CONTAINER_LABELS.kind] === 'pooled' && State.Running;
       if (!ofKernel && !isSpare) return `${Name} is of no kernel and ${State.Status}`;
     }
   return pids.size === 0 ? '' : `no container has process ${[...pids].join()}`;

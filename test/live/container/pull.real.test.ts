@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { engineAt } from '../../../live/agent/container/engine.ts';
-import { imageOf } from '../../../live/agent/container/image.ts';
+import { createEngineClient } from '../../../live/agent/container/engine.ts';
+import { inspectOrPullImage } from '../../../live/agent/container/image.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
@@ -92,7 +92,9 @@ testWithPart(test, missingEngines, 'a registry that breaks off each time', () =>
   withRegistry('dead', async () => {
     const notes: string[] = [];
     const log = { info: () => {}, warn: () => {} };
-    const pull = imageOf(engineAt(machine.engine, {}), IMAGE, log, (text) => notes.push(text));
+    const pull = inspectOrPullImage(createEngineClient(machine.engine, {}), IMAGE, log, (text) =>
+      notes.push(text),
+    );
     const error = await errorOf(pull);
     assert.is(error.code, 'image-missing');
     assert.match(error.message, /has no image 127\.0\.0\.1:5000.team.kernel:1: ./, error.message);
@@ -111,7 +113,10 @@ testWithPart(test, missingEngines, 'a registry that wants to know who asks', () 
     writeFileSync(join(engines.folder, 'config.json'), JSON.stringify({ auths }));
     process.env['DOCKER_CONFIG'] = engines.folder;
     const log = { info: () => {}, warn: () => {} };
-    assert.equal((await imageOf(engineAt(machine.engine, {}), IMAGE, log)).RepoTags, [IMAGE]);
+    assert.equal(
+      (await inspectOrPullImage(createEngineClient(machine.engine, {}), IMAGE, log)).RepoTags,
+      [IMAGE],
+    );
   }),
 );
 

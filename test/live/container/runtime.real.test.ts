@@ -5,10 +5,10 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { OomWatch } from '../../../live/agent/kernel/tree/oom-watch.ts';
+import { OomKillDetector } from '../../../live/agent/kernel/tree/oom-watch.ts';
 import { PortForwards } from '../../../live/agent/port-forwards.ts';
 import type { Blob, Delta } from '../../../live/log/entries.ts';
-import type { PortStep } from '../../../live/wire/forward.ts';
+import type { PortForwardOperation } from '../../../live/wire/port-forward.ts';
 import { testWithPart } from '../../skip.ts';
 import { ECHO_SERVER } from '../e2e/echo-server.ts';
 import { echoingSocket, webApp } from '../e2e/web-app.ts';
@@ -197,7 +197,7 @@ containerTest('out of memory: the cell ends, and it is said what it was', async 
 });
 
 containerTest("Linux's own counters name the limit that a process has hit", async (kernel) => {
-  const watch = new OomWatch(kernel.runtime.pid);
+  const watch = new OomKillDetector(kernel.runtime.pid);
   assert.is(watch.limitHit(), undefined);
   await kernel.run(`!python3 -c "b'x' * ${2 * MEMORY_MB * 2 ** 20}"`);
   assert.is(watch.limitHit()?.mb, MEMORY_MB);
@@ -324,7 +324,7 @@ containerTest(
     const http = await served();
     try {
       Object.assign(http.admin, {
-        forward: (id: string, _: unknown, step: PortStep) => forwards.perform(id, step),
+        forward: (id: string, _: unknown, step: PortForwardOperation) => forwards.perform(id, step),
       });
       await http.ask('/api/kernels', { method: 'POST', json: {} });
       assert.is((await (await http.ask('/nbos/apps')).json())[0].port, 6006);

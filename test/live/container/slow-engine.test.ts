@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ContainerProcess } from '../../../live/agent/container/container-process.ts';
-import { engineAt } from '../../../live/agent/container/engine.ts';
-import { removeLater } from '../../../live/agent/container/removal.ts';
-import { StateShare } from '../../../live/agent/container/state-share.ts';
+import { createEngineClient } from '../../../live/agent/container/engine.ts';
+import { removeContainerLater } from '../../../live/agent/container/removal.ts';
+import { SharedStateFolder } from '../../../live/agent/container/state-share.ts';
 import { eventually } from '../wire/eventually.ts';
 
 /** An engine of one container, which refuses what it is told to refuse. */
@@ -62,9 +62,9 @@ async function container() {
   const socket = join(folder, `${engines.length}.sock`);
   const paper = new PaperEngine(socket);
   engines.push(paper);
-  const engine = engineAt(`unix://${socket}`, {});
+  const engine = createEngineClient(`unix://${socket}`, {});
   const user = { uid: process.getuid!(), gid: process.getgid!() };
-  const share = await StateShare.make(join(folder, `state${engines.length}`), user);
+  const share = await SharedStateFolder.make(join(folder, `state${engines.length}`), user);
   const parts = { engine, id: 'c1', pid: 0, niced: true, memoryMb: 0, sockets: folder, share, log };
   return { paper, engine, running: new ContainerProcess({ ...parts, onExit: () => {} }) };
 }
@@ -110,7 +110,7 @@ test('a container that is ended while its engine takes no pause is ended all the
 test('what an engine would not remove is removed later', async () => {
   const { paper, engine, running } = await container();
   paper.refuses.set('DELETE', 2);
-  removeLater(engine, log, 'c1', 0, 10);
+  removeContainerLater(engine, log, 'c1', 0, 10);
   await eventually(() => !paper.isThere);
   await running.kill();
 });

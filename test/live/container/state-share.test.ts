@@ -14,10 +14,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { StateShare } from '../../../live/agent/container/state-share.ts';
+import { SharedStateFolder } from '../../../live/agent/container/state-share.ts';
 import type { StateUpdate } from '../../../live/agent/kernel/runtime.ts';
-import { pickRecord } from '../../../live/agent/kernel/state/records.ts';
-import type { Blob, Unit } from '../../../live/log/entries.ts';
+import { consumeChangeReportFile } from '../../../live/agent/kernel/state/change-reports.ts';
+import type { Blob, StateUnit } from '../../../live/log/entries.ts';
 import { testWithPart } from '../../skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbs-'));
@@ -29,8 +29,8 @@ const NO_MEMORY =
 
 let shares = 0;
 
-function newShare(): Promise<StateShare> {
-  return StateShare.make(join(folder, `s${++shares}`), OWNER);
+function newShare(): Promise<SharedStateFolder> {
+  return SharedStateFolder.make(join(folder, `s${++shares}`), OWNER);
 }
 
 function hostBlobs(home = folder): string {
@@ -47,7 +47,7 @@ function written(blobs: string, content: string): Blob {
 
 function updateOf(...buffers: Blob[]): StateUpdate {
   const inline: Blob = { hash: '0'.repeat(64), bytes: 1, mac: 'ab', inline: 'AA==' };
-  const unit: Unit = {
+  const unit: StateUnit = {
     id: 'u',
     version: 1,
     kind: 'names',
@@ -101,14 +101,14 @@ test('what a record brings is shown too, so that it is not written again', async
   const record = (): void =>
     writeFileSync(join(folders.spool, 'r.json'), JSON.stringify({ v: 1, delta }));
   record();
-  await pickRecord({ ...folders, blobs }, 'r');
+  await consumeChangeReportFile({ ...folders, blobs }, 'r');
   await folders.refresh([fresh.hash]);
   assert.equal(readdirSync(folders.spool), []);
   assert.equal(readdirSync(folders.shown), [fresh.hash]);
   // The process counts on what it sees, and the host has given it up meanwhile.
   rmSync(join(blobs, fresh.hash));
   record();
-  await pickRecord({ ...folders, blobs }, 'r');
+  await consumeChangeReportFile({ ...folders, blobs }, 'r');
   assert.is(readFileSync(join(blobs, fresh.hash), 'utf8'), 'fresh');
 });
 

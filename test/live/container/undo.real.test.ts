@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LABELS } from '../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../live/agent/container/names.ts';
 import type { ForkAnswer } from '../../../live/wire/fork.ts';
 import { testWithPart } from '../../skip.ts';
 import { installLargeLibrary } from '../e2e/large-library.ts';
@@ -48,7 +48,10 @@ testWithPart(test, missingEngines, 'a fork and an undo take a preloaded containe
     const site = ['--hosts', '1', '--policy', 'auto', '--docker', engine, '--workspace', files];
     const system = await System.up([...site, ...NO_POOL, ...LONG_HOST_TIMEOUT]);
     await forkAndUndo(system, files).finally(() => system.stop());
-    const left = await docker.listContainers({ all: true, filters: { label: [LABELS.system] } });
+    const left = await docker.listContainers({
+      all: true,
+      filters: { label: [CONTAINER_LABELS.system] },
+    });
     assert.equal(left, []);
   } finally {
     engines.stop();

@@ -7,14 +7,14 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
-import type { LoadPolicy } from '../../../cli/live/options/system-options.ts';
+import type { PolicyLoader } from '../../../cli/live/options/system-options.ts';
 import { runAgent } from '../../../cli/live/serve/run-agent.ts';
 import { runGateway } from '../../../cli/live/serve/run-gateway.ts';
 import { RaftNode } from '../../../core/raft/index.ts';
-import { LevelStore } from '../../../live/agent/raft/log-store.ts';
+import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import { KernelReplica } from '../../../live/agent/replica/replica.ts';
-import { Nearby, NearLine } from '../../../live/wire/nearby.ts';
-import { configFor, resolvePolicy } from '../../../sim/policy-file.ts';
+import { InProcessChannel, InProcessTransport } from '../../../live/wire/in-process-transport.ts';
+import { buildRunConfig, resolvePolicy } from '../../../sim/policy-file.ts';
 import { advance } from '../../bench/live-day-clock.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { StubFactory } from '../stub-runtime.ts';
@@ -40,10 +40,10 @@ function afterEachCall<Owner extends object>(
 }
 
 afterEachCall(RaftNode.prototype, 'propose', () => totals.commits++);
-afterEachCall(NearLine.prototype, 'send', () => totals.messages++);
+afterEachCall(InProcessChannel.prototype, 'send', () => totals.messages++);
 afterEachCall(KernelReplica.prototype, 'tick', () => totals['replica ticks']++);
 for (const method of ['load', 'remove'] as const)
-  afterEachCall(LevelStore.prototype, method, (result) => {
+  afterEachCall(LevelDbLogStore.prototype, method, (result) => {
     logReads++;
     void (result as Promise<unknown>).finally(() => logReads--);
   });
@@ -100,13 +100,13 @@ async function count(
 
 const [data, workspace] = [join(process.argv[2]!, 'data'), join(process.argv[2]!, 'workspace')];
 mkdirSync(workspace);
-const loadPolicy: LoadPolicy = async (name, layers) => {
+const loadPolicy: PolicyLoader = async (name, layers) => {
   const { policy } = await resolvePolicy(name);
-  return { policy, config: configFor(policy, ...layers) };
+  return { policy, config: buildRunConfig(policy, ...layers) };
 };
 // Every run starts at the same point between two heartbeats.
 advance(1_017 - (performance.now() % 1_000));
-const nearby = new Nearby();
+const nearby = new InProcessTransport();
 const gateway = await runGateway({ _: [], $0: '', data, workspace, port: 0 }, loadPolicy, nearby);
 const { cluster, log, url, token } = gateway;
 for (const host of cluster.hosts) {

@@ -5,12 +5,12 @@ import { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
+  DEFAULT_DOCKER_SETTINGS,
   type DockerSettings,
-  STANDARD_DOCKER,
 } from '../../../live/agent/container/docker-settings.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import { containerDeath } from '../../../live/doctor/dead-kernels.ts';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../skip.ts';
 import {
   missingEngines,
@@ -43,7 +43,7 @@ async function importImage(
 }
 
 /** The end of a container of the usual image that runs Python code. */
-async function endOf(machine: TestEngine, code: string): Promise<Finding> {
+async function endOf(machine: TestEngine, code: string): Promise<DoctorFinding> {
   const container = await machine.docker.createContainer({
     Image: DEFAULT_IMAGE,
     Entrypoint: ['python3'],
@@ -57,7 +57,7 @@ async function endOf(machine: TestEngine, code: string): Promise<Finding> {
   });
   await container.start();
   await container.wait();
-  const [finding] = await containerDeath(withEngine(machine.engine).engine!, container.id);
+  const [finding] = await diagnoseContainerExit(withEngine(machine.engine).engine!, container.id);
   await container.remove({ force: true });
   return finding!;
 }
@@ -66,12 +66,12 @@ async function inspectsImages({ all, folder }: TestEngines): Promise<void> {
   const [machine] = all as [TestEngine];
   const workspace = join(folder, 'work');
   mkdirSync(workspace);
-  const run = (docker: Partial<DockerSettings>, ...names: string[]): Promise<Finding[]> => {
-    const settings = { ...STANDARD_DOCKER, ...docker };
+  const run = (docker: Partial<DockerSettings>, ...names: string[]): Promise<DoctorFinding[]> => {
+    const settings = { ...DEFAULT_DOCKER_SETTINGS, ...docker };
     const subject = subjectWith({ ...withEngine(machine.engine, settings), workspace });
     return findingsOf(subject, ...names);
   };
-  const one = async (docker: Partial<DockerSettings>): Promise<Finding> =>
+  const one = async (docker: Partial<DockerSettings>): Promise<DoctorFinding> =>
     (await run(docker, 'image'))[0]!;
 
   chmodSync(workspace, 0o777);

@@ -1,16 +1,16 @@
 import { chmodSync } from 'node:fs';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
-import { isOlder } from '../../../live/doctor/checks/engine.ts';
-import { containerDeath } from '../../../live/doctor/dead-kernels.ts';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
+import { isOlderVersion } from '../../../live/doctor/checks/engine.ts';
+import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { type Answers, FakeEngine, HEALTHY, logPiece } from './fake-engine.ts';
 import { failingEngine, findingsOf, subjectWith, withEngine } from './subject-kit.ts';
 
 const OF_ENGINE = ['engine', 'cgroups', 'limits', 'storage', 'seccomp', 'image'];
 
-async function asked(answers: Answers, ...names: string[]): Promise<Finding[]> {
+async function asked(answers: Answers, ...names: string[]): Promise<DoctorFinding[]> {
   const engine = await FakeEngine.start(answers);
   try {
     return await findingsOf(subjectWith(withEngine(engine.address)), ...names);
@@ -34,7 +34,7 @@ test('an engine that is not there is told once, with what to do', async () => {
 
 test('a socket that does not let us in is explained with the safe ways', async () => {
   const engine = failingEngine('unix:///var/run/docker.sock', 'EACCES');
-  const subject = subjectWith({ engine, docker: STANDARD_DOCKER });
+  const subject = subjectWith({ engine, docker: DEFAULT_DOCKER_SETTINGS });
   const findings = await findingsOf(subject, ...OF_ENGINE);
   assert.is(findings.length, 1);
   const { level, found, todo } = findings[0]!;
@@ -88,9 +88,9 @@ test('an old engine is a problem', async () => {
   const [finding] = await asked({ 'GET /version': { body } }, 'engine');
   assert.is(finding!.level, 'problem');
   assert.match(finding!.found, /19\.3\.1.*too old/);
-  assert.ok(isOlder('1.9', '1.41'));
-  assert.not.ok(isOlder('1.41', '1.41'));
-  assert.not.ok(isOlder('2.0', '1.41'));
+  assert.ok(isOlderVersion('1.9', '1.41'));
+  assert.not.ok(isOlderVersion('1.41', '1.41'));
+  assert.not.ok(isOlderVersion('2.0', '1.41'));
 });
 
 test('what is no engine is said to be none', async () => {
@@ -129,7 +129,7 @@ test('an engine over TCP without TLS is a problem beyond the loopback', async ()
   const engine = failingEngine('tcp://192.0.2.1:2375', 'EACCES');
   engine.docker.version = (async () => HEALTHY.version) as never;
   engine.docker.info = (async () => HEALTHY.info) as never;
-  const subject = subjectWith({ engine, docker: STANDARD_DOCKER });
+  const subject = subjectWith({ engine, docker: DEFAULT_DOCKER_SETTINGS });
   const findings = await findingsOf(subject, 'engine');
   assert.match(findings[1]!.found, /without TLS/);
 });
@@ -160,9 +160,9 @@ test('a container that died is told with its code and last words', async () => {
       body: Buffer.concat([logPiece(1, 'working\n'), logPiece(2, 'free(): invalid pointer\n')]),
     },
   });
-  const told = async (id: string): Promise<Finding> => {
+  const told = async (id: string): Promise<DoctorFinding> => {
     const { engine: real } = withEngine(engine.address);
-    return (await containerDeath(real!, id))[0]!;
+    return (await diagnoseContainerExit(real!, id))[0]!;
   };
   try {
     assert.match((await told('oom')).found, /k1.*137.*memory limit/);

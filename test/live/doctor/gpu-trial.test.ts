@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Gpu } from '../../../live/agent/gpu/discovery.ts';
-import { NVIDIA_PLACES } from '../../../live/agent/gpu/nvidia.ts';
+import type { DiscoveredGpu } from '../../../live/agent/gpu/discovery.ts';
+import { NVIDIA_PATHS } from '../../../live/agent/gpu/nvidia.ts';
 import type { SystemStatus } from '../../../live/api/admin-types.ts';
 import { measuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
-import { idleGpus, untilWanted } from '../../../live/doctor/gpu/other-work.ts';
-import { redactor } from '../../../live/doctor/gpu/report.ts';
+import { idleGpus, waitUntilGpusNeeded } from '../../../live/doctor/gpu/idle-gpus.ts';
+import { createRedactor } from '../../../live/doctor/gpu/report.ts';
 
 /** A service that gives these answers, one at a time. */
 function serviceWith(answers: { excludedGpus?: number[]; kernel: object }[]) {
@@ -21,9 +21,9 @@ function serviceWith(answers: { excludedGpus?: number[]; kernel: object }[]) {
 }
 
 test("the GPUs of a service's kernels are not idle, although the driver shows no process", async () => {
-  const gpus = [0, 1, 2].map((index) => ({ index, uuid: `GPU-${index}` }) as Gpu);
+  const gpus = [0, 1, 2].map((index) => ({ index, uuid: `GPU-${index}` }) as DiscoveredGpu);
   const kernel = { devices: [0], replicas: [{ kept: { state: 'resident', cards: [2] } }] };
-  const nvidia = { ...NVIDIA_PLACES, program: 'true' };
+  const nvidia = { ...NVIDIA_PATHS, program: 'true' };
   assert.equal(await idleGpus(gpus, serviceWith([{ kernel }]), nvidia), [gpus[1]]);
 });
 
@@ -31,13 +31,13 @@ test('the doctor gives way to a cell that gets its GPU, or waits because of it',
   const waiting = { excludedGpus: [1], kernel: { queue: [{ state: 'waiting' }] } };
   for (const last of [{ kernel: { devices: [1] } }, waiting]) {
     const answers = [{ excludedGpus: [1], kernel: { devices: [0] } }, last];
-    await untilWanted([1], serviceWith(answers), new AbortController().signal);
+    await waitUntilGpusNeeded([1], serviceWith(answers), new AbortController().signal);
     assert.equal(answers, []);
   }
 });
 
 test('the report keeps versions and errors, and drops names', () => {
-  const redact = redactor(['lab7', 'ann', 't0k+en']);
+  const redact = createRedactor(['lab7', 'ann', 't0k+en']);
   const kept = 'driver 580.65.06 cannot open /dev/nvidia0 at 12:30:01, 3 MB/s';
   assert.is(redact(kept), kept);
   assert.is(

@@ -16,18 +16,28 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { roomTold } from '../../../live/doctor/checks/disk.ts';
-import { nodeTold, openFilesTold } from '../../../live/doctor/checks/node.ts';
-import { skewTold } from '../../../live/doctor/checks/skew.ts';
-import { deniedTold } from '../../../live/doctor/checks/store.ts';
-import { deathsOf } from '../../../live/doctor/dead-kernels.ts';
-import { examine } from '../../../live/doctor/doctor.ts';
-import { type Check, ok, problem } from '../../../live/doctor/finding.ts';
-import { lackIn, type Probed, probeTold } from '../../../live/doctor/python-probe.ts';
-import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
-import { ACCOUNTS, type GrantSettings } from '../../../live/grants/settings.ts';
+import { checkClockSkew } from '../../../live/doctor/checks/clock-skew.ts';
+import { checkDiskSpace } from '../../../live/doctor/checks/disk.ts';
+import { checkNodeVersion, checkOpenFilesLimit } from '../../../live/doctor/checks/node.ts';
+import { storeDeniedResult } from '../../../live/doctor/checks/store.ts';
+import { findKernelDeaths } from '../../../live/doctor/dead-kernels.ts';
+import { runDoctorChecks } from '../../../live/doctor/doctor.ts';
+import { type DoctorCheck, okResult, problemResult } from '../../../live/doctor/finding.ts';
+import {
+  checkImagePython,
+  checkProbe,
+  type PythonProbeResult,
+} from '../../../live/doctor/python-probe.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/exit-diagnosis.ts';
+import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../live/grants/settings.ts';
 import { HOST_KEYS_FORMAT } from '../../../live/keys/host-keys.ts';
-import { AllowList, allow, type KeyPair, keyPair, newKeyPair } from '../../../live/keys/keys.ts';
+import {
+  AllowList,
+  allowKey,
+  type KeyPair,
+  loadOrCreateKeyPair,
+  newKeyPair,
+} from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import { testWithPart } from '../../skip.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
@@ -40,15 +50,15 @@ test.after(() => rmSync(folder, { recursive: true, force: true }));
 const GB = 1024 ** 3;
 
 test('a Node that the dependencies do not support is a problem', () => {
-  const isFit = (version: string): boolean => nodeTold(version).level === 'ok';
+  const isFit = (version: string): boolean => checkNodeVersion(version).level === 'ok';
   assert.equal(['18.20.0', '20.18.3', '21.7.0', '22.11.0'].filter(isFit), []);
   assert.ok(['20.19.0', '22.12.0', '24.1.0'].every(isFit));
-  assert.match(nodeTold('20.20.0').found, /no security fixes/);
+  assert.match(checkNodeVersion('20.20.0').found, /no security fixes/);
 });
 
 test('a check that throws, hangs or rests on one that failed does not end the others', async () => {
   const applies = (): boolean => true;
-  const check = (name: string, run: Check['run'], after = ''): Check => ({
+  const check = (name: string, run: DoctorCheck['run'], after = ''): DoctorCheck => ({
     name,
     applies,
     run,
@@ -56,24 +66,24 @@ test('a check that throws, hangs or rests on one that failed does not end the ot
   });
   const checks = [
     check('throws', () => Promise.reject(new NbosError('disk-full', 'it is full', 'Make room.'))),
-    check('rests', async () => [ok('never told')], 'throws'),
+    check('rests', async () => [okResult('never told')], 'throws'),
     check('hangs', () => new Promise(() => undefined)),
-    check('ends', async () => [ok('well')]),
+    check('ends', async () => [okResult('well')]),
   ];
   const seen: string[] = [];
-  const findings = await examine(subjectWith({}), ({ check: name }) => seen.push(name), {
+  const findings = await runDoctorChecks(subjectWith({}), ({ check: name }) => seen.push(name), {
     checks,
     limitMs: 50,
   });
   assert.equal(seen, ['throws', 'hangs', 'ends']);
-  const full = { check: 'throws', ...problem('disk-full: it is full', 'Make room.') };
+  const full = { check: 'throws', ...problemResult('disk-full: it is full', 'Make room.') };
   assert.equal(findings[0], full);
   assert.match(findings[1]!.found, /no result within/);
 });
 
 test('a disk that is full, nearly full, or out of inodes', () => {
   const level = (freeBytes: number, freeInodes: number | undefined): string =>
-    roomTold('disk', { freeBytes, freeInodes }).level;
+    checkDiskSpace('disk', { freeBytes, freeInodes }).level;
   assert.is(level(100 * GB, undefined), 'ok');
   assert.is(level(GB, 1e6), 'warning');
   assert.is(level(GB / 8, 1e6), 'problem');
@@ -82,16 +92,16 @@ test('a disk that is full, nearly full, or out of inodes', () => {
 });
 
 test('few open files', () => {
-  assert.is(openFilesTold(256).level, 'problem');
-  assert.is(openFilesTold(1024).level, 'warning');
-  assert.is(openFilesTold(Number.POSITIVE_INFINITY).level, 'ok');
+  assert.is(checkOpenFilesLimit(256).level, 'problem');
+  assert.is(checkOpenFilesLimit(1024).level, 'warning');
+  assert.is(checkOpenFilesLimit(Number.POSITIVE_INFINITY).level, 'ok');
 });
 
 test('clocks that differ', () => {
-  assert.is(skewTold('a clock', -2_000).level, 'ok');
-  assert.match(skewTold('a clock', 20_000).found, /20 s ahead of ours/);
-  assert.match(skewTold('a clock', -20_000).found, /20 s behind ours/);
-  assert.is(skewTold('a clock', -900_000).level, 'problem');
+  assert.is(checkClockSkew('a clock', -2_000).level, 'ok');
+  assert.match(checkClockSkew('a clock', 20_000).found, /20 s ahead of ours/);
+  assert.match(checkClockSkew('a clock', -20_000).found, /20 s behind ours/);
+  assert.is(checkClockSkew('a clock', -900_000).level, 'problem');
 });
 
 test("the gateway's clock is read from its answers", async () => {
@@ -147,7 +157,7 @@ test('a store that cannot be reached, or is none', async () => {
 
 test('what is wrong with credentials is said plainly', () => {
   const todo = (reason: string): string =>
-    deniedTold(new NbosError('store-denied', `s3://b: ${reason}`, 'the usual')).todo;
+    storeDeniedResult(new NbosError('store-denied', `s3://b: ${reason}`, 'the usual')).todo;
   assert.match(todo('ExpiredToken: The provided token has expired.'), /have expired/);
   assert.match(todo('CredentialsProviderError: Could not load credentials'), /AWS_PROFILE/);
   assert.match(todo('NOAUTH Authentication required.'), /REDIS_PASSWORD/);
@@ -178,7 +188,7 @@ testWithPart(test, missingRoot, 'homes that other users can enter', async () => 
     chmodSync(join(workspace, name), mode);
     if (name !== 'system') chownSync(join(workspace, name), 2001, 2001);
   }
-  const grants = { accounts: ACCOUNTS.parse({}) } as GrantSettings;
+  const grants = { accounts: ACCOUNTS_SCHEMA.parse({}) } as GrantSettings;
   const check = async () => (await findingsOf(subjectWith({ workspace, grants }), 'homes'))[0]!;
   const { level, todo } = await check();
   assert.is(level, 'warning');
@@ -187,7 +197,7 @@ testWithPart(test, missingRoot, 'homes that other users can enter', async () => 
   assert.is((await check()).level, 'ok');
 });
 
-const PROBED: Probed = {
+const PROBED: PythonProbeResult = {
   python: '3.11.2',
   ipykernel: '6.17.0',
   uid: 1000,
@@ -202,22 +212,23 @@ const PROBED: Probed = {
 };
 
 test('what a probe found in an image', () => {
-  const levels = (more: Partial<Probed>): string[] =>
-    probeTold({ ...PROBED, ...more }).map(({ level }) => level);
+  const levels = (more: Partial<PythonProbeResult>): string[] =>
+    checkProbe({ ...PROBED, ...more }).map(({ level }) => level);
   assert.equal(levels({}), ['ok', 'ok']);
   assert.equal(levels({ write: 'Permission denied' }), ['problem', 'ok']);
   assert.equal(levels({ lock: 'No locks available' }), ['warning', 'ok']);
   assert.equal(levels({ shmMb: 0 }), ['ok', 'ok', 'warning']);
-  const [, , sandbox] = probeTold({ ...PROBED, landlock: 'Operation not permitted' });
+  const [, , sandbox] = checkProbe({ ...PROBED, landlock: 'Operation not permitted' });
   assert.is(sandbox!.level, 'warning');
   assert.match(sandbox!.found, /Landlock \(Operation not permitted\).*import their own modules/);
-  const pages = (more: Partial<Probed>): string => probeTold({ ...PROBED, ...more })[1]!.found;
+  const pages = (more: Partial<PythonProbeResult>): string =>
+    checkProbe({ ...PROBED, ...more })[1]!.found;
   assert.match(pages({}), /userfaultfd/);
   assert.match(pages({ linux: '5.15.0' }), /hash.*5\.15/);
   assert.match(pages({ pages: 'Operation not permitted' }), /hash.*not permitted/);
-  assert.is(lackIn(PROBED, 'i'), undefined);
-  assert.match(lackIn({ ...PROBED, ipykernel: '' }, 'i')!.found, /without ipykernel/);
-  assert.match(lackIn({ ...PROBED, python: '3.6.9' }, 'i')!.found, /3\.9 is needed/);
+  assert.is(checkImagePython(PROBED, 'i'), undefined);
+  assert.match(checkImagePython({ ...PROBED, ipykernel: '' }, 'i')!.found, /without ipykernel/);
+  assert.match(checkImagePython({ ...PROBED, python: '3.6.9' }, 'i')!.found, /3\.9 is needed/);
 });
 
 testWithPart(test, missingKernel, 'a Python is found and tried in the workspace', async () => {
@@ -242,9 +253,9 @@ function keysFile(name: string, pair: KeyPair, gateway: string): string {
 
 test('a gateway lets in whose key it knows, and is not told anything', async () => {
   const keys = join(folder, 'keys');
-  const own = await keyPair(keys, 'gateway');
+  const own = await loadOrCreateKeyPair(keys, 'gateway');
   const known = newKeyPair();
-  await allow(keys, 'h9', known.publicKey);
+  await allowKey(keys, 'h9', known.publicKey);
   const hellos: string[] = [];
   const links = await new AgentLinks({
     endpoint: 'tcp://127.0.0.1:0',
@@ -342,19 +353,22 @@ test("how a kernel's processes ended is found in the logs of this host", async (
   const data = join(folder, 'data');
   mkdirSync(join(data, 'logs'), { recursive: true });
   const line = (kernel: string, exit: string, time: number): string =>
-    `${JSON.stringify({ level: 40, time, host: 'h2', kernel, exit, msg: DEATH_LOGGED })}\n`;
+    `${JSON.stringify({ level: 40, time, host: 'h2', kernel, exit, msg: KERNEL_DEATH_LOG_MESSAGE })}\n`;
   const text =
     line('abc-1', 'exit code 3', 2_000) +
     line('other', 'exit code 4', 3_000) +
     line('abc-1', 'signal SIGKILL: killed; its last words: loading', 1_000);
-  writeFileSync(join(data, 'logs', 'hosts.ndjson'), `${text}{"msg":"${DEATH_LOGGED}", half`);
-  const findings = await deathsOf(data, 'abc');
+  writeFileSync(
+    join(data, 'logs', 'hosts.ndjson'),
+    `${text}{"msg":"${KERNEL_DEATH_LOG_MESSAGE}", half`,
+  );
+  const findings = await findKernelDeaths(data, 'abc');
   assert.is(findings.length, 2);
   assert.match(findings[0]!.found, /1970-01-01T00:00:01.* on h2: signal SIGKILL.*loading/);
   assert.match(findings[0]!.todo, /dmesg/);
   assert.match(findings[1]!.found, /exit code 3/);
-  assert.is((await deathsOf(data, 'zzz'))[0]!.level, 'warning');
-  assert.is((await deathsOf(data, 'zzz', true))[0]!.level, 'ok');
+  assert.is((await findKernelDeaths(data, 'zzz'))[0]!.level, 'warning');
+  assert.is((await findKernelDeaths(data, 'zzz', true))[0]!.level, 'ok');
 });
 
 test.run();

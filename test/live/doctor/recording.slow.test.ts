@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../skip.ts';
 import { runNbos } from '../commands/run-nbos.ts';
 import { MISSING_PYTHON, PYTHON } from '../kernel/kernel-kit.ts';
@@ -33,7 +33,9 @@ testWithPart(test, MISSING_PYTHON, 'the doctor fails for kernels that cannot rec
   writeFileSync(site, JSON.stringify({ workspace, environments }));
   const words = ['doctor', '--json', '--config', site, '--data', data, '--python', PYTHON.path];
   const { status, stdout } = await runNbos(words, process.env);
-  const findings = (JSON.parse(stdout) as Finding[]).filter(({ check }) => check === 'recording');
+  const findings = (JSON.parse(stdout) as DoctorFinding[]).filter(
+    ({ check }) => check === 'recording',
+  );
   assert.equal(
     findings.map(({ level }) => level),
     ['ok', 'problem', 'problem'],

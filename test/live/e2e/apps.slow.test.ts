@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OpenPort } from '../../../live/api/apps.ts';
 import { checkAppUrl } from '../../../live/gateway/apps/addresses.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
@@ -63,7 +63,7 @@ test.before(async () => {
   if (missingKernel) return;
   system = await System.up(['--hosts', '1', '--trust-users', ...NO_POOL, ...LONG_HOST_TIMEOUT]);
   ann = await addUser('ann');
-  port = await freePort();
+  port = await findFreePort();
   app = await startJob(`${webApp(port)}\nserver.wait()`, port);
 });
 test.after(async () => void (await system?.stop()));
@@ -95,7 +95,7 @@ check('only its owner reaches it, and no port of another process is reached', as
   );
   assert.equal(await listed(boss), []);
   assert.match(await echoingSocket(app, boss).then(String, String), '404');
-  const other = await freePort();
+  const other = await findFreePort();
   const server = createServer((_, response) => response.end()).listen(other, '127.0.0.1');
   const { status } = await ask(new URL(`/proxy/${other}/`, app).href, ann);
   server.close();
@@ -153,7 +153,7 @@ check('an app that speaks no proper HTTP gets a 502', async () => {
     'HTTP/1.1 101 x',
     'HTTP/1.1 101 x\r\nConnection: upgrade\r\nUpgrade: websocket',
   ];
-  const at = await freePort();
+  const at = await findFreePort();
   const code = `import socket
 server = socket.create_server(('127.0.0.1', ${at}))
 while True:

@@ -16,8 +16,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { MAX_PART_CHARS } from '../../../cli/live/exec/shortened-text.ts';
-import { type NotebookCell, sourceOf } from '../../../cli/live/inspect/notebook-text.ts';
+import { TRUNCATION_KEEP_CHARS } from '../../../cli/live/exec/output-truncator.ts';
+import { cellSourceText, type NotebookCell } from '../../../cli/live/inspect/notebook-text.ts';
 import { outputsText } from '../../../cli/live/inspect/outputs-text.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
@@ -139,8 +139,8 @@ for i in range(9000): print(i)`;
   assert.equal([...readFileSync(files[0])], [1, 2, 3]);
   const whole = `[image: ${files[0]}]\n${[...Array(9000).keys()].join('\n')}\n`;
   assert.is(readFileSync(shortened.stdout, 'utf8'), whole);
-  const notice = `${whole.length - 2 * MAX_PART_CHARS} characters are left out here. The whole text is in ${shortened.stdout}`;
-  const parts = [whole.slice(0, MAX_PART_CHARS), whole.slice(-MAX_PART_CHARS)];
+  const notice = `${whole.length - 2 * TRUNCATION_KEEP_CHARS} characters are left out here. The whole text is in ${shortened.stdout}`;
+  const parts = [whole.slice(0, TRUNCATION_KEEP_CHARS), whole.slice(-TRUNCATION_KEEP_CHARS)];
   assert.is(stdout, parts.join(`\n[NotebookOS: ${notice}]\n`));
 });
 
@@ -279,7 +279,7 @@ const check = (name: string, body: () => Promise<void>) =>
   testWithPart(test, missingKernel, name, body);
 const cellsIn = (name: string): NotebookCell[] =>
   JSON.parse(readFileSync(join(workspace, name), 'utf8')).cells;
-const sourcesIn = (name: string): string[] => cellsIn(name).map(sourceOf);
+const sourcesIn = (name: string): string[] => cellsIn(name).map(cellSourceText);
 const shownIn = (name: string): string[] =>
   cellsIn(name).map(({ outputs = [] }) => outputsText(outputs).trim().split('\n').at(-1)!);
 

@@ -6,7 +6,7 @@ import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
 import { gateIn } from './gate.ts';
 import type { NotebookClient } from './notebook-client.ts';
@@ -257,12 +257,12 @@ live('a relayed cell prompts and ends without a gateway: every message arrives o
     };
     const header = (type: string) => newHeader(type, 'not the session of the connection');
     const content = { code, silent: false, allow_stdin: true };
-    kernel.send('shell', messageOf({ header: header('execute_request'), content }));
+    kernel.send('shell', buildMessage({ header: header('execute_request'), content }));
     await until('before');
     await withoutGateway(first.open);
     await until('input_request');
     // The client has not noticed the gateway's end yet, so this answer is lost.
-    const answer = messageOf({ header: header('input_reply'), content: { value: 'typed' } });
+    const answer = buildMessage({ header: header('input_reply'), content: { value: 'typed' } });
     await withoutGateway(() => kernel.send('stdin', answer));
     await until('typed');
     await withoutGateway(second.open);

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { shellEnvFor } from '../../../cli/live/jobs/environment.ts';
+import { shellEnvForJob } from '../../../cli/live/jobs/environment.ts';
 import { machineSize } from '../../../live/agent/gpu/memory-limit.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
 import { testWithPart } from '../../skip.ts';
@@ -166,7 +166,7 @@ test("a job inherits its shell's variables, which are neither shown nor stored r
 
 test('a shell sends no variables to a gateway on another machine', async () => {
   const json = async <T>(): Promise<T> => ({ id: 'another' }) as T;
-  assert.is(await shellEnvFor({ json }), undefined);
+  assert.is(await shellEnvForJob({ json }), undefined);
 });
 
 test('a job gets variables and threads, and is cancelled by name or by its time limit', async () => {

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { storeOf, untilSaved } from './stored.ts';
@@ -109,7 +109,7 @@ live('without a store the kernel waits, and begins empty with a restart', () =>
 );
 
 live('a store that does not answer: recovery says why, a restart begins empty', async () => {
-  const endpoint = `127.0.0.1:${await freePort()}`;
+  const endpoint = `127.0.0.1:${await findFreePort()}`;
   const store = ['--store', `webhdfs://${endpoint}/nbos`];
   await within(['--policy', 'reservation', ...store], async (system) => {
     const { id, client } = await system.notebook();

@@ -15,8 +15,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { memoryCgroups } from '../../../live/agent/gpu/memory-limit.ts';
-import { pidsIn } from '../../../live/agent/kernel/tree/descendants.ts';
-import { orElse } from '../../../live/agent/kernel/tree/tree.ts';
+import { readPidsFile } from '../../../live/agent/kernel/tree/descendants.ts';
+import { tryOrDefault } from '../../../live/agent/kernel/tree/process-tree.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 /** Small file systems and memory cgroups that a test makes for itself. */
@@ -85,7 +85,7 @@ export class MemoryCgroup {
   }
 
   hasVerifyingProcess(): boolean {
-    return pidsIn(join(this.folder, 'cgroup.procs')).some((pid) => oomScoreOf(pid) === 1000);
+    return readPidsFile(join(this.folder, 'cgroup.procs')).some((pid) => oomScoreOf(pid) === 1000);
   }
 
   #read(file: string): string {
@@ -94,7 +94,7 @@ export class MemoryCgroup {
 }
 
 export function oomScoreOf(pid: number): number {
-  return Number(orElse(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), 'none'));
+  return Number(tryOrDefault(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), 'none'));
 }
 
 function canLimit(): boolean {
@@ -105,7 +105,7 @@ function canLimit(): boolean {
 }
 
 export const missingCgroup =
-  process.getuid?.() === 0 && orElse(canLimit, false)
+  process.getuid?.() === 0 && tryOrDefault(canLimit, false)
     ? ''
     : 'the right to make a memory cgroup (root)';
 

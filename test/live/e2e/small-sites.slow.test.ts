@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { NO_POOL, System } from './system.ts';
@@ -15,7 +15,7 @@ async function siteOf(folder: string, system: System, hosts: readonly string[]) 
   const work = mkdtempSync(join(folder, 'work-'));
   // A gateway that root starts becomes another user.
   for (const each of [folder, work]) chmodSync(each, 0o777);
-  const link = `127.0.0.1:${await freePort()}`;
+  const link = `127.0.0.1:${await findFreePort()}`;
   const services = new Map<string, ChildProcess>();
   const site = {
     system,

@@ -3,7 +3,7 @@ import { mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Overflow } from '../../../live/agent/raft/overflow.ts';
+import { DiskFullOverflowFile } from '../../../live/agent/raft/overflow-file.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
@@ -92,7 +92,7 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
   rmSync(checkpoint);
   await system.until('LevelDB has all writes', async () => {
     await bob.run('pass');
-    return (await Overflow.open(dirname(overflow))).operations.length === 0;
+    return (await DiskFullOverflowFile.open(dirname(overflow))).operations.length === 0;
   });
 
   truncateSync(reserve, 0);

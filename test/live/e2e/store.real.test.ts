@@ -2,8 +2,8 @@ import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
 import { storeOf, untilSaved } from './stored.ts';
@@ -33,7 +33,7 @@ live('state is in the store soon, enough of it to go on from', async () => {
   await untilSaved(system, id, 'big');
   const from = await storeOf(system);
   const table = await from.latestTable(id);
-  const log = KernelLog.from(table?.state);
+  const log = KernelLogStateMachine.from(table?.state);
   assert.is(log.meta?.kernel, id);
   const names = [...log.units.values()].flatMap((unit) => unit.names);
   for (const name of ['big', 'small']) assert.ok(names.includes(name), names.join());
@@ -79,7 +79,7 @@ live('a kernel that was shut down leaves nothing in the store', async () => {
 });
 
 live('a store that is out holds nobody up, and is told of', async () => {
-  const endpoint = `http://127.0.0.1:${await freePort()}`;
+  const endpoint = `http://127.0.0.1:${await findFreePort()}`;
   const other = await System.up([...NO_POOL, '--store', `s3://bucket/nbos?endpoint=${endpoint}`]);
   try {
     const { id, client } = await other.notebook();

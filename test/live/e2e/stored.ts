@@ -1,14 +1,14 @@
 import { join } from 'node:path';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import { loadStoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
-import { sealOf } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import type { System } from './system.ts';
 
 /** The store of a system, read from outside. */
 export async function storeOf({ data }: System): Promise<KernelStore> {
-  const files = new CheckedStore(openStore(`file:${join(data, 'store')}`));
-  return new KernelStore(files, await sealOf(join(data, 'keys')));
+  const files = new RetryingStore(openStore(`file:${join(data, 'store')}`));
+  return new KernelStore(files, await loadStoreCipher(join(data, 'keys')));
 }
 
 /** Until the store has what the last cell left under this name, and the gateway knows. */

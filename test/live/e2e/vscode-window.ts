@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { Dealer, Subscriber } from 'zeromq';
 import { parseObject, readField } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import type { System } from './system.ts';
 
@@ -114,7 +114,7 @@ export class VsCodeWindow {
     const answer: Answer = { text: '', replies: 0, isIdle: false };
     this.#answers.set(header.msg_id, answer);
     await this.#sockets[channel].send(
-      zmqFrames(messageOf({ header, content, metadata }), KEY) as Buffer[],
+      zmqFrames(buildMessage({ header, content, metadata }), KEY) as Buffer[],
     );
     return answer;
   }

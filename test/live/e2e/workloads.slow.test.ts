@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { StartWorkload, Workload } from '../../../live/api/workload-types.ts';
+import type { StartWorkloadRequest, Workload } from '../../../live/api/workload-types.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { testWithPart } from '../../skip.ts';
@@ -36,7 +36,7 @@ function workloadsOf(system: System) {
   const get = (name: string) => system.json<Workload>(at(name));
   return {
     get,
-    start: (wanted: StartWorkload) => system.json<Workload>('/nbos/workloads', post(wanted)),
+    start: (wanted: StartWorkloadRequest) => system.json<Workload>('/nbos/workloads', post(wanted)),
     change: (name: string, wanted: object) =>
       system.json<Workload>(at(name), post(wanted, 'PATCH')),
     until: (name: string, what: string, holds: (workload: Workload) => boolean) =>

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { lockData } from '../../../cli/live/serve/data-lock.ts';
+import { lockDataFolder } from '../../../cli/live/serve/data-lock.ts';
 import type { NbosError } from '../../../core/errors.ts';
 
 const data = mkdtempSync(join(tmpdir(), 'nbos-lock-'));
@@ -12,11 +12,11 @@ test.after(() => rmSync(data, { recursive: true }));
 test('a damaged lock is taken, and still keeps a second gateway out', async () => {
   for (const damaged of ['CURRENT', 'MANIFEST'])
     for (const content of ['', 'noise']) {
-      await (await lockData(data))();
+      await (await lockDataFolder(data))();
       for (const name of readdirSync(join(data, 'lock')))
         if (name.startsWith(damaged)) writeFileSync(join(data, 'lock', name), content);
-      const unlock = await lockData(data);
-      assert.is(await lockData(data).catch(({ code }: NbosError) => code), 'data-locked');
+      const unlock = await lockDataFolder(data);
+      assert.is(await lockDataFolder(data).catch(({ code }: NbosError) => code), 'data-locked');
       await unlock();
     }
 });

@@ -3,11 +3,14 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Entry } from '../../../core/raft/index.ts';
+import type { RaftEntry } from '../../../core/raft/index.ts';
 import { spareBytesOf } from '../../../live/agent/blobs/spare-disk.ts';
-import { LevelStore } from '../../../live/agent/raft/log-store.ts';
-import { type Operation, Overflow } from '../../../live/agent/raft/overflow.ts';
-import { DiskReserve, withReserve } from '../../../live/files/disk-reserve.ts';
+import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
+import {
+  DiskFullOverflowFile,
+  type LevelDbOperation,
+} from '../../../live/agent/raft/overflow-file.ts';
+import { DiskReserve, withDiskReserve } from '../../../live/files/disk-reserve.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { missingPython } from '../e2e/parts.ts';
@@ -21,7 +24,7 @@ test('the reserve is released in steps to a write that finds the disk full', asy
   const reserve = new DiskReserve(folder, 4 * MB);
   writeFileSync(reserve.file, Buffer.alloc(4 * MB));
   const write = (bytes: number) =>
-    withReserve(join(folder, 'file'), async () => {
+    withDiskReserve(join(folder, 'file'), async () => {
       if (4 * MB - reserve.bytes >= bytes) return 'written';
       throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
     }).catch((error: Error) => error.message);
@@ -89,13 +92,13 @@ for memory, free, _ in json.loads(sys.argv[2]):
 test('the overflow file returns whole batches, and none from before it was cleared', async () => {
   const folder = scratchFolder();
   const file = join(folder, 'overflow');
-  const put = (key: string, bytes = 9): Operation => ({
+  const put = (key: string, bytes = 9): LevelDbOperation => ({
     type: 'put',
     key,
     value: Buffer.alloc(bytes, 255),
   });
-  const found = async () => (await Overflow.open(folder)).operations;
-  const overflow = await Overflow.open(folder);
+  const found = async () => (await DiskFullOverflowFile.open(folder)).operations;
+  const overflow = await DiskFullOverflowFile.open(folder);
   assert.not.ok(await overflow.append([put('a')]), 'it has no space yet');
   writeFileSync(file, Buffer.alloc(1_000));
   await overflow.append([put('a')]);
@@ -116,9 +119,9 @@ testWithPart(test, missingCgroup, 'logs are written on a disk that is kept full'
   const folder = join(disk.folder, 'log');
   const entries = Array.from(
     { length: 50 },
-    (_, at): Entry => ({ v: 1, term: 1, index: at + 1, kind: 'data', data: 'x'.repeat(3_000) }),
+    (_, at): RaftEntry => ({ v: 1, term: 1, index: at + 1, kind: 'data', data: 'x'.repeat(3_000) }),
   );
-  const store = await LevelStore.open(folder, log);
+  const store = await LevelDbLogStore.open(folder, log);
   try {
     await store.reserveRoom();
     const hardState = { term: 1, vote: 1, commit: 0 };
@@ -129,12 +132,12 @@ testWithPart(test, missingCgroup, 'logs are written on a disk that is kept full'
     }
     const afterCrash = scratchFolder();
     cpSync(folder, afterCrash, { recursive: true });
-    const again = await LevelStore.open(afterCrash, log);
+    const again = await LevelDbLogStore.open(afterCrash, log);
     assert.equal((await again.load('k'))?.entries, entries);
     await again.close();
     writeFileSync(join(disk.folder, 'download'), '');
     assert.equal((await store.load('k'))?.entries, entries);
-    assert.equal((await Overflow.open(folder)).operations, []);
+    assert.equal((await DiskFullOverflowFile.open(folder)).operations, []);
   } finally {
     await store.close();
     disk.end();

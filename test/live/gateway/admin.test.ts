@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert';
 import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { outsiderOf } from '../../../live/agent/gpu/ledger/outsiders.ts';
+import { describeExternalProcess } from '../../../live/agent/gpu/ledger/external-processes.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
-import { Parts } from '../../../live/gateway/record/parts.ts';
+import { JournalChunkReader } from '../../../live/gateway/record/journal-files.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, USER, until } from './control-plane-kit.ts';
 
@@ -23,7 +23,7 @@ function start(hosts: number): void {
     limits: { moveMs: 120_000, drainMs: 30_000, keepDeletedDays: 7 },
     revokeKey: async () => undefined,
     journal: async function* () {},
-    parts: new Parts(''),
+    parts: new JournalChunkReader(''),
   });
 }
 
@@ -110,7 +110,10 @@ test('only administrators and owners learn who is on a GPU', async () => {
 });
 
 test("an outside program's name has no arguments, even if the program put them there", () => {
-  assert.is(outsiderOf(1, '/usr/bin/python train.py --key=/a/secret', 9).name, 'python');
+  assert.is(
+    describeExternalProcess(1, '/usr/bin/python train.py --key=/a/secret', 9).name,
+    'python',
+  );
 });
 
 test('a kernel that is kept after its shutdown is counted apart from the open ones', async () => {

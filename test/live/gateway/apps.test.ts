@@ -6,10 +6,10 @@ import { text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { AdminService } from '../../../live/gateway/admin.ts';
-import { towardsApp } from '../../../live/gateway/apps/headers.ts';
-import { targetOf } from '../../../live/gateway/apps/target.ts';
-import { LISTING_PORT } from '../../../live/wire/forward.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { headersForApp } from '../../../live/gateway/apps/headers.ts';
+import { parseProxyTarget } from '../../../live/gateway/apps/proxy-target.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
+import { LISTING_PORT } from '../../../live/wire/port-forward.ts';
 import { FakeAdmin, type Served, served } from './http-server.ts';
 
 type Headers = Record<string, string>;
@@ -78,7 +78,7 @@ const seenByApp = async (headers: Headers): Promise<Headers> =>
 
 test.before(async () => {
   await once(echo.listen(0, '127.0.0.1'), 'listening');
-  const appPort = await freePort();
+  const appPort = await findFreePort();
   site = await served({ appPort, admin: Object.assign(new FakeAdmin(), { forward: forwarder() }) });
   origin = `http://127.0.0.1:${appPort}`;
   app = `${origin}/proxy/5000/`;
@@ -132,7 +132,11 @@ test('an app sees its own requests as through an ssh tunnel, and no foreign one 
 
 test('with TLS, the origin has the scheme that the app is told of', () => {
   const secure = { origin: 'https://example.org:8444' };
-  const seen = towardsApp(secure, { ...secure, gateway: '', target: targetOf('/proxy/2718/')! });
+  const seen = headersForApp(secure, {
+    ...secure,
+    gateway: '',
+    target: parseProxyTarget('/proxy/2718/')!,
+  });
   assert.equal([seen.origin, seen['x-forwarded-proto']], ['https://localhost:2718', 'https']);
 });
 

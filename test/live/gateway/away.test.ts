@@ -1,9 +1,9 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
+import { batchFcfsPolicy } from '../../../core/policies/batch-fcfs.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
-import { executionOf } from '../../../live/gateway/cells/core-terms.ts';
-import { cellLog } from '../../../live/gateway/record/cell-log.ts';
+import { schedulerExecutionOf } from '../../../live/gateway/cells/scheduler-view.ts';
+import { createCellLogger } from '../../../live/gateway/record/cell-log.ts';
 import { ENDLESS_GRACE } from '../../../live/log/grace-period.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -139,7 +139,7 @@ for (const [how, names, end] of ENDS_OF_WAIT)
 const EMPTY_HOSTS: [string, number, KitOptions][] = [
   ['its only host', 1, {}],
   ['all three hosts', 3, {}],
-  ['the host of a per-cell kernel', 1, { policy: batchFcfs }],
+  ['the host of a per-cell kernel', 1, { policy: batchFcfsPolicy }],
 ];
 for (const [which, hosts, options] of EMPTY_HOSTS)
   for (const isLate of [false, true])
@@ -198,7 +198,7 @@ test('a new gateway keeps a kernel whose host is empty and that no store has', a
 
 const STALLS: [string, number, boolean, KitOptions][] = [
   ['the only host', 1, true, {}],
-  ['the only host of a per-cell kernel', 1, true, { policy: batchFcfs }],
+  ['the only host of a per-cell kernel', 1, true, { policy: batchFcfsPolicy }],
   ['two hosts without a store', 2, false, {}],
   ['all three hosts', 3, true, {}],
 ];
@@ -218,7 +218,7 @@ for (const [which, hosts, hasStore, options] of STALLS)
       assert.match(JSON.stringify(client.of(cells[0]!, 'display_data')), 'out of reach');
     for (const host of agents.hosts) agents.cut(host, false);
     await pause(LONG_MS);
-    assert.ok(executionOf(kit.controlPlane.loop, kernel.running!));
+    assert.ok(schedulerExecutionOf(kit.controlPlane.loop, kernel.running!));
     if (hosts === 1 && !kernel.isPerCell) assert.not(agents.begun.has(waiting));
     agents.end(id);
     for (const cell of cells) assert.is((await client.reply(cell))['status'], 'ok');
@@ -229,7 +229,7 @@ test('the log does not call a cell aborted that waits for its host', async () =>
   const lines: { msg: string; status?: string }[] = [];
   const log = pino({}, { write: (line) => void lines.push(JSON.parse(line)) });
   const { agents, id, client, kernel, host } = await site(1, false, {
-    witness: ({ table, hosts }) => ({ observers: [cellLog(table, hosts, log)] }),
+    witness: ({ table, hosts }) => ({ observers: [createCellLogger(table, hosts, log)] }),
   });
   const cells = [client.run('hang'), client.run('set b')];
   await until(() => kernel.running !== undefined, 'the cell runs');
@@ -310,7 +310,7 @@ test("the scheduler's GPUs follow a cell that an earlier gateway started on anot
   const cell = client.run('hang');
   await until(() => kernel.running !== undefined, 'the cell runs');
   assert.is(log().executor, other.member);
-  const { container, devices } = executionOf(kit.controlPlane.loop, kernel.running!)!;
+  const { container, devices } = schedulerExecutionOf(kit.controlPlane.loop, kernel.running!)!;
   assert.equal([container, devices], [other.container, 0b10]);
   agents.end(id);
   assert.is((await client.reply(cell))['status'], 'ok');

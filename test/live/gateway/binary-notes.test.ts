@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { framingFor } from '../../../live/gateway/websocket/framing.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 
 const DATA = [Buffer.from([255, 0])];
 
@@ -13,7 +13,7 @@ function spoken(): (type: string, parent: string, widget?: string, binary?: bool
     const content = { data: { comm_id: 'not this one' }, comm_id: widget };
     const header = newHeader(type, 'kernel');
     const buffers = binary ? DATA : [];
-    const said = messageOf({ header, parent: { msg_type, msg_id }, content, buffers });
+    const said = buildMessage({ header, parent: { msg_type, msg_id }, content, buffers });
     return framing.encode('iopub', said).map(({ data, binary: isBinary }) => {
       assert.not(isBinary);
       const { header: got, parent_header, content: shown } = JSON.parse(data.toString());

@@ -1,18 +1,18 @@
 import { pino } from 'pino';
 import { resolveConfig } from '../../../core/config/config.ts';
 import type { PartialConfig } from '../../../core/config/options.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { ControlPlane, type ControlPlaneOptions } from '../../../live/gateway/control-plane.ts';
-import { liveConfig } from '../../../live/gateway/gateway.ts';
+import { toLiveSchedulerConfig } from '../../../live/gateway/gateway.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
-import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
-import type { Attachment, KernelClient } from '../../../live/gateway/kernels/service.ts';
+import { createNotebookLocator } from '../../../live/gateway/kernels/notebook.ts';
+import type { ClientHandle, ClientTransport } from '../../../live/gateway/kernels/service.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../live/gateway/limits.ts';
 import type { StateFile } from '../../../live/gateway/state-file.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
-import { withOneTimer } from '../../../live/options.ts';
+import { withSingleHibernateTimer } from '../../../live/options.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
 import { isTimeVirtual } from '../../virtual-time.ts';
 import { FakeAgents } from './fake-agents.ts';
@@ -74,23 +74,34 @@ export function newControlPlane(
   limits: Partial<GatewayLimits> = {},
   witness?: ControlPlaneOptions['witness'],
   provisioner?: ControlPlaneOptions['provisioner'],
-  policy: Policy = notebookos,
+  policy: Policy = notebookosPolicy,
 ): ControlPlane {
   return controlPlaneOver(agents, { config, limits, witness, provisioner, policy });
 }
 
 /** The same, with the options by name. */
 export function controlPlaneOver(agents: FakeAgents, options: KitOptions): ControlPlane {
-  const { config = {}, limits = {}, witness, provisioner, policy = notebookos, files } = options;
+  const {
+    config = {},
+    limits = {},
+    witness,
+    provisioner,
+    policy = notebookosPolicy,
+    files,
+  } = options;
   const layers: PartialConfig[] = [
     policy.defaults,
-    policy === notebookos ? { prewarmPool: 'none' } : {},
+    policy === notebookosPolicy ? { prewarmPool: 'none' } : {},
     { gpusPerHost: 2, hosts: agents.hosts.length, scaleIntervalMs: 1_000 },
     config,
   ];
   const controlPlane = new ControlPlane({
     policy,
-    config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
+    config: toLiveSchedulerConfig(
+      resolveConfig(...layers),
+      agents.hosts.length,
+      provisioner !== undefined,
+    ),
     provisioner,
     links: agents.links,
     log: options.log ?? LOG,
@@ -98,12 +109,12 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
       ...GATEWAY_LIMITS,
       ...FAST,
       outageWaitMs: 1_000,
-      ...withOneTimer(limits),
+      ...withSingleHibernateTimer(limits),
     },
     hosts: options.known ?? agents.hosts,
     specs: () => Promise.resolve(SPECS),
     ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],
-    locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
+    locate: options.locate ?? (isTimeVirtual() ? locateNowhere : createNotebookLocator(WORKSPACE)),
     takeGpus: options.takeGpus ?? 'auto',
     clock: Date.now,
     witness,
@@ -179,7 +190,7 @@ interface Received {
 let nextId = 0;
 
 /** A notebook: keeps what it gets. */
-export class Client implements KernelClient {
+export class Client implements ClientTransport {
   readonly user = USER;
   readonly session: string;
   readonly backlog = 0;
@@ -187,7 +198,7 @@ export class Client implements KernelClient {
   readonly noteKinds: unknown[] = [];
   readonly received: Received[] = [];
   closed = 0;
-  attachment: Attachment | undefined;
+  attachment: ClientHandle | undefined;
 
   constructor(session: string) {
     this.session = session;
@@ -227,7 +238,7 @@ export class Client implements KernelClient {
     metadata: object,
     channel: Channel,
   ): void {
-    this.attachment!.receive(channel, messageOf({ header, content, metadata }));
+    this.attachment!.receive(channel, buildMessage({ header, content, metadata }));
   }
 
   run(code: string, metadata: object = {}, more: object = {}): string {

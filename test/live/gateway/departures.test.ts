@@ -4,18 +4,18 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { twinOf } from '../../../live/gateway/grants/accounts.ts';
+import { domainAliasOf } from '../../../live/gateway/grants/accounts.ts';
 import { Secrets } from '../../../live/gateway/grants/secrets.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
-import { Life } from '../../../live/gateway/kernels/life.ts';
+import { KernelLifecycleState } from '../../../live/gateway/kernels/lifecycle-state.ts';
 import { KernelTable } from '../../../live/gateway/kernels/table.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';
-import { mergeTwins } from '../../../live/gateway/users/merge-twins.ts';
+import { mergeDomainAliases } from '../../../live/gateway/users/merge-aliases.ts';
 import { quotasFile } from '../../../live/gateway/users/quotas.ts';
 import { openUsers } from '../../../live/gateway/users/users.ts';
-import { ACCOUNTS } from '../../../live/grants/settings.ts';
-import { backupOf, writeBackup } from '../../../live/maintenance/backup.ts';
+import { ACCOUNTS_SCHEMA } from '../../../live/grants/settings.ts';
+import { createBackup, writeBackup } from '../../../live/maintenance/backup.ts';
 import { refuses, works } from '../commands/run-here.ts';
 import { errorOf } from '../wire/eventually.ts';
 import { type Served, served } from './http-server.ts';
@@ -133,13 +133,13 @@ test('replacing a token or ending a login does not free the name', async () => {
 
 test('NAME and NAME@domain are one user, unless the site gives them two accounts', async () => {
   const users = { bo: 'bob', 'cy@lab.test': 'cy' };
-  const settings = ACCOUNTS.parse({ domain: 'Lab.test', users });
+  const settings = ACCOUNTS_SCHEMA.parse({ domain: 'Lab.test', users });
   const names = ['ann', 'ann@lab.test', 'cy', 'bo', 'ann@else.test', 'admin@lab.test', 'admin'];
   assert.equal(
-    names.map((name) => twinOf(name, settings) ?? ''),
+    names.map((name) => domainAliasOf(name, settings) ?? ''),
     ['ann@lab.test', 'ann', 'cy@lab.test', '', '', '', ''],
   );
-  const site = { twinOf: (name: string) => twinOf(name, settings) };
+  const site = { twinOf: (name: string) => domainAliasOf(name, settings) };
   const { users: all } = await openUsers(join(data, 'keys'), '', true, 10, site);
   await all.vouched('ann@lab.test', false, 'openid', 1, ANN);
   assert.is((await all.add('ann', false)).name, 'ann@lab.test');
@@ -166,9 +166,10 @@ test('two users of 0.2.0 on one account become one, with all that they had', asy
   for (const user of ['ann', long]) usage.add(user, Date.parse('2026-03-09'), 3600);
   usage.save();
 
-  const settings = ACCOUNTS.parse({ domain: 'lab.test' });
-  const open = () => openUsers(keys, '', true, 10, { twinOf: (name) => twinOf(name, settings) });
-  await mergeTwins(folder, { ...(await open()), secrets, accounts: undefined }, log);
+  const settings = ACCOUNTS_SCHEMA.parse({ domain: 'lab.test' });
+  const open = () =>
+    openUsers(keys, '', true, 10, { twinOf: (name) => domainAliasOf(name, settings) });
+  await mergeDomainAliases(folder, { ...(await open()), secrets, accounts: undefined }, log);
   const { users } = await open();
   assert.equal(users.twins(), []);
   for (const each of made) assert.is(users.withToken(each.token)?.user.id, 'ann');
@@ -180,7 +181,10 @@ test('two users of 0.2.0 on one account become one, with all that they had', asy
   assert.equal(history().between('2026-03-09', '2026-03-09'), [
     { month: '2026-03', user: 'ann', gpuHours: 2 },
   ]);
-  const kernel = new LiveKernel(new Life({ kernel: 'k', userId: long } as never), 0);
+  const kernel = new LiveKernel(
+    new KernelLifecycleState({ kernel: 'k', userId: long } as never),
+    0,
+  );
   new KernelTable(String, (user) => users.nameFor(user)).add(kernel);
   assert.is(kernel.meta.userId, 'ann');
 });
@@ -191,7 +195,7 @@ test('a restore names its users and their missing secrets, and so do their kerne
   await secrets.set('ann', 'FORMER', 'x');
   await secrets.remove('ann', 'FORMER');
   const [file, next] = [join(data, 'backup'), join(data, 'next')];
-  await writeBackup(file, await backupOf(data, { hosts: [], store: 'none' }));
+  await writeBackup(file, await createBackup(data, { hosts: [], store: 'none' }));
   const said = await works(['restore', file, '--data', next], process.env);
   assert.match(said, /can get in again: admin, ann\.\n.*\n.*\n {2}ann lacks HF_TOKEN\n/);
 

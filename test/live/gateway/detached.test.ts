@@ -5,9 +5,9 @@ import {
   NOTEBOOK_REQUEST,
   type NotebookRequest,
 } from '../../../live/api/notebook-status.ts';
-import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
+import { statusMessage } from '../../../live/gateway/delivery/jupyter-replies.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../../live/jupyter/headers.ts';
 import { streamOutput } from '../../support/stream-output.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -166,7 +166,7 @@ test('the limits on detached cells and kernels hold under the next gateway', asy
 test('a page that reattaches gets all output of a long cell, until the notebook is saved', async () => {
   const { id, kernel, cell } = await training('print 1', { kernelReplayMessages: 20 });
   const say = (type: string, content: object) => {
-    const message = messageOf({ header: newHeader(type, id), content });
+    const message = buildMessage({ header: newHeader(type, id), content });
     kit.controlPlane.delivery.broadcast(kernel, message, kernel.running!.cell);
   };
   const loss = (text: string) => ({
@@ -216,7 +216,7 @@ test('output beyond the limit leaves a note in its place', async () => {
   const { id, kernel, cell } = await training('print 1', { kernelReplayBytes: 100_000 });
   for (let line = 0; line < 500; line++) {
     const content = { name: 'stdout', text: `<${line}>${'.'.repeat(1_000)}\n` };
-    const message = messageOf({ header: newHeader('stream', id), content });
+    const message = buildMessage({ header: newHeader('stream', id), content });
     kit.controlPlane.delivery.broadcast(kernel, message, kernel.running!.cell);
   }
   assert.ok(kernel.audience.replay.bytes <= 100_000);
@@ -238,7 +238,7 @@ test("a relay's restart keeps the notebook's choices", async () => {
 test("the status of the gateway's own request is hidden while a cell runs", async () => {
   const { id, kernel, client } = await training();
   const { length } = client.received;
-  const parent = bytesOf(JSON.stringify(newHeader('kernel_info_request', id)));
+  const parent = encodeUtf8(JSON.stringify(newHeader('kernel_info_request', id)));
   const seq = kernel.audience.streams.expected(kernel.executor)!;
   const output = { member: kernel.executor, seq, after: seq - 1, cell: -1, attempt: 1 };
   kit.controlPlane.delivery.output(kernel, output, statusMessage(id, 'idle', parent));
@@ -252,7 +252,7 @@ for (const endsMeanwhile of [false, true])
   test(`a page that follows a cell ${endsMeanwhile ? 'to its end ' : ''}gets each output once from the next gateway, and no note`, async () => {
     const { id, kernel, cell } = await training();
     const { start } = kit.agents.groups.get(id)!.run!;
-    const parent = bytesOf(kernel.running!.submit.header);
+    const parent = encodeUtf8(kernel.running!.submit.header);
     const print = (text: string) => kit.agents.output(id, start, streamOutput(text, parent, id));
     const pages = ['second', 'third'].map((each) => new Client(each).attach(kit.controlPlane, id));
     for (const page of pages) await ask(page, { cells: true });

@@ -2,7 +2,7 @@ import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
-import { Disks } from '../../../live/gateway/record/disks.ts';
+import { DiskSpaceMonitor } from '../../../live/gateway/record/disk-monitor.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { Client, create, type Kit, pause, startKit, stopKit } from './control-plane-kit.ts';
 
@@ -86,10 +86,14 @@ test('a full workspace shows in the status and in a metric, and a hung disk is a
   inVirtualTime(async () => {
     const [registry, asked] = [new Registry(), [] as string[]];
     let free = 5e9;
-    const disks = new Disks({ gateway: 'hung', workspace: 'home' }, registry, (folder) => {
-      asked.push(folder);
-      return folder === 'hung' ? new Promise(() => undefined) : Promise.resolve(free);
-    });
+    const disks = new DiskSpaceMonitor(
+      { gateway: 'hung', workspace: 'home' },
+      registry,
+      (folder) => {
+        asked.push(folder);
+        return folder === 'hung' ? new Promise(() => undefined) : Promise.resolve(free);
+      },
+    );
     await pause(1);
     assert.equal(disks.nearlyFull(), []);
     free = 7;

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
-import { fair } from '../../../core/policies/fair.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { fairPolicy } from '../../../core/policies/fair.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -22,7 +22,7 @@ const PERSON = { cellId: 'a' };
 const ALL = '# nbos: gpus=2\n';
 const OPTIONS: KitOptions = {
   hosts: 1,
-  policy: fair,
+  policy: fairPolicy,
   witness: ({ quotas }) => ({ observers: [quotas.observe] }),
   config: { replicas: 1, prewarmPool: 'none', timeSliceMs: 60_000 },
 };
@@ -128,7 +128,7 @@ test('is answered when its host is lost', async () => {
   assert.is((await long.client.reply(training))['status'], 'error');
 });
 
-for (const policy of [fair, notebookos])
+for (const policy of [fairPolicy, notebookosPolicy])
   test(`is taken over by the next gateway, under ${policy.name}`, async () => {
     const { long, quick, training } = await suspended();
     kit.controlPlane.close();

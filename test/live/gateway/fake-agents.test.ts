@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import type { AgentNotice, KernelPosition } from '../../../live/wire/messages.ts';
+import type { AgentNotification, ReplicaHeartbeat } from '../../../live/wire/messages.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { FakeGpus, GPUS, GpuProcess, PROCESS_MB } from '../replica/fake-gpus.ts';
 import { KERNEL, META, startOf, submitOf, World } from '../replica/world.ts';
@@ -22,7 +22,7 @@ const SETTLE_MS = 20_000;
  * How each field of a heartbeat is compared: by `value`, by `presence`, or `never`, because only
  * a test that sets it up makes the fakes send it. A new field does not compile until it is listed.
  */
-const FIELDS: Record<keyof KernelPosition, 'value' | 'presence' | 'never'> = {
+const FIELDS: Record<keyof ReplicaHeartbeat, 'value' | 'presence' | 'never'> = {
   kernel: 'value',
   member: 'value',
   role: 'value',
@@ -59,7 +59,7 @@ interface Agent {
   suspend(attempt: number): Promise<unknown>;
   resume(attempt: number): Promise<unknown>;
   /** What it says of the kernel in a heartbeat, and in a report. */
-  positions(): Promise<KernelPosition[]>;
+  positions(): Promise<ReplicaHeartbeat[]>;
   close(): Promise<void>;
 }
 
@@ -100,8 +100,8 @@ async function fakeAgent(): Promise<Agent> {
     parkableMb: 100_000,
     drawModelMb: () => PROCESS_MB,
   });
-  let latest: KernelPosition | undefined;
-  const notice = (_host: string, heard: AgentNotice): void => {
+  let latest: ReplicaHeartbeat | undefined;
+  const notice = (_host: string, heard: AgentNotification): void => {
     if (heard.t === 'agent-beat') latest = heard.positions[0];
   };
   agents.controlPlane = { notice } as Pick<ControlPlane, 'notice'> as ControlPlane;
@@ -124,15 +124,15 @@ async function fakeAgent(): Promise<Agent> {
     resume: (attempt) => agents.request('h1', { t: 'resume-cell', ...about, attempt }),
     positions: async () => [
       latest!,
-      ...((await agents.request('h1', { t: 'report' })) as KernelPosition[]),
+      ...((await agents.request('h1', { t: 'report' })) as ReplicaHeartbeat[]),
     ],
     close: async () => agents.close(),
   };
 }
 
-function compared(position: KernelPosition): object {
+function compared(position: ReplicaHeartbeat): object {
   const fields = Object.entries(position).flatMap(([name, value]) => {
-    const how = FIELDS[name as keyof KernelPosition] ?? 'never';
+    const how = FIELDS[name as keyof ReplicaHeartbeat] ?? 'never';
     return how === 'never' || value === undefined ? [] : [[name, how === 'value' ? value : true]];
   });
   const { state, cards, canPark } = position.kept ?? {};

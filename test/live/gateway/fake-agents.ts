@@ -1,22 +1,22 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { KeptGpus } from '../../../core/state/kept.ts';
+import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import { forkedState } from '../../../live/agent/undo/fork.ts';
 import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
-import type { Agents } from '../../../live/gateway/links.ts';
+import type { AgentConnections } from '../../../live/gateway/links.ts';
 import type { HostSetup } from '../../../live/grants/host-setup.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
 import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { keepLevelOf } from '../../../live/log/pins.ts';
-import type { SavedTable } from '../../../live/stores/kernel-store.ts';
-import { framesOf } from '../../../live/wire/codec.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { keepLevelOf } from '../../../live/log/process-pins.ts';
+import type { SavedSnapshot } from '../../../live/stores/kernel-store.ts';
+import { jupyterMessageToFrames } from '../../../live/wire/codec.ts';
 import type {
   AgentHello,
-  AgentNotice,
-  GatewayNotice,
+  AgentNotification,
+  GatewayNotification,
   GatewayRequest,
   KernelReport,
   RestoreAnswer,
@@ -50,7 +50,7 @@ export class FakeAgents {
   /** kernels whose log every host says that it has and cannot read */
   readonly unreadLogs: string[] = [];
   /** These agents as the gateway sees them. Tests may replace `request` and answer anything. */
-  readonly links = this as Agents;
+  readonly links = this as AgentConnections;
   readonly hosts: readonly string[];
   readonly #logs = new FakeGroups();
   readonly groups = this.#logs.now;
@@ -78,7 +78,7 @@ export class FakeAgents {
   /** by host, how many more writes its disk takes; other hosts have room */
   readonly writesLeft = new Map<string, number>();
   /** what the store has, by kernel */
-  readonly saved = new Map<string, SavedTable>();
+  readonly saved = new Map<string, SavedSnapshot>();
   hasStore = true;
   /** whether hosts save their kernels by themselves, with each heartbeat */
   savesAlone = false;
@@ -96,7 +96,7 @@ export class FakeAgents {
   /** the last restore, by host and kernel */
   readonly #restores = new Map<string, Promise<unknown>>();
   /** by 'HOST KERNEL': what heartbeats say that a process keeps of the host's GPUs */
-  readonly kept = new Map<string, KeptGpus>();
+  readonly kept = new Map<string, IdleGpuState>();
   /** the one machine that all hosts run on; without it, hosts report no memory */
   memory: { totalMb: number; otherMb: number; processMb: number } | undefined;
   /** by kernel, what the check before its process ends will find */
@@ -377,7 +377,11 @@ export class FakeAgents {
     setImmediate(act);
   }
 
-  #notifyGateway(host: string, notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
+  #notifyGateway(
+    host: string,
+    notice: AgentNotification,
+    frames: readonly Uint8Array[] = [],
+  ): void {
     this.#say(() => {
       if (this.#hears(host)) this.controlPlane?.notice(host, notice, frames);
     });
@@ -558,7 +562,7 @@ export class FakeAgents {
     if (wakes) throw new NbosError('kernel-unknown', `no kernel ${kernel} here`);
     if (!this.#canWrite(host)) throw new NbosError('disk-full', 'no space left');
     if (group === undefined || (meta.visits === true && !joins)) {
-      group = newGroup(new KernelLog(), 0);
+      group = newGroup(new KernelLogStateMachine(), 0);
       this.groups.set(kernel, group);
       this.apply(kernel, { v: 1, type: 'create', meta });
     }
@@ -683,7 +687,7 @@ export class FakeAgents {
     }
     const parent = Buffer.from(header);
     const say: Say = (type, content, metadata = {}) => {
-      const message = messageOf({
+      const message = buildMessage({
         header: newHeader(type, `${start.executor}`),
         parent,
         content,
@@ -720,10 +724,10 @@ export class FakeAgents {
   #sendOutput(kernel: string, group: FakeGroup, output: FakeOutput): void {
     const { message, ...about } = output;
     const { host } = group.members.get(output.member) ?? { host: '' };
-    this.#notifyGateway(host, { t: 'output', kernel, ...about }, framesOf(message));
+    this.#notifyGateway(host, { t: 'output', kernel, ...about }, jupyterMessageToFrames(message));
   }
 
-  notify(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
+  notify(host: string, notice: GatewayNotification, frames: readonly Uint8Array[] = []): boolean {
     if (!this.#hears(host)) return false;
     if (notice.t === 'outputs-seen') {
       const group = this.groups.get(notice.kernel);
@@ -737,7 +741,7 @@ export class FakeAgents {
 
   #answer(
     host: string,
-    { kernel, member, channel }: Extract<GatewayNotice, { t: 'to-kernel' }>,
+    { kernel, member, channel }: Extract<GatewayNotification, { t: 'to-kernel' }>,
     frames: readonly Uint8Array[],
   ): void {
     if (channel === 'stdin') return;
@@ -746,6 +750,10 @@ export class FakeAgents {
     if (!command && Buffer.from(frames[0]!).includes('nbos_job_request')) return;
     const answer = command?.control(JSON.parse(Buffer.from(frames[3]!).toString()));
     const reply = answerTo(frames[0]!, member, answer);
-    this.#notifyGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
+    this.#notifyGateway(
+      host,
+      { t: 'from-kernel', kernel, member, channel },
+      jupyterMessageToFrames(reply),
+    );
   }
 }

@@ -1,7 +1,7 @@
 import { pino } from 'pino';
-import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
+import type { ProvisionerHostView } from '../../../live/gateway/hosts/provisioner.ts';
 import type { RentalsFile } from '../../../live/gateway/hosts/rental-list.ts';
-import { type Cloud, Rentals } from '../../../live/gateway/hosts/rentals.ts';
+import { type CloudProvider, MachineRentals } from '../../../live/gateway/hosts/rentals.ts';
 import { fileInMemory, pause } from './control-plane-kit.ts';
 import type { FakeAgents } from './fake-agents.ts';
 
@@ -19,7 +19,7 @@ export const CLOUD_FAULTS = [
 ] as const;
 
 /** A provider whose machines are agents in memory, and are deleted with their disks. */
-export class FakeCloud implements Cloud {
+export class FakeCloud implements CloudProvider {
   /** the machines that are paid for */
   readonly rented = new Map<string, { hasAgent: boolean; type: string; secret: string }>();
   readonly calls: string[] = [];
@@ -37,8 +37,8 @@ export class FakeCloud implements Cloud {
     this.#own = own;
   }
 
-  readonly provisioner = (hosts: KnownHosts): Rentals =>
-    new Rentals({
+  readonly provisioner = (hosts: ProvisionerHostView): MachineRentals =>
+    new MachineRentals({
       cloud: this,
       hosts,
       file: this.file,

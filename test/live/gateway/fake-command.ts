@@ -1,4 +1,4 @@
-import type { Activity } from '../../../live/gateway/jobs/attendance.ts';
+import type { ShellActivity } from '../../../live/gateway/jobs/idle-tracker.ts';
 import type { SubmitEntry } from '../../../live/log/entries.ts';
 import type { FakeGroup } from './fake-group.ts';
 
@@ -16,7 +16,7 @@ export class FakeCommand {
   /** what the gateway sent with its order to start */
   order: unknown;
   /** set for a shell */
-  activity: Activity | undefined;
+  activity: ShellActivity | undefined;
   #outputs = 1;
   #code = 130;
   #ranMs: number | undefined;

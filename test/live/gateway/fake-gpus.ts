@@ -1,4 +1,4 @@
-import type { KeptGpus } from '../../../core/state/kept.ts';
+import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { GpuReport } from '../../../live/wire/gpu-memory.ts';
 
 const RESERVED_MB = 256;
@@ -21,12 +21,12 @@ export interface FakeMachine {
 export class FakeGpus {
   readonly #machine: FakeMachine;
   /** `FakeAgents.kept` */
-  readonly #kept: Map<string, KeptGpus>;
+  readonly #kept: Map<string, IdleGpuState>;
   readonly #isRunning: (kernel: string) => boolean;
 
   constructor(
     machine: FakeMachine,
-    kept: Map<string, KeptGpus>,
+    kept: Map<string, IdleGpuState>,
     isRunning: (kernel: string) => boolean,
   ) {
     this.#machine = machine;
@@ -85,12 +85,12 @@ export class FakeGpus {
     return { gpus, isStale: false, parkableMb: this.#machine.parkableMb };
   }
 
-  #on(host: string): [kernel: string, kept: KeptGpus][] {
+  #on(host: string): [kernel: string, kept: IdleGpuState][] {
     const here = [...this.#kept].filter(([key]) => key.startsWith(`${host} `));
     return here.map(([key, kept]) => [key.slice(host.length + 1), kept]);
   }
 
-  #residents(host: string, gpu: number): [kernel: string, kept: KeptGpus][] {
+  #residents(host: string, gpu: number): [kernel: string, kept: IdleGpuState][] {
     return this.#on(host).filter(([, each]) => each.state !== 'parked' && each.cards.includes(gpu));
   }
 
@@ -100,6 +100,6 @@ export class FakeGpus {
   }
 }
 
-function eachMb({ keptMb, cards }: KeptGpus): number {
+function eachMb({ keptMb, cards }: IdleGpuState): number {
   return keptMb / cards.length;
 }

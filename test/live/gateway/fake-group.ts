@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { StartEntry } from '../../../live/log/entries.ts';
-import type { KernelLog } from '../../../live/log/kernel-log.ts';
+import type { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 import type { GatewayRequest, KernelReport } from '../../../live/wire/messages.ts';
 
 /** One kernel of agents in memory: its true log, where its members are, what they said. */
@@ -22,7 +22,7 @@ export interface FakeOutput {
 }
 
 export interface FakeGroup {
-  log: KernelLog;
+  log: KernelLogStateMachine;
   index: number;
   members: Map<number, FakeMember>;
   /** members as the log has them, on any host */
@@ -62,7 +62,7 @@ export interface FakeRun {
   };
 }
 
-export function newGroup(log: KernelLog, index: number): FakeGroup {
+export function newGroup(log: KernelLogStateMachine, index: number): FakeGroup {
   return {
     log,
     index,

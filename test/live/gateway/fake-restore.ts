@@ -1,7 +1,7 @@
-import type { LogStore, StoredGroup } from '../../../live/agent/ports.ts';
-import { restoreGroup, type TableSource } from '../../../live/agent/raft/restore.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import type { Begun, GatewayRequest } from '../../../live/wire/messages.ts';
+import type { LogStore, StoredGroup } from '../../../live/agent/interfaces.ts';
+import { restoreGroup, type SavedStateSource } from '../../../live/agent/raft/restore.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import type { GatewayRequest, RestoreOrigin } from '../../../live/wire/messages.ts';
 import { type FakeGroup, newGroup } from './fake-group.ts';
 
 export type Restoring = Extract<GatewayRequest, { t: 'restore-replica' }>;
@@ -10,8 +10,8 @@ export type Restoring = Extract<GatewayRequest, { t: 'restore-replica' }>;
 export async function groupFrom(
   host: string,
   request: Restoring,
-  latestTable: TableSource['latestTable'],
-): Promise<Begun & { group: FakeGroup }> {
+  latestTable: SavedStateSource['latestTable'],
+): Promise<RestoreOrigin & { group: FakeGroup }> {
   let made: StoredGroup | undefined;
   const logs = {
     create: async (_kernel: string, group: StoredGroup): Promise<void> => {
@@ -24,7 +24,7 @@ export async function groupFrom(
   const begun = await restoreGroup(ground, source, request);
   const { index, data } = made!.snapshot!;
   const { state } = JSON.parse(String(data)) as { state: unknown };
-  const group = newGroup(KernelLog.from(state), index);
+  const group = newGroup(KernelLogStateMachine.from(state), index);
   group.addresses.set(request.member, host);
   group.members.set(request.member, { host, process: 'starting' });
   return { ...begun, group };

@@ -1,7 +1,7 @@
 import { planUndo } from '../../../live/agent/undo/plan.ts';
 import { findTarget } from '../../../live/agent/undo/target.ts';
 import { JOB_SESSION } from '../../../live/api/job-types.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { Delta, EndEntry, StartEntry } from '../../../live/log/entries.ts';
 import type { FakeGroup } from './fake-group.ts';
@@ -17,9 +17,9 @@ function deltaOf(name: string, version: number): Delta {
 /**
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
  * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. Jobs: `FakeCommand`.
- * `undo NAME` takes back the last cell if that was `spoil NAME`, which is like `set`, or else fails.
- * `slow MS MB` first waits in an allocation for that much, if it shares a GPU.
- * `say` takes its outputs, `ended` its END.
+ * `undo NAME` takes back the last cell if that was `spoil NAME`, which is like `set`, or else
+ * fails. `slow MS MB` first waits in an allocation for that much, if it shares a GPU. `say` takes
+ * its outputs, `ended` its END.
  */
 export function runCell(
   group: FakeGroup,
@@ -91,5 +91,5 @@ export function answerTo(request: Uint8Array, member: number, more: object = {})
   const header = JSON.parse(Buffer.from(request).toString()) as { msg_type: string };
   const type = header.msg_type.replace('_request', '_reply');
   const content = { status: 'ok', member, ...more };
-  return messageOf({ header: newHeader(type, `${member}`), parent: request, content });
+  return buildMessage({ header: newHeader(type, `${member}`), parent: request, content });
 }

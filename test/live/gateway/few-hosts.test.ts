@@ -1,9 +1,9 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { HostShortage } from '../../../live/api/host-shortage.ts';
-import { refusal } from '../../../live/client/failures.ts';
-import { refusalOf } from '../../../live/gateway/http/responses.ts';
+import { HostShortageError } from '../../../live/api/host-shortage.ts';
+import { errorFromHttpResponse } from '../../../live/client/failures.ts';
+import { toHttpError } from '../../../live/gateway/http/responses.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   archive,
@@ -52,9 +52,10 @@ test('a new kernel that no host is up for is refused in time, with what is missi
   assert.is(error.code, 'kernel-failed');
   assert.match(error.message, /needs 1 host with room for it; 0 of 4 hosts are up$/);
   assert.equal([...kit.controlPlane.table], []);
-  const { status, body } = refusalOf(error, pino({ level: 'silent' }));
+  const { status, body } = toHttpError(error, pino({ level: 'silent' }));
   const isShortage = (changed: object): boolean =>
-    refusal('', '', status, JSON.stringify({ ...body, ...changed })) instanceof HostShortage;
+    errorFromHttpResponse('', '', status, JSON.stringify({ ...body, ...changed })) instanceof
+    HostShortageError;
   assert.ok(isShortage({ hint: 'In other words.' }));
   assert.ok(isShortage({ kind: undefined }), 'as 0.3.0 answers');
   assert.not(isShortage({ kind: undefined, hint: 'Run nbos doctor.' }));

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { shared } from '../../../core/policies/shared.ts';
+import { sharedPolicy } from '../../../core/policies/shared.ts';
 import { gpuTypeText, matchingGpus } from '../../../core/state/gpu-types.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -21,7 +21,11 @@ const USES_GPU = '# reaches 1 cards\n';
 let kit: Kit;
 
 function start(options: KitOptions = {}): void {
-  kit = startKit({ policy: shared, ...options, config: { gpusPerHost: 0, ...options.config } });
+  kit = startKit({
+    policy: sharedPolicy,
+    ...options,
+    config: { gpusPerHost: 0, ...options.config },
+  });
   kit.agents.installGpus({
     sizesMb: SIZES_MB,
     models: MODELS,

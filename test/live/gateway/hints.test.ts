@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type Hints, readHints } from '../../../live/gateway/kernels/hints.ts';
+import { readHints, type SchedulingHints } from '../../../live/gateway/kernels/hints.ts';
 
-const READ: [string, Omit<Hints, 'notes'>][] = [
+const READ: [string, Omit<SchedulingHints, 'notes'>][] = [
   ['x = 1', {}],
   ['# nbos: gpus=0\nx', { gpus: 0 }],
   ['\n  #nbos: gpus = 2\r\nx', { gpus: 2 }],

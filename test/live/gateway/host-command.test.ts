@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostCommand } from '../../../live/gateway/hosts/host-command.ts';
+import { CommandProvisioner } from '../../../live/gateway/hosts/command-provisioner.ts';
 import { testWithPart } from '../../skip.ts';
 import { until } from './control-plane-kit.ts';
 
@@ -24,7 +24,7 @@ function program(lines: string): string {
   return path;
 }
 
-function command(path: string, more: { log?: string[]; runMs?: number } = {}): HostCommand {
+function command(path: string, more: { log?: string[]; runMs?: number } = {}): CommandProvisioner {
   const log = pino({ level: 'info' }, { write: (line: string) => void more.log?.push(line) });
   const outer = {
     PATH: process.env['PATH'],
@@ -34,7 +34,7 @@ function command(path: string, more: { log?: string[]; runMs?: number } = {}): H
     NBOS_PROVISION_ZONE: 'a',
   };
   const { runMs = 60_000 } = more;
-  return new HostCommand({
+  return new CommandProvisioner({
     path,
     invitationOf: (secret) => `invited-${secret}`,
     log,

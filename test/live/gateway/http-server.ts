@@ -7,18 +7,18 @@ import { Registry } from 'prom-client';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostStatus, QuotaChange, UserUsage } from '../../../live/api/admin-types.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
-import type { AdminService, Health } from '../../../live/gateway/admin.ts';
+import type { AdminService, GatewayHealth } from '../../../live/gateway/admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from '../../../live/gateway/api/serve.ts';
 import type {
-  Attachment,
-  CreateKernel,
-  KernelClient,
+  ClientHandle,
+  ClientTransport,
+  CreateKernelRequest,
   KernelModel,
   KernelService,
   SessionFields,
 } from '../../../live/gateway/kernels/service.ts';
-import { Parts } from '../../../live/gateway/record/parts.ts';
-import type { User } from '../../../live/gateway/users/people.ts';
+import { JournalChunkReader } from '../../../live/gateway/record/journal-files.ts';
+import type { User } from '../../../live/gateway/users/known-users.ts';
 import { openUsers, type Users } from '../../../live/gateway/users/users.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { until } from './control-plane-kit.ts';
@@ -28,7 +28,7 @@ interface FakeKernel {
   user: string;
   fields: SessionFields;
   env: Record<string, string>;
-  clients: Set<KernelClient>;
+  clients: Set<ClientTransport>;
 }
 
 /** Kernels that exist in memory only, and echo what a client sends on the channel it came by. */
@@ -51,7 +51,7 @@ export class FakeKernels implements KernelService {
     };
   }
 
-  async create(request: CreateKernel): Promise<KernelModel> {
+  async create(request: CreateKernelRequest): Promise<KernelModel> {
     const { spec, user, env, path, name, type, id, signal } = request;
     if (signal !== undefined) this.signals.push(signal);
     if (spec !== 'python3') throw new NbosError('spec-unknown', `no kernelspec ${spec}`);
@@ -112,7 +112,7 @@ export class FakeKernels implements KernelService {
     return this.of(kernel).fields;
   }
 
-  attach(kernel: string, client: KernelClient): Attachment {
+  attach(kernel: string, client: ClientTransport): ClientHandle {
     const { clients } = this.of(kernel);
     clients.add(client);
     return {
@@ -146,12 +146,12 @@ export class FakeAdmin implements AdminService {
   closedNotebooks = () => [];
   interventions = () => [];
   deleteClosed = () => {};
-  state: Health = { ready: true, draining: false, reason: '' };
+  state: GatewayHealth = { ready: true, draining: false, reason: '' };
   readonly faults: unknown[] = [];
   /** kernels that were put to sleep */
   readonly sent: string[] = [];
 
-  health(): Health {
+  health(): GatewayHealth {
     return this.state;
   }
 
@@ -262,7 +262,7 @@ export class FakeAdmin implements AdminService {
     return { running: 0 };
   }
 
-  parts = new Parts('');
+  parts = new JournalChunkReader('');
 
   async *journal() {
     const line = { t: 'session', session: 1, kernel: 'k', user: 'u', path: '', name: '' } as const;

@@ -1,6 +1,6 @@
 import { pino } from 'pino';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
-import { Jobs } from '../../../live/gateway/jobs/jobs.ts';
+import { JobControl } from '../../../live/gateway/jobs/jobs.ts';
 import type { JobsFile } from '../../../live/gateway/jobs/store.ts';
 import { locateNowhere, pause } from './control-plane-kit.ts';
 
@@ -43,8 +43,8 @@ const LOG = pino(
   { write: (line) => void (line.includes('ENOSPC') || Promise.reject(new Error(line))) },
 );
 
-export function jobsOver(controlPlane: ControlPlane, folder: string, disk: JobsDisk): Jobs {
-  return new Jobs({
+export function jobsOver(controlPlane: ControlPlane, folder: string, disk: JobsDisk): JobControl {
+  return new JobControl({
     controlPlane,
     folder,
     file: disk.file(),

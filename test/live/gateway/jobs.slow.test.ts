@@ -4,21 +4,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
 import type { WebSocket } from 'ws';
-import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
-import { fair } from '../../../core/policies/fair.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
-import { reservation } from '../../../core/policies/reservation.ts';
+import { batchFcfsPolicy } from '../../../core/policies/batch-fcfs.ts';
+import { fairPolicy } from '../../../core/policies/fair.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
+import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import type { HttpLimits } from '../../../live/gateway/http/limits.ts';
-import type { Job } from '../../../live/gateway/jobs/job.ts';
-import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
-import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
-import { expired } from '../../../live/gateway/jobs/retention.ts';
+import type { JobRunner } from '../../../live/gateway/jobs/job.ts';
+import type { JobControl } from '../../../live/gateway/jobs/jobs.ts';
+import { JOB_REQUEST_SCHEMA, type JobRequest } from '../../../live/gateway/jobs/record.ts';
+import { expiredJobs } from '../../../live/gateway/jobs/retention.ts';
 import { jobRoutes } from '../../../live/gateway/jobs/routes.ts';
-import { headerOf } from '../../../live/gateway/kernels/cell.ts';
+import { requestHeaderOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
-import { streamNote } from '../../../live/jupyter/notes.ts';
+import { streamNote } from '../../../live/jupyter/user-notes.ts';
 import { jobsForRestore } from '../../../live/maintenance/backup.ts';
 import { streamOutput } from '../../support/stream-output.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -38,7 +38,7 @@ import { JobsDisk, jobsOver } from './jobs-kit.ts';
 
 const test = virtualSuite('jobs');
 let kit: Kit;
-let jobs: Jobs;
+let jobs: JobControl;
 let folder: string;
 let disk: JobsDisk;
 
@@ -67,23 +67,28 @@ function restart(hosts?: string[]): void {
   kit.agents.connect(kit.controlPlane, hosts);
 }
 
-function submit(request: Partial<JobRequest> = {}, user = USER): Promise<Job> {
-  return jobs.submit(JOB_REQUEST.parse({ command: ['train'], gpus: 2, ...request }), user);
+function submit(request: Partial<JobRequest> = {}, user = USER): Promise<JobRunner> {
+  return jobs.submit(JOB_REQUEST_SCHEMA.parse({ command: ['train'], gpus: 2, ...request }), user);
 }
 
-const kernelOf = ({ record }: Job) => kit.controlPlane.table.get(record.kernel);
-const hasCell = (job: Job): boolean => kernelOf(job)?.running !== undefined;
-const ended = (job: Job): Promise<void> => until(() => job.isOver, 'the job ends', 90_000);
+const kernelOf = ({ record }: JobRunner) => kit.controlPlane.table.get(record.kernel);
+const hasCell = (job: JobRunner): boolean => kernelOf(job)?.running !== undefined;
+const ended = (job: JobRunner): Promise<void> => until(() => job.isOver, 'the job ends', 90_000);
 
-async function started(job: Job): Promise<Job> {
+async function started(job: JobRunner): Promise<JobRunner> {
   await until(() => job.state === 'running', 'the job runs');
   return job;
 }
 
-for (const [name, policy] of Object.entries({ notebookos, fair, reservation, batchFcfs })) {
+for (const [name, policy] of Object.entries({
+  notebookos: notebookosPolicy,
+  fair: fairPolicy,
+  reservation: reservationPolicy,
+  batchFcfs: batchFcfsPolicy,
+})) {
   test(`${name}: a sweep larger than the cluster runs, with few idle kernels`, async () => {
     start({ policy, limits: { jobsInLine: 2, jobKillMs: 100 } });
-    const sweep: Job[] = [];
+    const sweep: JobRunner[] = [];
     for (let at = 0; at < 7; at++) sweep.push(await submit());
     for (const job of sweep.slice(0, 2)) await started(job);
     await pause(25_000);
@@ -105,7 +110,7 @@ for (const [name, policy] of Object.entries({ notebookos, fair, reservation, bat
     await until(() => job.record.restarts === 1, 'it starts again');
     await started(job);
     kit.agents.kill(job.record.host);
-    if (policy !== batchFcfs) {
+    if (policy !== batchFcfsPolicy) {
       await until(() => job.status().reason.includes('does not answer'), 'the job waits');
       assert.is(job.state, 'running');
       kit.controlPlane.hosts.revoke(job.record.host);
@@ -120,7 +125,7 @@ test("a job's log skips notes on lost outputs by their kind, and those of old ag
   start({});
   const job = await started(await submit());
   const kernel = kernelOf(job)!;
-  const parent = headerOf(kernel.running!);
+  const parent = requestHeaderOf(kernel.running!);
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   for (const message of [
@@ -156,7 +161,7 @@ for (const retries of [0, 1])
   });
 
 test('a background job gives way, and goes on later', async () => {
-  start({ policy: fair, hosts: 1 });
+  start({ policy: fairPolicy, hosts: 1 });
   const background = await started(await submit({ background: true }));
   const other = await started(await submit());
   assert.is(background.state, 'suspended');
@@ -212,7 +217,7 @@ test('unfinished and finished jobs are limited', async () => {
 });
 
 const FAIR: KitOptions = {
-  policy: fair,
+  policy: fairPolicy,
   hosts: 1,
   config: {
     replicas: 1,
@@ -227,7 +232,7 @@ const FAIR: KitOptions = {
 
 test("fair: a user's jobs start in order, and do not suspend each other", async () => {
   start(FAIR);
-  const sweep: Job[] = [];
+  const sweep: JobRunner[] = [];
   for (const gpus of [1, 2, 2, 2, 1]) sweep.push(await submit({ gpus }));
   for (const job of sweep) {
     await started(job);
@@ -256,7 +261,7 @@ test("fair: a cell goes before its user's starved jobs, and the suspended job is
 
 const BOB = { id: 'bob', admin: false };
 const QUICK = { command: ['exit', '0', '100'] };
-const waits = (job: Job, cause: string) => until(() => job.status().cause === cause, cause);
+const waits = (job: JobRunner, cause: string) => until(() => job.status().cause === cause, cause);
 const refusal = (request: Partial<JobRequest>) =>
   submit(request).then(
     () => '',
@@ -319,7 +324,12 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
   await pause(100);
   disk.startFrom(backup);
   restart();
-  const [done, running, waiting, withEnv] = jobs.list(USER) as [Job, Job, Job, Job];
+  const [done, running, waiting, withEnv] = jobs.list(USER) as [
+    JobRunner,
+    JobRunner,
+    JobRunner,
+    JobRunner,
+  ];
   await started(running);
   kit.agents.end(running.record.kernel);
   for (const job of [done, waiting, withEnv]) await waits(job, 'held');
@@ -338,7 +348,7 @@ test('a job from a backup is not shown as running before its host says so', asyn
   await until(() => [...kit.controlPlane.table].length === 0, 'its kernel is removed');
   disk.startFrom(backup);
   restart();
-  const [job] = jobs.list(USER) as [Job];
+  const [job] = jobs.list(USER) as [JobRunner];
   assert.equal([job.state, job.status().startedAt], ['waiting', null]);
   assert.match(job.status().reason, 'from a backup');
   await waits(job, 'held');
@@ -373,7 +383,7 @@ test('a held job gives back the GPUs that its old cell gets after a restore', as
   assert.equal([jobs.list(USER)[1]!.status().cause, runs()], ['held', 1]);
 });
 
-async function fillDiskUnder(job: Job): Promise<void> {
+async function fillDiskUnder(job: JobRunner): Promise<void> {
   await pause(100);
   const { host, kernel } = job.record;
   kit.agents.startFailure = 'no space left';
@@ -437,7 +447,7 @@ test('a job that 0.3.0 had sent to its kernel runs once, whether it had begun or
   const records = before.map(({ record }) => ({ ...record, isSent: true, startedAt: undefined }));
   disk.startFrom(JSON.stringify({ v: 1, jobs: records }));
   restart();
-  const [first, second] = jobs.list(USER) as [Job, Job];
+  const [first, second] = jobs.list(USER) as [JobRunner, JobRunner];
   kit.agents.end((await started(first)).record.kernel);
   await ended(second);
   assert.equal([first.status().cause, second.state, runs()], ['exit', 'succeeded', 2]);
@@ -480,7 +490,7 @@ test('a time limit does not count a suspension', async () => {
 for (const size of [{ cpus: 8 }, { memoryMb: 60_000 }])
   test(`jobs of ${JSON.stringify(size)} are spread, queue, and take turns by user`, async () => {
     start({ limits: { jobKillMs: 100 } });
-    const sweep: Job[] = [];
+    const sweep: JobRunner[] = [];
     for (let at = 0; at < 4; at++) sweep.push(await started(await submit({ gpus: 0, ...size })));
     assert.is(sweep.map(({ record }) => record.host).join(), 'h1,h2,h1,h2');
     const [own, other] = [
@@ -521,7 +531,7 @@ test('jobs that could never run are refused, and so are all if they are switched
   assert.match(await refusal({ cpus: 17 }), 'no host has 17 cores');
   Object.assign(kit.controlPlane.limits, { jobsPerUser: 0 });
   assert.match(await refusal({}), 'switched off');
-  const terminal = { ...JOB_REQUEST.parse({ kind: 'shell', gpus: 0 }), labName: '1' };
+  const terminal = { ...JOB_REQUEST_SCHEMA.parse({ kind: 'shell', gpus: 0 }), labName: '1' };
   await started(await jobs.submit(terminal, USER));
   await pause(1_000);
   assert.ok(jobs.list(USER).includes(earlier));
@@ -548,7 +558,10 @@ test('a job gets no advice for notebooks, and loses no sentence because of its w
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   const text = 'A secret is missing. Check your environment variables.';
-  kit.controlPlane.delivery.broadcast(kernel, streamOutput(text, headerOf(kernel.running!), ''));
+  kit.controlPlane.delivery.broadcast(
+    kernel,
+    streamOutput(text, requestHeaderOf(kernel.running!), ''),
+  );
   assert.equal(noted, [text]);
 });
 
@@ -560,7 +573,7 @@ test("a job's notes speak of the job, and keep the user's own words", async () =
     noted += Buffer.from(bytes).toString();
   };
   const kernel = kernelOf(job)!;
-  const note = streamNote('kernel', 'no /data/the cell.  2', headerOf(kernel.running!), '');
+  const note = streamNote('kernel', 'no /data/the cell.  2', requestHeaderOf(kernel.running!), '');
   kit.controlPlane.delivery.broadcast(kernel, note);
   await ended(job);
   assert.match(
@@ -569,16 +582,16 @@ test("a job's notes speak of the job, and keep the user's own words", async () =
   );
 });
 
-async function openTerminal(gpus: number, programs: string[] = []): Promise<Job> {
+async function openTerminal(gpus: number, programs: string[] = []): Promise<JobRunner> {
   const terminal = { rows: 1, columns: 1, name: 'xterm' };
-  const request = JOB_REQUEST.parse({ kind: 'shell', stdin: true, terminal, gpus });
+  const request = JOB_REQUEST_SCHEMA.parse({ kind: 'shell', stdin: true, terminal, gpus });
   const job = await started(await jobs.submit({ ...request, labName: '1' }, USER));
   await until(() => shellOf(job).hasBegun, 'the shell begins');
   shellOf(job).runs(programs);
   return job;
 }
 
-const shellOf = ({ record }: Job) => kit.agents.groups.get(record.kernel)!.run!.command!;
+const shellOf = ({ record }: JobRunner) => kit.agents.groups.get(record.kernel)!.run!.command!;
 
 test('a terminal with a GPU times out only at an idle prompt, also under the next gateway', async () => {
   start({ limits: { jobClientMs: 5_000 } });
@@ -642,14 +655,14 @@ test('a terminal whose output an older site kept expires only after jobDays', as
   await jobs.close();
   await pause(60_000);
   const { limits } = kit.controlPlane;
-  assert.equal(expired([terminal], limits), [terminal]);
-  assert.equal(expired([terminal], limits, Date.now()), []);
-  assert.equal(expired([terminal], { ...limits, jobDays: 1e-4 }, Date.now()), [terminal]);
+  assert.equal(expiredJobs([terminal], limits), [terminal]);
+  assert.equal(expiredJobs([terminal], limits, Date.now()), []);
+  assert.equal(expiredJobs([terminal], { ...limits, jobDays: 1e-4 }, Date.now()), [terminal]);
 });
 
 test('a sweep leaves its owner a notebook and a terminal', async () => {
   start({ limits: { kernelsPerUser: 4 } });
-  const sweep: Job[] = [];
+  const sweep: JobRunner[] = [];
   for (let at = 0; at < 5; at++) sweep.push(await submit({ gpus: 0 }));
   await pause(10_000);
   assert.is(sweep.filter(hasCell).length, 2);

@@ -5,15 +5,18 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { ControlPlane } from '../../../live/gateway/control-plane.ts';
-import { KeptGateway, type KeptOptions } from '../../../live/gateway/kept-gateway.ts';
+import {
+  RestartingGateway,
+  type RestartingGatewayOptions,
+} from '../../../live/gateway/restarting-gateway.ts';
 import { keyProof } from '../../../live/keys/key-proof.ts';
-import { allow, newKeyPair, publicKeyOf } from '../../../live/keys/keys.ts';
+import { allowKey, newKeyPair, publicKeyOf } from '../../../live/keys/keys.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
+import { gatewayMessageValidator } from '../../../live/wire/message-fields.ts';
 import { WIRE_FORMAT } from '../../../live/wire/messages.ts';
-import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 
 let data: string;
@@ -23,17 +26,20 @@ test.before.each(async () => {
 test.after.each(() => rm(data, { recursive: true, force: true }));
 
 /** A gateway whose scheduler fails in as many steps. */
-function optionsOf(failures: number, onGivenUp: (error: unknown) => void): KeptOptions {
+function optionsOf(
+  failures: number,
+  onGivenUp: (error: unknown) => void,
+): RestartingGatewayOptions {
   let left = failures;
   const policy = {
-    ...notebookos,
+    ...notebookosPolicy,
     // Read in every step.
     get everyMs(): never {
       if (left-- > 0) throw new Error('a fault in the scheduler');
       return undefined as never;
     },
   };
-  const { defaults } = notebookos;
+  const { defaults } = notebookosPolicy;
   return {
     data,
     linkPort: 0,
@@ -55,7 +61,9 @@ function optionsOf(failures: number, onGivenUp: (error: unknown) => void): KeptO
 }
 
 test('a gateway whose scheduler has failed starts again at the same addresses', async () => {
-  const kept = await KeptGateway.start(optionsOf(1, (error) => assert.unreachable(String(error))));
+  const kept = await RestartingGateway.start(
+    optionsOf(1, (error) => assert.unreachable(String(error))),
+  );
   const { url, linkPort, token, admin } = kept;
   await eventually(() => kept.admin !== admin);
   assert.equal([kept.url, kept.linkPort, kept.token], [url, linkPort, token]);
@@ -66,7 +74,7 @@ test('a gateway whose scheduler has failed starts again at the same addresses', 
 
 test('limits change while it serves, and stay when it starts again', async () => {
   const options = { ...optionsOf(0, () => undefined), limits: { kernelsPerUser: 5 } };
-  const kept = await KeptGateway.start(options);
+  const kept = await RestartingGateway.start(options);
   const max = (): number => kept.admin.usageOf('ann').kernels.most;
   assert.is(max(), 5);
   kept.change({ limits: { kernelsPerUser: 7 } });
@@ -78,7 +86,7 @@ test('what is wrong with a second gateway is said before it stands by', async ()
   const options = optionsOf(0, () => undefined);
   const leadership = { gained: () => assert.unreachable('it stands by') } as never;
   const http = { host: '0.0.0.0', port: 0 };
-  const error = await errorOf(KeptGateway.start({ ...options, http, leadership }));
+  const error = await errorOf(RestartingGateway.start({ ...options, http, leadership }));
   assert.is(error.code, 'bind-insecure');
 });
 
@@ -86,21 +94,21 @@ test('nobody signs in where hosts cannot keep users apart', async () => {
   const options = optionsOf(0, () => undefined);
   const jupyterhub = { api: 'http://127.0.0.1:1/hub/api', trustsAdmins: false };
   const http = { ...options.http, jupyterhub };
-  assert.is((await errorOf(KeptGateway.start({ ...options, http }))).code, 'users-exposed');
-  const kept = await KeptGateway.start({ ...options, http, trustUsers: true });
+  assert.is((await errorOf(RestartingGateway.start({ ...options, http }))).code, 'users-exposed');
+  const kept = await RestartingGateway.start({ ...options, http, trustUsers: true });
   await kept.close(false);
 });
 
 test('a host with plain processes and a second user exclude each other', async () => {
   const options = optionsOf(0, () => undefined);
   const workspace = { ...options.workspace, isContained: true };
-  const kept = await KeptGateway.start({ ...options, workspace, mostHosts: 2 });
+  const kept = await RestartingGateway.start({ ...options, workspace, mostHosts: 2 });
   const serverKey = await publicKeyOf(join(data, 'keys'), 'gateway');
   const links: LinkClient[] = [];
   /** Resolves with the gateway's refusal, or '' once the host is known. */
   const joins = async (host: string, hasContainers: boolean): Promise<string> => {
     const keys = newKeyPair();
-    await allow(join(data, 'keys'), host, keys.publicKey);
+    await allowKey(join(data, 'keys'), host, keys.publicKey);
     let refusal = '';
     const hello = () => ({
       t: 'hello',
@@ -127,7 +135,7 @@ test('a host with plain processes and a second user exclude each other', async (
       hello,
       log: options.log,
       onMessage: () => {},
-      words: gatewayWords,
+      words: gatewayMessageValidator,
       onUp: () => {},
       onDown: () => {},
       onRefused: (why) => (refusal = why),
@@ -160,7 +168,7 @@ test('a host with plain processes and a second user exclude each other', async (
 
 test('one that fails each time is given up', async () => {
   const why: unknown[] = [];
-  const kept = await KeptGateway.start(optionsOf(1_000, (error) => why.push(error)));
+  const kept = await RestartingGateway.start(optionsOf(1_000, (error) => why.push(error)));
   await eventually(() => why.length === 1);
   assert.match(String(why[0]), /a fault in the scheduler/);
   await kept.close(false);
@@ -168,7 +176,7 @@ test('one that fails each time is given up', async () => {
 
 test('a gateway whose port for hosts is taken leaves no scheduler running', async () => {
   const options = optionsOf(0, () => undefined);
-  const first = await KeptGateway.start(options);
+  const first = await RestartingGateway.start(options);
   const { close } = ControlPlane.prototype;
   let closed = 0;
   ControlPlane.prototype.close = function () {
@@ -177,7 +185,7 @@ test('a gateway whose port for hosts is taken leaves no scheduler running', asyn
   };
   try {
     const second = { ...options, data: join(data, 'second'), linkPort: first.linkPort };
-    assert.is((await errorOf(KeptGateway.start(second))).code, 'port-taken');
+    assert.is((await errorOf(RestartingGateway.start(second))).code, 'port-taken');
     assert.is(closed, 1);
   } finally {
     ControlPlane.prototype.close = close;

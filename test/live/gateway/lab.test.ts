@@ -5,10 +5,10 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { ClusterFile } from '../../../cli/live/options/cluster-file.ts';
-import { labPlaces } from '../../../cli/live/options/lab-places.ts';
+import { jupyterLabSearchPaths } from '../../../cli/live/options/jupyterlab-paths.ts';
 import { pageAfterLogin } from '../../../live/gateway/http/lab-paths.ts';
-import { courseOf } from '../../../live/gateway/lab/course-link.ts';
-import { Lab } from '../../../live/gateway/lab/lab.ts';
+import { parseCourseLink } from '../../../live/gateway/lab/course-link.ts';
+import { ServedJupyterLab } from '../../../live/gateway/lab/lab.ts';
 import { served } from './http-server.ts';
 
 const top = mkdtempSync(join(tmpdir(), 'nbos-extensions-'));
@@ -41,8 +41,8 @@ test("the kernels' extensions come first, and those that cannot work are skipped
   extension('kernels', 'git', { discovery: { server: {} }, disabledExtensions: ['maps'] });
   extension('kernels', 'empty', { _build: { load: 'gone.js' } });
   const warnings: string[] = [];
-  const lab = new Lab(
-    labPlaces(SITE),
+  const lab = new ServedJupyterLab(
+    jupyterLabSearchPaths(SITE),
     top,
     pino({}, { write: (line) => void warnings.push(line) }),
   );
@@ -62,15 +62,15 @@ test("the kernels' extensions come first, and those that cannot work are skipped
 });
 
 test('a Python that users can write brings no extensions', () => {
-  assert.equal(labPlaces({ ...SITE, docker: {} } as ClusterFile).extensions, []);
+  assert.equal(jupyterLabSearchPaths({ ...SITE, docker: {} } as ClusterFile).extensions, []);
 });
 
 test('a course link names a repository and a visible folder of the user', () => {
   const repo = 'https://example.org/ml.git';
   const course = { repo, branch: '', folder: 'ml', opened: 'ml/1.ipynb' };
-  assert.equal(courseOf({ repo, urlpath: 'lab/tree/ml/1.ipynb?autodecode' }), course);
-  assert.equal(courseOf({ repo, subPath: '1.ipynb' }), course);
-  assert.is(courseOf({ repo, urlpath: '//example.org' }).opened, 'ml/');
+  assert.equal(parseCourseLink({ repo, urlpath: 'lab/tree/ml/1.ipynb?autodecode' }), course);
+  assert.equal(parseCourseLink({ repo, subPath: '1.ipynb' }), course);
+  assert.is(parseCourseLink({ repo, urlpath: '//example.org' }).opened, 'ml/');
   const wrong = {
     repo: [
       '',
@@ -86,7 +86,7 @@ test('a course link names a repository and a visible folder of the user', () => 
   };
   for (const [name, values] of Object.entries(wrong))
     for (const value of values)
-      assert.throws(() => courseOf({ repo, [name]: value }), /This link has/);
+      assert.throws(() => parseCourseLink({ repo, [name]: value }), /This link has/);
 });
 
 test('a login leads only to pages of the gateway, and without a token', () => {

@@ -5,19 +5,25 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Following } from '../../../live/agent/links/following.ts';
-import { untilFree } from '../../../live/gateway/kept-gateway.ts';
-import { type Gained, Leadership } from '../../../live/gateway/leadership/leadership.ts';
+import { GatewayVoter } from '../../../live/agent/links/gateway-voter.ts';
+import { Leadership, type LeadershipGrant } from '../../../live/gateway/leadership/leadership.ts';
 import { Voters } from '../../../live/gateway/leadership/voters.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
+import { retryWhilePortTaken } from '../../../live/gateway/restarting-gateway.ts';
 import { keyProof } from '../../../live/keys/key-proof.ts';
-import { AllowList, allow, type KeyPair, newKeyPair, storePair } from '../../../live/keys/keys.ts';
+import {
+  AllowList,
+  allowKey,
+  type KeyPair,
+  newKeyPair,
+  storePair,
+} from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import type { LeadershipRequest } from '../../../live/wire/leadership.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
+import { gatewayMessageValidator } from '../../../live/wire/message-fields.ts';
 import { answerError, answerOk } from '../../../live/wire/requests.ts';
-import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { seeded } from '../jupyter/seeded.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 
@@ -37,7 +43,7 @@ test('two gateways never lead at once, whatever is late, cut or started again', 
   const { seed, next: random } = seeded();
   let now = 0;
   const clock = (): number => now;
-  const hosts = await Promise.all(IDS.map(() => Following.open(folder, clock)));
+  const hosts = await Promise.all(IDS.map(() => GatewayVoter.open(folder, clock)));
   const gateways = ['a', 'b'].map((by) => ({ by, voters: new Voters(IDS, FOLLOW_MS, clock) }));
   /** answers on their way */
   let late: { at: number; arrive: () => void }[] = [];
@@ -47,7 +53,7 @@ test('two gateways never lead at once, whatever is late, cut or started again', 
     for (const { arrive } of late.filter(({ at }) => at <= now)) arrive();
     late = late.filter(({ at }) => at > now);
     const at = Math.floor(random() * IDS.length);
-    if (random() < 0.002) hosts[at] = await Following.open(folder, clock);
+    if (random() < 0.002) hosts[at] = await GatewayVoter.open(folder, clock);
     // Each gateway is cut off for a while in turn; at times both are heard.
     const { by, voters } = gateways[Math.floor(random() * 2)]!;
     const isCut = Math.floor(now / 3_000) % 3 === (by === 'a' ? 0 : 1);
@@ -93,7 +99,7 @@ class Parts {
     const data = join(this.#folder, name);
     const keys = join(data, 'keys');
     await storePair(await made(keys), 'gateway', this.#pair);
-    for (const [id, { publicKey }] of this.#keys) await allow(keys, id, publicKey);
+    for (const [id, { publicKey }] of this.#keys) await allowKey(keys, id, publicKey);
     writeFileSync(join(keys, 'tokens.json'), name);
     const leadership = new Leadership({
       data,
@@ -104,14 +110,14 @@ class Parts {
       notify: () => undefined,
     });
     this.#open.push(leadership);
-    return { leadership, data, endpoint: `tcp://127.0.0.1:${await freePort()}` };
+    return { leadership, data, endpoint: `tcp://127.0.0.1:${await findFreePort()}` };
   }
 
   /** Waits until it leads, then serves as a gateway does. */
-  async leads({ leadership, data, endpoint }: TestGateway): Promise<Gained> {
+  async leads({ leadership, data, endpoint }: TestGateway): Promise<LeadershipGrant> {
     const gained = await leadership.gained({ endpoint, http: { host: '127.0.0.1', port: 0 } });
     const allowed = new AllowList(join(data, 'keys'));
-    const links = await untilFree(() =>
+    const links = await retryWhilePortTaken(() =>
       new AgentLinks({
         endpoint,
         keys: this.#pair,
@@ -137,7 +143,7 @@ class Parts {
   async join(host: string, endpoint: string): Promise<() => void> {
     let upForMs = 0;
     const clock = (): number => performance.now() + upForMs;
-    const following = await Following.open(await made(join(this.#folder, host)), clock);
+    const following = await GatewayVoter.open(await made(join(this.#folder, host)), clock);
     // A host that has just started refuses its vote for one lease.
     upForMs = this.#followMs;
     const keys = this.#keys.get(host)!;
@@ -146,7 +152,7 @@ class Parts {
       endpoint,
       serverKey: this.#pair.publicKey,
       keys,
-      words: gatewayWords,
+      words: gatewayMessageValidator,
       log,
       hello: () => ({
         t: 'hello',
@@ -185,7 +191,7 @@ async function made(folder: string): Promise<string> {
   return folder;
 }
 
-function answered(following: Following, request: LeadershipRequest): unknown {
+function answered(following: GatewayVoter, request: LeadershipRequest): unknown {
   if (request.t === 'follow') return following.follow(request);
   if (request.t === 'claim-term') return following.claim(request.term);
   return request.t === 'keep-state' ? following.keep(request) : following.kept();
@@ -238,7 +244,7 @@ test('a standby that most voters stay with tries again after a takeover has time
 
 test('a host whose memory is damaged does not vote', async ({ folder }) => {
   writeFileSync(join(folder, 'gateway-state.json'), '{"v":1,"claimed":7');
-  assert.is((await errorOf(Following.open(folder))).code, 'file-corrupt');
+  assert.is((await errorOf(GatewayVoter.open(folder))).code, 'file-corrupt');
 });
 
 test('one that most voters have left takes no change, and says so', async ({ folder }) => {

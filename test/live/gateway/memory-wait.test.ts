@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import { clusterUsage } from '../../../core/gpus/usage.ts';
-import { shared } from '../../../core/policies/shared.ts';
+import { sharedPolicy } from '../../../core/policies/shared.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
 import { driverProblem, hostStatus } from '../../../live/gateway/hosts/status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -21,7 +21,7 @@ const test = virtualSuite('a cell that waits in an allocation');
 const USES_GPU = '# reaches 1 cards\n';
 const OPTIONS: KitOptions = {
   hosts: 1,
-  policy: shared,
+  policy: sharedPolicy,
   config: { gpusPerHost: 1, replicas: 1, timeSliceMs: 3_600_000 },
 };
 const ADVICE = /Another GPU is free/;

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { chooseToEnd } from '../../../live/gateway/hosts/memory-plan.ts';
+import { chooseEvictions } from '../../../live/gateway/hosts/memory-plan.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
@@ -35,7 +35,7 @@ function chosen(
     idleMs: minutes * MINUTE_MS,
   }));
   const toPark = parkMb.map((mb) => ({ mb, isOnlyWay: true }));
-  return chooseToEnd({ totalMb: 10_000, availableMb, verifyMb, toPark }, candidates).map(
+  return chooseEvictions({ totalMb: 10_000, availableMb, verifyMb, toPark }, candidates).map(
     ({ at }) => at,
   );
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { lockFile } from '../../../live/files/file-lock.ts';
-import type { Cell, Notebook } from '../../../live/notebook/model.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../live/notebook/model.ts';
 import { cell, notebook } from '../notebook/notebooks.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -20,16 +20,16 @@ test.after.each(() => http.stop());
 const at = (name = PATH): string => join(http.folder, name);
 const ask = (method: string, path: string, json?: unknown) =>
   http.ask(`/api/contents/${path}`, { method, json });
-const read = async (path = PATH): Promise<Notebook> =>
+const read = async (path = PATH): Promise<ContentsNotebook> =>
   (await (await ask('GET', path)).json()).content;
 const save = (content: unknown, path = PATH, more = {}) =>
   ask('PUT', path, { type: 'notebook', content, ...more });
-const stored = async (path = PATH): Promise<Notebook> =>
+const stored = async (path = PATH): Promise<ContentsNotebook> =>
   JSON.parse(await readFile(at(path), 'utf8'));
 const sources = async (path = PATH): Promise<string> =>
   (await stored(path)).cells.map(({ source }) => [source].flat().join('')).join(' ');
-const write = (...cells: Cell[]) => writeFile(at(), JSON.stringify(notebook(cells)));
-const append = async (added: Cell) => write(...(await stored()).cells, added);
+const write = (...cells: ContentsCell[]) => writeFile(at(), JSON.stringify(notebook(cells)));
+const append = async (added: ContentsCell) => write(...(await stored()).cells, added);
 const hashOfFile = async (): Promise<string> =>
   createHash('sha256')
     .update(await readFile(at()))
@@ -75,7 +75,7 @@ test('a save merges after a restart of the gateway, and after a rename', async (
   const { cells } = JSON.parse(await readFile(join(second.folder, 'm.ipynb'), 'utf8'));
   await second.stop();
   assert.equal(
-    cells.map(({ id }: Cell) => id),
+    cells.map(({ id }: ContentsCell) => id),
     ['a', 'c'],
   );
 });
@@ -105,7 +105,7 @@ test('content from another notebook, or from none, replaces the file', async () 
 test('a save keeps a cell that was written by hand, and repairs a file that is no JSON', async () => {
   await write(cell('a'));
   const tab = await read();
-  await append({ cell_type: 'markdown', source: 'title' } as Cell);
+  await append({ cell_type: 'markdown', source: 'title' } as ContentsCell);
   await save(tab);
   assert.is(await sources(), 'a title');
   await writeFile(at(), '{"cells": [');
@@ -151,7 +151,7 @@ test('a notebook whose writer was killed is read, copied and merged from its bac
   assert.not((await readdir(http.folder)).some((name) => name.startsWith('.')));
 });
 
-const shows = (id: string, data: object): Cell => ({
+const shows = (id: string, data: object): ContentsCell => ({
   ...cell(id),
   outputs: [{ output_type: 'display_data', metadata: {}, data }],
 });
@@ -185,7 +185,8 @@ test('a notebook that indentation would make too large is saved without it, and 
 test('a save that could not be opened again is refused, and leaves the file', async () => {
   await write(cell('a'));
   const tab = await read();
-  const large = (id: string): Cell => shows(id, { 'image/png': 'A'.repeat(0.6 * MAX_BYTES) });
+  const large = (id: string): ContentsCell =>
+    shows(id, { 'image/png': 'A'.repeat(0.6 * MAX_BYTES) });
   await append(large('b'));
   const start = '{"type":"notebook","content":{"nbformat":4,"cells":[],"metadata":{"a":';
   const bodies = [

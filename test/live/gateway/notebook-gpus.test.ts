@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert';
-import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
-import { fair } from '../../../core/policies/fair.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
-import { reservation } from '../../../core/policies/reservation.ts';
+import { batchFcfsPolicy } from '../../../core/policies/batch-fcfs.ts';
+import { fairPolicy } from '../../../core/policies/fair.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
+import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import type { NotebookStatus } from '../../../live/api/notebook-status.ts';
 import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -120,7 +120,7 @@ async function runningOf(all: readonly { id: string }[]): Promise<number[]> {
   return all.flatMap(({ id }, at) => (kit.agents.groups.get(id)?.run === undefined ? [] : [at]));
 }
 
-for (const policy of [notebookos, fair, batchFcfs])
+for (const policy of [notebookosPolicy, fairPolicy, batchFcfsPolicy])
   test(`cells over gpusPerUser wait in order and say why, under ${policy.name}`, async () => {
     kit = startKit({ policy, limits: { gpusPerUser: 2 } });
     const all = await withoutGpus(5);
@@ -232,7 +232,7 @@ test('the toolbar neither keeps a kernel awake nor wakes it', async () => {
 });
 
 test('where kernels reserve their GPUs, %gpus says that it has no effect', async () => {
-  const { client } = await notebook({ policy: reservation });
+  const { client } = await notebook({ policy: reservationPolicy });
   const cell = client.run('%gpus 2');
   await client.reply(cell);
   assert.match(client.text(cell), /%gpus has no effect here/);

@@ -2,7 +2,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { locateIn } from '../../../live/gateway/kernels/notebook.ts';
+import { createNotebookLocator } from '../../../live/gateway/kernels/notebook.ts';
 import { inFolder } from '../../cli/nbos.ts';
 
 test("VS Code's kernel starts beside the user's only notebook of that name", () =>
@@ -19,7 +19,7 @@ test("VS Code's kernel starts beside the user's only notebook of that name", () 
       writeFileSync(join(top, `${path}.ipynb`), '{}');
     }
     symlinkSync(join(top, 'bob'), join(top, 'ann/link'));
-    const locate = locateIn({
+    const locate = createNotebookLocator({
       folder: top,
       reached: top,
       isShared: false,

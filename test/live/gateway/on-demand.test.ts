@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
-import { fair } from '../../../core/policies/fair.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
-import { startsWithoutGpus, TAKE_GPUS } from '../../../live/gateway/cells/on-demand.ts';
+import { fairPolicy } from '../../../core/policies/fair.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
+import { startsWithoutGpus, TAKE_GPUS_MODES } from '../../../live/gateway/cells/on-demand-gpus.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -55,7 +55,7 @@ async function hanging(code: string) {
   return id;
 }
 
-for (const policy of [notebookos, fair])
+for (const policy of [notebookosPolicy, fairPolicy])
   test(`${policy.name}: Run All reports each cell once, with the GPUs that it needed`, async () => {
     start({ policy });
     const { client } = await notebook();
@@ -88,7 +88,7 @@ test('a plain cell passes a full host, and a waiting one says why it takes a GPU
 });
 
 test('under fair, a long cell without a GPU is never suspended', async () => {
-  start({ policy: fair, config: { replicas: 1, timeSliceMs: 100 } });
+  start({ policy: fairPolicy, config: { replicas: 1, timeSliceMs: 100 } });
   const plain = await hanging('');
   const holder = await hanging('%%gpus 2 background\n');
   await hanging('%%gpus 2\n');
@@ -141,7 +141,7 @@ test('startsWithoutGpus under auto leaves simulated GPUs alone', async () => {
   const hello = kit.controlPlane.hosts.get(kit.controlPlane.table.get(id)!.front()!.host)!.hello!;
   const simulated = { ...hello, hasSimulatedGpus: true };
   assert.equal(
-    TAKE_GPUS.filter((each) => startsWithoutGpus(each, simulated)),
+    TAKE_GPUS_MODES.filter((each) => startsWithoutGpus(each, simulated)),
     ['when-needed'],
   );
 });

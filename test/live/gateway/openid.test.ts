@@ -3,11 +3,11 @@ import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Accounts } from '../../../live/gateway/grants/accounts.ts';
-import { OPENID_SETTINGS } from '../../../live/gateway/openid/provider.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
-import { ACCOUNTS } from '../../../live/grants/settings.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { UnixAccounts } from '../../../live/gateway/grants/accounts.ts';
+import { OPENID_SETTINGS_SCHEMA } from '../../../live/gateway/openid/provider.ts';
+import { ACCOUNTS_SCHEMA } from '../../../live/grants/settings.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/grants/user-directory.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { CLIENT, FakeProvider, type ProviderKind } from './fake-provider.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -16,9 +16,9 @@ const ADA = { email: 'Ada@example.org', email_verified: true, groups: ['lab'] };
 let provider: FakeProvider;
 let http: Served;
 
-async function start(settings: object = {}, limits = {}, accounts?: Accounts): Promise<void> {
-  const port = await freePort();
-  const openid = OPENID_SETTINGS.parse({
+async function start(settings: object = {}, limits = {}, accounts?: UnixAccounts): Promise<void> {
+  const port = await findFreePort();
+  const openid = OPENID_SETTINGS_SCHEMA.parse({
     issuer: provider.url,
     clientId: CLIENT.id,
     clientSecret: CLIENT.secret,
@@ -253,10 +253,15 @@ test('people keep the names that they have, and a name stays with its account', 
 });
 
 test('below a path, redirects and cookies stay below it', async () => {
-  const port = await freePort();
+  const port = await findFreePort();
   const url = `http://127.0.0.1:${port}/lab`;
   const client = { clientId: CLIENT.id, clientSecret: CLIENT.secret };
-  const openid = OPENID_SETTINGS.parse({ issuer: provider.url, ...client, url, allow: 'everyone' });
+  const openid = OPENID_SETTINGS_SCHEMA.parse({
+    issuer: provider.url,
+    ...client,
+    url,
+    allow: 'everyone',
+  });
   http = await served({ port, openid, publicUrl: url });
   const begun = await fetch(`${url}/nbos/sign-in`, { redirect: 'manual' });
   assert.match(begun.headers.get('set-cookie')!, 'Path=/lab;');
@@ -279,8 +284,8 @@ test('a session has an end, and a provider that is away lets nobody in', async (
 });
 
 test('a sign-in brings its Unix account, and fails without one', async () => {
-  const accounts = new Accounts({
-    settings: () => ACCOUNTS.parse({ from: 'claims' }),
+  const accounts = new UnixAccounts({
+    settings: () => ACCOUNTS_SCHEMA.parse({ from: 'claims' }),
     directory: SYSTEM_DIRECTORY,
     workspace: '/home',
     own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },

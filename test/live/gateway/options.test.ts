@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { SIMULATOR_OPTIONS } from '../../../cli/live/options/simulator-options.ts';
-import { kernelStoreAt } from '../../../cli/live/options/system-options.ts';
+import { openKernelStore } from '../../../cli/live/options/system-options.ts';
 import { OPTIONS } from '../../../core/config/options.ts';
-import { engineAt } from '../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../live/agent/container/engine.ts';
 import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
 import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
@@ -18,9 +18,9 @@ import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
 import { INBOX_OPTIONS } from '../../../live/jupyter/inbox.ts';
-import { consistentLimits, LIVE_OPTIONS } from '../../../live/options.ts';
-import { Seal } from '../../../live/stores/seal.ts';
-import { parseSettings } from '../../../traces/files/config.ts';
+import { LIVE_OPTIONS, reconcileLimits } from '../../../live/options.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
+import { parseSetArguments } from '../../../traces/files/config.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { sources } from '../../source-files.ts';
 import { served } from './http-server.ts';
@@ -86,13 +86,13 @@ test("neither the scheduler nor the live system reads what is called a simulator
 
 test('a wrong one is refused, with the name that was probably meant', () => {
   const table = { ...OPTIONS, ...LIVE_OPTIONS };
-  assert.equal(parseSettings(['suspectMs=900', 'replicas=1'], table), {
+  assert.equal(parseSetArguments(['suspectMs=900', 'replicas=1'], table), {
     suspectMs: 900,
     replicas: 1,
   });
   const hintOf = (word: string): string => {
     try {
-      parseSettings([word], table);
+      parseSetArguments([word], table);
     } catch (error) {
       const { code, message, hint } = error as { code: string; message: string; hint: string };
       return `${code} ${message} ${hint}`;
@@ -120,8 +120,8 @@ test('a wrong one is refused, with the name that was probably meant', () => {
 });
 
 test('limits that contradict each other are refused', () => {
-  assert.throws(() => consistentLimits({ tokenDays: 9_000 }), /does not fit tokenDays=9000/);
-  assert.not.throws(() => consistentLimits({ tokenDays: 9_000, mostTokenDays: 9_000 }));
+  assert.throws(() => reconcileLimits({ tokenDays: 9_000 }), /does not fit tokenDays=9000/);
+  assert.not.throws(() => reconcileLimits({ tokenDays: 9_000, mostTokenDays: 9_000 }));
 });
 
 test('tokens and headers follow their options', async () => {
@@ -154,7 +154,7 @@ test('Redis is waited for as long as its option says', async () => {
   await once(silent, 'listening');
   const url = `redis://127.0.0.1:${(silent.address() as AddressInfo).port}/0`;
   const limits = { storeTries: 1, storeStallMs: 10_000, redisCommandMs: 20 };
-  const store = kernelStoreAt(url, new Seal(Buffer.alloc(32)), limits)!;
+  const store = openKernelStore(url, new StoreCipher(Buffer.alloc(32)), limits)!;
   const error = await store.kernels().catch(String);
   await store.close();
   silent.close();
@@ -162,7 +162,7 @@ test('Redis is waited for as long as its option says', async () => {
 });
 
 test('a container engine is waited for as long as its option says', async () => {
-  const engine = engineAt('unix:///nowhere', {}, { engineMs: 7 });
+  const engine = createEngineClient('unix:///nowhere', {}, { engineMs: 7 });
   const error = await engine.ask('nothing', () => new Promise(() => {})).catch(String);
   assert.match(String(error), /no answer within 7 ms/);
 });

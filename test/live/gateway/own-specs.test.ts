@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { UserFiles } from '../../../live/gateway/contents/user-files.ts';
-import { withOwnSpecs } from '../../../live/gateway/grants/environments.ts';
+import { withUserKernelSpecs } from '../../../live/gateway/grants/environments.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
 const folder = scratchFolder();
@@ -36,7 +36,7 @@ test("an installed kernelspec replaces none of the site's, and says what is wron
   install('nbos', { metadata: { nbos_relay: true } });
   install('greedy', { env: { NVIDIA_VISIBLE_DEVICES: 'all' } });
   const site = { python3: { name: 'python3', spec: {}, folder: '' } };
-  const { specs } = withOwnSpecs({ default: 'python3', specs: site }, await own('eve'));
+  const { specs } = withUserKernelSpecs({ default: 'python3', specs: site }, await own('eve'));
   assert.equal(Object.keys(specs), ['python3', 'python3-own', 'greedy']);
   assert.is(specs['python3'], site.python3);
   assert.match(specs['greedy']!.problem!, /greedy\/kernel.json: .*only the operator/);

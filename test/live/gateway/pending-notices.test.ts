@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { noteFor, PendingNotices } from '../../../live/gateway/kernels/pending-notices.ts';
-import { noteContent } from '../../../live/jupyter/notes.ts';
+import { noteForNotice, PendingNotices } from '../../../live/gateway/kernels/pending-notices.ts';
+import { noteContent } from '../../../live/jupyter/user-notes.ts';
 
 function noticesOnReopening(unsaved: string): string {
   const notices = new PendingNotices();
@@ -9,7 +9,7 @@ function noticesOnReopening(unsaved: string): string {
   notices.add({ kind: 'reopened', isByName: false });
   notices.cellStarts({ member: 2 }, false);
   return [...notices.take(), ...notices.takeLosses()]
-    .map((each) => noteContent(noteFor(each).text).text)
+    .map((each) => noteContent(noteForNotice(each).text).text)
     .join('');
 }
 

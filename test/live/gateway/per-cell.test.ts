@@ -2,8 +2,8 @@
 
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { batchFcfs } from '../../../core/policies/batch-fcfs.ts';
-import { lcp } from '../../../core/policies/lcp.ts';
+import { batchFcfsPolicy } from '../../../core/policies/batch-fcfs.ts';
+import { lcpPolicy } from '../../../core/policies/lcp.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
@@ -81,7 +81,7 @@ async function startAgain(policy: Policy): Promise<void> {
   await kit.controlPlane.recovery.done;
 }
 
-for (const policy of [batchFcfs, lcp] as Policy[]) {
+for (const policy of [batchFcfsPolicy, lcpPolicy] as Policy[]) {
   const { name } = policy;
 
   test(`${name}: cells on any host, one count, one reply each`, async () => {
@@ -270,7 +270,7 @@ for (const policy of [batchFcfs, lcp] as Policy[]) {
 }
 
 test('batch-fcfs: there is no process between cells', async () => {
-  start(batchFcfs);
+  start(batchFcfsPolicy);
   const book = await notebook();
   for (let cell = 0; cell < 3; cell++) {
     await book.client.reply(book.client.run('print 1'));
@@ -280,7 +280,7 @@ test('batch-fcfs: there is no process between cells', async () => {
 });
 
 test('a beginning that fails: the cell is rejected as the store says, the kernel goes on', async () => {
-  start(batchFcfs, 2, { saveMs: 20 });
+  start(batchFcfsPolicy, 2, { saveMs: 20 });
   const { client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const lost = await loseHost(live);
@@ -293,7 +293,7 @@ test('a beginning that fails: the cell is rejected as the store says, the kernel
 });
 
 test('a process that does not start anywhere: the cell is rejected, the next one runs', async () => {
-  start(batchFcfs, 2);
+  start(batchFcfsPolicy, 2);
   for (const host of kit.agents.hosts) kit.agents.broken.add(host);
   const { client } = await notebook();
   const reply = await client.reply(client.run('print 1'));
@@ -303,7 +303,7 @@ test('a process that does not start anywhere: the cell is rejected, the next one
 });
 
 test('lcp: the process stays for the next cell, and goes when another kernel needs its container', async () => {
-  start(lcp, 1);
+  start(lcpPolicy, 1);
   const first = await notebook('a');
   await first.client.reply(first.client.run('print 1'));
   await first.client.reply(first.client.run('print 1'));
@@ -317,7 +317,7 @@ test('lcp: the process stays for the next cell, and goes when another kernel nee
 });
 
 test('lcp: back in its container after it was elsewhere', async () => {
-  start(lcp, 2);
+  start(lcpPolicy, 2);
   const { client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const home = hostOf(live);
@@ -339,7 +339,7 @@ test('lcp: back in its container after it was elsewhere', async () => {
 });
 
 test('lcp: a process that has died between cells is started again', async () => {
-  start(lcp, 1);
+  start(lcpPolicy, 1);
   const { kernel, client } = await notebook();
   await client.reply(client.run('print 1'));
   kit.agents.die(kernel);
@@ -348,7 +348,7 @@ test('lcp: a process that has died between cells is started again', async () => 
 });
 
 test('an agent that starts again while a process comes: the cell is placed anew', async () => {
-  start(lcp, 1);
+  start(lcpPolicy, 1);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const others = [await notebook('b'), await notebook('c')];
@@ -363,7 +363,7 @@ test('an agent that starts again while a process comes: the cell is placed anew'
 });
 
 test('a process that ends before its cell, without a word: the cell is placed anew', async () => {
-  start(batchFcfs, 1);
+  start(batchFcfsPolicy, 1);
   const { kernel, client } = await notebook();
   await client.reply(client.run('print 1'));
   const id = await comes(kernel, client);
@@ -374,7 +374,7 @@ test('a process that ends before its cell, without a word: the cell is placed an
 });
 
 test('lcp: the host is lost while a process comes: the cells run in their order', async () => {
-  start(lcp);
+  start(lcpPolicy);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const others = [await notebook('b'), await notebook('c')];
@@ -387,7 +387,7 @@ test('lcp: the host is lost while a process comes: the cells run in their order'
 });
 
 test('what a gateway before this one had begun elsewhere is told to go', async () => {
-  start(batchFcfs, 2);
+  start(batchFcfsPolicy, 2);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const other = kit.agents.hosts.find((host) => host !== hostOf(live))!;

@@ -1,10 +1,10 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { Proposals } from '../../../live/gateway/cells/proposals.ts';
+import { LogProposalQueue } from '../../../live/gateway/cells/proposals.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import type { Agents } from '../../../live/gateway/links.ts';
+import type { AgentConnections } from '../../../live/gateway/links.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import type { GatewayRequest } from '../../../live/wire/messages.ts';
 
@@ -14,15 +14,15 @@ function entryOf(epoch: number): LogEntry {
   return { v: 1, type: 'reset', epoch };
 }
 
-function proposalsTo(sent: (host: string, entries: readonly LogEntry[]) => void): Proposals {
-  return new Proposals({
+function proposalsTo(sent: (host: string, entries: readonly LogEntry[]) => void): LogProposalQueue {
+  return new LogProposalQueue({
     isApart: () => false,
     links: {
       request: async (host: string, request: GatewayRequest) => {
         if (request.t === 'propose') sent(host, request.entries);
       },
       notify: () => true,
-    } as Agents,
+    } as AgentConnections,
     isUp: () => true,
     isHeard: () => true,
     limits: GATEWAY_LIMITS,

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
-import type { ControlPlane, Witness } from '../../../live/gateway/control-plane.ts';
+import type { ControlPlane, ControlPlaneObservers } from '../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
-import type { KnownHosts } from '../../../live/gateway/hosts/provisioner.ts';
+import type { ProvisionerHostView } from '../../../live/gateway/hosts/provisioner.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -17,7 +17,7 @@ import {
 } from './control-plane-kit.ts';
 
 const test = virtualSuite();
-const pool = (hosts: KnownHosts) => new HostPool(hosts);
+const pool = (hosts: ProvisionerHostView) => new HostPool(hosts);
 const CONFIG = { minHosts: 2, bufferHosts: 0, scaleIntervalMs: 40, scaleInHoldMs: 120 };
 
 let kit: Kit;
@@ -141,7 +141,7 @@ test('after a restart hosts with kernels are in use, whatever the fewest are', a
 
 /** An operator took the host out of service before. */
 function drained(host: string) {
-  return ({ drains }: ControlPlane): Partial<Witness> => {
+  return ({ drains }: ControlPlane): Partial<ControlPlaneObservers> => {
     drains.recall([host]);
     return {};
   };
@@ -204,7 +204,7 @@ test('a host that does not come in time is given up, and asked for again later',
 
 test('a host that keeps replicas in spite of being given back is not ended', async () => {
   const ended: string[] = [];
-  const hostPool = (hosts: KnownHosts) => {
+  const hostPool = (hosts: ProvisionerHostView) => {
     const inner = new HostPool(hosts);
     return {
       enable: (signal: AbortSignal) => inner.enable(signal),

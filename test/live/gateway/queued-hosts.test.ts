@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
-import type { KnownHosts, Provisioner } from '../../../live/gateway/hosts/provisioner.ts';
+import type { Provisioner, ProvisionerHostView } from '../../../live/gateway/hosts/provisioner.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -24,7 +24,7 @@ let kit: Kit;
 let calls: string[];
 
 /** A queue whose job starts when the test connects h1. */
-function queue(hosts: KnownHosts): Provisioner {
+function queue(hosts: ProvisionerHostView): Provisioner {
   return {
     enable: async (signal) => {
       calls.push('submit');

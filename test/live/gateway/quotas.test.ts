@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { reservation } from '../../../core/policies/reservation.ts';
+import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import { quotasFile } from '../../../live/gateway/users/quotas.ts';
@@ -66,7 +66,7 @@ test('on a new site, the GPU quota does not count open notebooks', async () => {
 });
 
 test('reserved GPUs of all kernels count together, and kernels without any go on', async () => {
-  kit = startKit({ limits: { gpusPerUser: 2 }, policy: reservation });
+  kit = startKit({ limits: { gpusPerUser: 2 }, policy: reservationPolicy });
   await create(kit, { KERNEL_GPUS: '2' });
   const expected = /^ann has 2 of 2 GPUs in all kernels, and this kernel takes 1 more/;
   assert.match(await refusal({ KERNEL_GPUS: '1' }), expected);

@@ -6,16 +6,20 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Event } from '../../../core/events.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
-import { REASONS } from '../../../core/reasons.ts';
+import type { SchedulerEvent } from '../../../core/events.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
+import { DELAY_REASONS } from '../../../core/reasons.ts';
 import type { JournalLine } from '../../../core/record/journal.ts';
-import { Core } from '../../../core/scheduler.ts';
-import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
-import type { ControlPlane, Witness } from '../../../live/gateway/control-plane.ts';
-import { Journal, type JournalLimits } from '../../../live/gateway/record/journal.ts';
+import { SchedulerCore } from '../../../core/scheduler.ts';
+import {
+  journalPartHistory,
+  parseJournal,
+  replayJournalPart,
+} from '../../../experiments/fidelity/journal.ts';
+import type { ControlPlane, ControlPlaneObservers } from '../../../live/gateway/control-plane.ts';
+import { type JournalLimits, JournalRecorder } from '../../../live/gateway/record/journal.ts';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
-import { RunRecord } from '../../../live/gateway/record/run-record.ts';
+import { RunReportWriter } from '../../../live/gateway/record/run-report-writer.ts';
 import { recordedWork } from '../../../sim/recorded/work.ts';
 import { readReport, readRun } from '../../../traces/runs/run-folder.ts';
 import { Client, create, type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
@@ -23,8 +27,8 @@ import { Client, create, type Kit, pause, startKit, stopKit, until } from './con
 const log = pino({ level: 'silent' });
 let folder: string;
 let kit: Kit;
-let journal: Journal;
-let record: RunRecord;
+let journal: JournalRecorder;
+let record: RunReportWriter;
 let metrics: Registry;
 let endMetrics: () => void;
 let limits: Partial<JournalLimits> = {};
@@ -47,11 +51,11 @@ async function startAgain(journalLimits: Partial<JournalLimits>): Promise<void> 
   limits = {};
 }
 
-function witnessOf(controlPlane: ControlPlane): Partial<Witness> {
+function witnessOf(controlPlane: ControlPlane): Partial<ControlPlaneObservers> {
   const { loop, table, hosts } = controlPlane;
   const { core, epochMs } = loop;
-  journal = new Journal({ folder, policy: 'notebookos', core, epochMs, log, limits });
-  record = new RunRecord({ folder, policy: 'notebookos', version: '0', loop, log });
+  journal = new JournalRecorder({ folder, policy: 'notebookos', core, epochMs, log, limits });
+  record = new RunReportWriter({ folder, policy: 'notebookos', version: '0', loop, log });
   const { observe, end } = gatewayMetrics({
     registry: metrics,
     loop,
@@ -95,7 +99,7 @@ async function work(): Promise<string> {
 
 const parsed = (line: string): unknown => JSON.parse(line);
 
-async function linesOf(source: Journal): Promise<JournalLine[]> {
+async function linesOf(source: JournalRecorder): Promise<JournalLine[]> {
   const lines: JournalLine[] = [];
   for await (const line of source.lines()) lines.push(line);
   return lines;
@@ -106,7 +110,7 @@ test('a journal given to core again gives the same effects', async () => {
   const lines = await linesOf(journal);
   const [start] = lines;
   if (start?.t !== 'start') throw new Error('the first line is no start');
-  const core = Core.create(start.config, notebookos);
+  const core = SchedulerCore.create(start.config, notebookosPolicy);
   const hash = createHash('sha256');
   let events = 0;
   for (const line of lines) {
@@ -120,7 +124,7 @@ test('a journal given to core again gives the same effects', async () => {
   }
   const kinds = new Set(lines.flatMap((line) => (line.t === 'event' ? [line.event.kind] : [])));
   for (const kind of ['cell-submitted', 'execution-replied', 'host-lost', 'container-started'])
-    assert.ok(kinds.has(kind as Event['kind']), kind);
+    assert.ok(kinds.has(kind as SchedulerEvent['kind']), kind);
 });
 
 test('a part that has become large is followed by one that goes on with the same state', async () => {
@@ -132,7 +136,7 @@ test('a part that has become large is followed by one that goes on with the same
   const text = lines.map((line) => JSON.stringify(line)).join('\n');
   const parts = await parseJournal(`${text}\n`, 'journal');
   for (const part of parts) {
-    const { isSame, compared } = replayPart(part);
+    const { isSame, compared } = replayJournalPart(part);
     assert.ok(isSame);
     assert.is(compared, part.events.length);
   }
@@ -145,7 +149,9 @@ test('what users did is found in all parts together, each cell once', async () =
   const kernel = await work();
   const lines = await linesOf(journal);
   const text = lines.map((line) => JSON.stringify(line)).join('\n');
-  const { sessions } = recordedWork((await parseJournal(`${text}\n`, 'journal')).map(historyOf));
+  const { sessions } = recordedWork(
+    (await parseJournal(`${text}\n`, 'journal')).map(journalPartHistory),
+  );
   const [session] = sessions.values();
   assert.equal([sessions.size, session!.id, session!.user], [1, kernel, 'ann']);
   assert.is(session!.cells.length, 5);
@@ -156,11 +162,11 @@ test('what users did is found in all parts together, each cell once', async () =
 test('the journal says where and why each cell ran, without a scheduler', async () => {
   await work();
   const text = (await linesOf(journal)).map((line) => `${JSON.stringify(line)}\n`).join('');
-  const { cells, hosts } = historyOf((await parseJournal(text, 'journal')).at(-1)!);
+  const { cells, hosts } = journalPartHistory((await parseJournal(text, 'journal')).at(-1)!);
   assert.is(cells.length, 5);
   assert.equal(new Set(cells.map(({ status }) => status)), new Set(['completed', 'aborted']));
   for (const { status, reason, ranOn } of cells) {
-    assert.ok(Object.hasOwn(REASONS, reason), reason);
+    assert.ok(Object.hasOwn(DELAY_REASONS, reason), reason);
     assert.ok(status === 'aborted' || hosts.some(({ host }) => host === ranOn));
   }
 });
@@ -199,7 +205,7 @@ test('parts of earlier starts are kept, up to a size; a torn last line is left o
   const copied = copy.trim().split('\n').map(parsed);
   assert.equal(copied, (await linesOf(journal)).slice(0, copied.length));
   const options = { folder, policy: 'x', core, epochMs: 3, log };
-  const next = new Journal({ ...options, limits: { keepBytes: 40 } });
+  const next = new JournalRecorder({ ...options, limits: { keepBytes: 40 } });
   assert.not.ok(readdirSync(folder).includes('1.ndjson'));
   await next.close();
 });

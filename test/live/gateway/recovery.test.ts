@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import { reservation } from '../../../core/policies/reservation.ts';
+import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
-import { rememberRemoved } from '../../../live/gateway/kernels/removed.ts';
+import { persistDeletedKernelIds } from '../../../live/gateway/kernels/deleted-kernels.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -77,7 +77,7 @@ test('a kernel for which its host has no GPUs left to reserve waits, with its va
   const before = new Client('s').attach(kit.controlPlane, second);
   await before.reply(before.run('set x'));
   kit.controlPlane.close();
-  kit.controlPlane = controlPlaneOver(kit.agents, { policy: reservation, config });
+  kit.controlPlane = controlPlaneOver(kit.agents, { policy: reservationPolicy, config });
   kit.agents.connect(kit.controlPlane);
   await kit.controlPlane.recovery.done;
   assert.is(kit.controlPlane.kernels.list(USER).length, 2);
@@ -324,7 +324,9 @@ test('nor does it after a restart of the gateway', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-removed-'));
   const log = pino({ level: 'silent' });
   try {
-    const witness = ({ table }: ControlPlane) => ({ removed: rememberRemoved(folder, table, log) });
+    const witness = ({ table }: ControlPlane) => ({
+      removed: persistDeletedKernelIds(folder, table, log),
+    });
     stopKit(kit);
     kit = startKit({ witness });
     const kernel = await create(kit);

@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert';
 import { hostsText } from '../../../cli/live/inspect/status-text.ts';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
-import { JOB_REQUEST } from '../../../live/gateway/jobs/record.ts';
+import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/record.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -293,7 +293,7 @@ test('renting stops after three machines that never join, says so, and can be re
   const ups = (): number => cloud.calls.filter((call) => call.startsWith('up')).length;
   try {
     const job = await jobs.submit(
-      JOB_REQUEST.parse({ command: ['exit', '0', '1'], gpus: 1 }),
+      JOB_REQUEST_SCHEMA.parse({ command: ['exit', '0', '1'], gpus: 1 }),
       USER,
     );
     await pause(20 * CLOUD_LIMITS.provisionMs);

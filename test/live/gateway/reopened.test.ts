@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { reservation } from '../../../core/policies/reservation.ts';
+import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import { fileIdOf } from '../../../live/files/notebook-identity.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
 import {
@@ -486,7 +486,7 @@ test('without a majority a rename is answered, and a restart is answered as pend
 
 test('a notebook that is opened again counts against the quota', async () => {
   writeFileSync(join(folder, 'a.ipynb'), CODE);
-  kit = startKit({ limits: { gpusPerUser: 1 }, policy: reservation });
+  kit = startKit({ limits: { gpusPerUser: 1 }, policy: reservationPolicy });
   const id = await open();
   await use(id);
   await kit.controlPlane.kernels.remove(id);

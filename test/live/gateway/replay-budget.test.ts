@@ -5,12 +5,12 @@ import * as assert from 'uvu/assert';
 import { ReplayBudget } from '../../../live/gateway/delivery/replay-budget.ts';
 import { ReplayBuffer } from '../../../live/gateway/kernels/replay-buffer.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 
 const MAX_BYTES = 2_000_000;
 
 function say(buffer: ReplayBuffer, budget: ReplayBudget, text: string): void {
-  const message = messageOf({ header: newHeader('stream', 's'), content: { text } });
+  const message = buildMessage({ header: newHeader('stream', 's'), content: { text } });
   budget.add(buffer, { channel: 'iopub', message, cell: 1, known: false, to: '' });
 }
 

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { LiveKernel } from '../../../live/gateway/kernels/kernel.ts';
-import { kernelOf } from '../../../live/gateway/kernels/reports.ts';
+import { kernelFromReport } from '../../../live/gateway/kernels/reports.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 
@@ -135,8 +135,8 @@ test('a gateway that starts anew knows of a restart of the kernel as its host do
     nextAttempt: 2,
     count: 0,
   };
-  assert.is(kernelOf({ ...report, resetAt: 7 }, 0).life.resetAt, 7, kernel);
-  assert.is(kernelOf(report, 0).life.resetAt, 0);
+  assert.is(kernelFromReport({ ...report, resetAt: 7 }, 0).life.resetAt, 7, kernel);
+  assert.is(kernelFromReport(report, 0).life.resetAt, 0);
 });
 
 test('a host that comes back with its log goes on with it, and the store is left alone', async () => {

@@ -245,8 +245,8 @@ test('hosts that lag are no reason to forget what the others know', async () => 
   kit.controlPlane = newControlPlane(kit.agents);
   const group = kit.agents.groups.get(kernel)!;
   const now = group.log;
-  const { KernelLog } = await import('../../../live/log/kernel-log.ts');
-  group.log = KernelLog.from(old);
+  const { KernelLogStateMachine } = await import('../../../live/log/kernel-log.ts');
+  group.log = KernelLogStateMachine.from(old);
   kit.agents.connect(kit.controlPlane, [lagging!]);
   await kit.controlPlane.recovery.done;
   group.log = now;

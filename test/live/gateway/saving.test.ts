@@ -3,8 +3,8 @@ import { link, open, readdir, readFile, stat, writeFile } from 'node:fs/promises
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { changeInPlace } from '../../../live/files/in-place.ts';
 import { OpenFolder } from '../../../live/files/open-folder.ts';
+import { changeInPlace } from '../../../live/files/write-in-place.ts';
 import { testWithPart } from '../../skip.ts';
 import { type Served, served } from './http-server.ts';
 

@@ -1,27 +1,27 @@
 import * as assert from 'uvu/assert';
-import { shared } from '../../../core/policies/shared.ts';
+import { sharedPolicy } from '../../../core/policies/shared.ts';
 import {
   eventLine,
   JOURNAL_VERSION,
   type JournalLine,
   type JournalStart,
 } from '../../../core/record/journal.ts';
-import { historyOfPart } from '../../../core/record/journal-history.ts';
-import { outcomeText, stateText } from '../../../core/status/words.ts';
+import { historyOfJournalPart } from '../../../core/record/journal-history.ts';
+import { notebookStateText, outcomeText } from '../../../core/status/state-labels.ts';
 import {
   NOTEBOOK_REPLY,
   NOTEBOOK_REQUEST,
   type NotebookStatus,
 } from '../../../live/api/notebook-status.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
-import { FactsRecorder } from '../../../live/gateway/record/kernel-facts.ts';
-import { Parts } from '../../../live/gateway/record/parts.ts';
-import { linesOf } from '../../../web/happenings.ts';
-import { summaryOf, toneOf } from '../../../web/lab/wording.ts';
-import { recordedPart, repeatedPart } from '../../../web/model/part.ts';
-import type { View } from '../../../web/model/view.ts';
+import { JournalChunkReader } from '../../../live/gateway/record/journal-files.ts';
+import { KernelFactsRecorder } from '../../../live/gateway/record/kernel-facts.ts';
+import { activityLinesOf } from '../../../web/activity-log.ts';
+import { cellWaitAndOutcomeText } from '../../../web/display-text.ts';
+import { statusButtonSegments, statusDotKind } from '../../../web/lab/status-text.ts';
+import { recordedJournalPart, replayedJournalPart } from '../../../web/model/journal-part.ts';
+import type { DashboardView } from '../../../web/model/view.ts';
 import { notebookRows } from '../../../web/rows.ts';
-import { wayText } from '../../../web/words.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -38,7 +38,11 @@ import {
 
 const test = virtualSuite('one state for every display');
 const BOSS = { id: 'boss', admin: true };
-const ONE_GPU: KitOptions = { hosts: 1, policy: shared, config: { gpusPerHost: 1, replicas: 1 } };
+const ONE_GPU: KitOptions = {
+  hosts: 1,
+  policy: sharedPolicy,
+  config: { gpusPerHost: 1, replicas: 1 },
+};
 let kit: Kit;
 let lines: JournalLine[];
 
@@ -49,7 +53,7 @@ function start(options: KitOptions = ONE_GPU): void {
   const witness: KitOptions['witness'] = ({ loop, table, states }) => {
     const kernel = (known: object) =>
       void lines.push({ t: 'kernel', user, ...known } as JournalLine);
-    const recorder = new FactsRecorder({ loop, table, states, journal: { kernel } });
+    const recorder = new KernelFactsRecorder({ loop, table, states, journal: { kernel } });
     return {
       observers: [(event, effects) => void lines.push(structuredClone(eventLine(event, effects)))],
       named: (named) => {
@@ -76,14 +80,14 @@ function firstLine(v = JOURNAL_VERSION): JournalStart {
 }
 
 /** The present moment as the dashboard will later show it. */
-function replayed(chosen = '', v = JOURNAL_VERSION): View {
-  const part = repeatedPart(firstLine(v));
+function replayed(chosen = '', v = JOURNAL_VERSION): DashboardView {
+  const part = replayedJournalPart(firstLine(v));
   for (const line of lines) if (v === JOURNAL_VERSION || !('at' in line)) part.take(line);
   return part.view({ at: kit.controlPlane.loop.now(), isPast: true, chosen });
 }
 
 function activity(view = replayed()): string[] {
-  return linesOf(view.happenings)
+  return activityLinesOf(view.happenings)
     .map(({ name, text }) => `${name} ${text}`)
     .reverse();
 }
@@ -99,7 +103,7 @@ function admin(): Admin {
     limits: controlPlane.limits,
     revokeKey: async () => undefined,
     journal: async function* () {},
-    parts: new Parts(''),
+    parts: new JournalChunkReader(''),
   });
 }
 
@@ -124,7 +128,7 @@ async function shown(): Promise<string[]> {
   await pause(2_000);
   const status = admin().status(BOSS);
   const [present, past] = [notebookRows(undefined, status), notebookRows(replayed(), status)].map(
-    (rows) => rows.map(({ name, state }) => `${name} ${stateText(state)}`),
+    (rows) => rows.map(({ name, state }) => `${name} ${notebookStateText(state)}`),
   );
   assert.equal(past, present);
   assert.is(
@@ -144,13 +148,19 @@ test('a cell whose code has not begun on its GPU waits, in the toolbar and in th
   client.run('%%gpus 1\nhang');
   assert.equal(await shown(), ['a.ipynb waiting for its GPU']);
   const status = await toolbar(client);
-  assert.equal([toneOf(status), summaryOf(status)[0]], ['waits', 'Waiting for its GPU']);
+  assert.equal(
+    [statusDotKind(status), statusButtonSegments(status)[0]],
+    ['waits', 'Waiting for its GPU'],
+  );
   assert.is(admin().status(BOSS).gpuUsage!.heldUp![0]!.kernel, id);
-  assert.match(wayText(replayed(id).cells[0]!), /^It has waited for 2.*preparing the GPU/);
+  assert.match(
+    cellWaitAndOutcomeText(replayed(id).cells[0]!),
+    /^It has waited for 2.*preparing the GPU/,
+  );
   kit.controlPlane.notice = deliver;
   for (const said of held) deliver(...said);
   assert.equal(await shown(), ['a.ipynb running']);
-  assert.match(wayText(replayed(id).cells[0]!), /^It started on .* after 2/);
+  assert.match(cellWaitAndOutcomeText(replayed(id).cells[0]!), /^It started on .* after 2/);
   assert.match(
     activity().slice(-3).join('; '),
     /opened; a.ipynb had to wait for its GPU; a.ipynb started a cell/,
@@ -227,7 +237,8 @@ test('the record keeps how each cell has ended, and an older record says "unknow
   await pause(1_000);
   await kit.controlPlane.kernels.restart(id);
   await pause(1_000);
-  const outcomes = ({ cells }: View) => cells.map(({ outcome }) => outcomeText(outcome!)).reverse();
+  const outcomes = ({ cells }: DashboardView) =>
+    cells.map(({ outcome }) => outcomeText(outcome!)).reverse();
   const expected = ['succeeded', 'failed with fail', 'stopped by a restart of its kernel'];
   assert.equal(
     admin()
@@ -236,11 +247,14 @@ test('the record keeps how each cell has ended, and an older record says "unknow
     expected,
   );
   assert.equal(outcomes(replayed(id)), expected);
-  const history = historyOfPart(firstLine(), lines);
+  const history = historyOfJournalPart(firstLine(), lines);
   const wanted = { at: history.untilMs, isPast: true, chosen: id };
-  assert.equal(outcomes(recordedPart({ t: 'record', note: '', history }).view(wanted)), expected);
+  assert.equal(
+    outcomes(recordedJournalPart({ t: 'record', note: '', history }).view(wanted)),
+    expected,
+  );
   assert.equal(outcomes(replayed(id, 2)), ['unknown', 'unknown', 'stopped']);
-  const bad = linesOf(replayed().happenings).filter(({ isBad }) => isBad);
+  const bad = activityLinesOf(replayed().happenings).filter(({ isBad }) => isBad);
   assert.is(bad.at(-1)!.text, 'had a cell that failed with fail');
 });
 
@@ -298,7 +312,7 @@ test("an administrator's restart keeps the variables, and the owner is told once
   kit.agents.connect(kit.controlPlane);
   await kit.controlPlane.recovery.done;
   const back = new Client('back').attach(kit.controlPlane, id);
-  assert.ok(summaryOf(await toolbar(back)).includes('Restarted by boss'));
+  assert.ok(statusButtonSegments(await toolbar(back)).includes('Restarted by boss'));
   const cells = [back.run('print 0', { cellId: 'a' }), back.run('print 0', { cellId: 'b' })];
   await back.reply(cells[1]!);
   assert.match(

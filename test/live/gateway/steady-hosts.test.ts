@@ -1,10 +1,10 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { CoreLoop } from '../../../live/gateway/core-loop.ts';
-import { Hosts } from '../../../live/gateway/hosts/hosts.ts';
+import { HostRegistry } from '../../../live/gateway/hosts/hosts.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import type { Agents } from '../../../live/gateway/links.ts';
+import type { AgentConnections } from '../../../live/gateway/links.ts';
+import type { SchedulerLoop } from '../../../live/gateway/scheduler-loop.ts';
 import type { AgentHello } from '../../../live/wire/messages.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -25,9 +25,9 @@ test('a host that comes and goes gets work later each time it was lost', async (
     },
     post: ({ kind }: { kind: string }) => posted.push(kind),
   };
-  const hosts = new Hosts({
-    loop: loop as unknown as CoreLoop,
-    links: { notify: none, request: async () => [] } as unknown as Agents,
+  const hosts = new HostRegistry({
+    loop: loop as unknown as SchedulerLoop,
+    links: { notify: none, request: async () => [] } as unknown as AgentConnections,
     log: pino({ level: 'silent' }),
     expected: ['h1'],
     ...GATEWAY_LIMITS,

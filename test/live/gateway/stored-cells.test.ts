@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ZERO } from '../../../core/state/resources.ts';
+import { ZERO_RESOURCES } from '../../../core/state/resources.ts';
 import { StoredCells } from '../../../live/gateway/delivery/stored-cells.ts';
-import { FoldedOutputs } from '../../../live/jupyter/folded-outputs.ts';
+import { CellOutputCollector } from '../../../live/jupyter/output-collector.ts';
 
 const test = suite<{ folder: string }>('StoredCells');
 const log = pino({ level: 'silent' });
@@ -18,8 +18,8 @@ test.after.each(({ folder }) => rmSync(folder, { recursive: true }));
 function write(cells: StoredCells, cell: number, text: string): void {
   const ids = { cell, session: 's', msgId: `m${cell}`, userId: 'ann', submittedAt: 0 };
   const request = { header: '{}', metadata: '{}', content: '{}', buffers: [] };
-  const submit = { v: 1, type: 'submit', ...ids, ...request, need: ZERO } as const;
-  const outputs = new FoldedOutputs();
+  const submit = { v: 1, type: 'submit', ...ids, ...request, need: ZERO_RESOURCES } as const;
+  const outputs = new CellOutputCollector();
   outputs.addOutput('stream', { name: 'stdout', text });
   cells.write('k', { v: 1, submit, count: cell, attempt: 1, isMissed: true }, () => outputs);
 }

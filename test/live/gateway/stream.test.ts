@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import type { JournalLine } from '../../../core/record/journal.ts';
-import { Core } from '../../../core/scheduler.ts';
-import { Journal } from '../../../live/gateway/record/journal.ts';
-import { configFor } from '../../../sim/policy-file.ts';
+import { SchedulerCore } from '../../../core/scheduler.ts';
+import { JournalRecorder } from '../../../live/gateway/record/journal.ts';
+import { buildRunConfig } from '../../../sim/policy-file.ts';
 import { pause, until } from './control-plane-kit.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -16,15 +16,15 @@ const EPOCH_MS = 1_700_000_000_000;
 const PART_EVENTS = 200;
 let folder: string;
 let http: Served;
-let core: Core;
-let journal: Journal;
+let core: SchedulerCore;
+let journal: JournalRecorder;
 
 test.before.each(async () => {
   folder = mkdtempSync(join(tmpdir(), 'nbos-stream-'));
-  core = Core.create(configFor(notebookos, { hosts: 3 }), notebookos);
+  core = SchedulerCore.create(buildRunConfig(notebookosPolicy, { hosts: 3 }), notebookosPolicy);
   const limits = { partEvents: PART_EVENTS };
   const log = pino({ level: 'silent' });
-  journal = new Journal({
+  journal = new JournalRecorder({
     folder,
     policy: '/home/op/mine.ts',
     core,

@@ -6,9 +6,12 @@ import { Registry } from 'prom-client';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
-import { sharedFiles, takeFiles } from '../../../live/gateway/leadership/shared-state.ts';
+import {
+  applySharedFiles,
+  readSharedFiles,
+} from '../../../live/gateway/leadership/shared-state.ts';
 import { UsageHistory } from '../../../live/gateway/record/usage.ts';
-import { usageCounter } from '../../../live/gateway/record/use-metrics.ts';
+import { usageCounter } from '../../../live/gateway/record/usage-metrics.ts';
 import { quotasFile } from '../../../live/gateway/users/quotas.ts';
 import { refuses, works } from '../commands/run-here.ts';
 import { Client, create, startKit, stopKit, until } from './control-plane-kit.ts';
@@ -65,8 +68,8 @@ test('a damaged year is put aside, and the others are read', () => {
 test('the other gateway gets the history, and keeps it while an older one leads', async () => {
   const expected = rows(someYears());
   const other = join(data, 'other');
-  await takeFiles(other, await sharedFiles(data));
-  await takeFiles(other, {});
+  await applySharedFiles(other, await readSharedFiles(data));
+  await applySharedFiles(other, {});
   assert.equal(rows(historyOf(other)), expected);
 });
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { redacted } from '../../../live/gateway/http/secret-path.ts';
+import { redactUrl } from '../../../live/gateway/http/secret-path.ts';
 import { FIRST_USER, openUsers, pathSecret } from '../../../live/gateway/users/users.ts';
 
 let keys: string;
@@ -189,13 +189,13 @@ test('a broken or newer file is named, not overwritten', async () => {
 });
 
 test('what logs show has no secrets', () => {
-  assert.is(redacted('/api?a=1&token=abc&b=2'), '/api?a=1&token=…&b=2');
+  assert.is(redactUrl('/api?a=1&token=abc&b=2'), '/api?a=1&token=…&b=2');
   assert.is(
-    redacted('http://h:1/t/0123/api/kernels?TOKEN=x'),
+    redactUrl('http://h:1/t/0123/api/kernels?TOKEN=x'),
     'http://h:1/t/…/api/kernels?TOKEN=…',
   );
-  assert.is(redacted('/api/kernels'), '/api/kernels');
-  assert.is(redacted('/nbos/signed-in?code=x&state=y'), '/nbos/signed-in?code=…&state=…');
+  assert.is(redactUrl('/api/kernels'), '/api/kernels');
+  assert.is(redactUrl('/nbos/signed-in?code=x&state=y'), '/nbos/signed-in?code=…&state=…');
 });
 
 test.run();

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert';
-import { fair } from '../../../core/policies/fair.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { framesOf } from '../../../live/wire/codec.ts';
+import { fairPolicy } from '../../../core/policies/fair.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
+import { jupyterMessageToFrames } from '../../../live/wire/codec.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -21,7 +21,7 @@ test.after.each(() => stopKit(kit));
 
 function start(config: KitOptions['config'] = {}, more: KitOptions = {}): void {
   const usual = { replicas: 1, prewarmPool: 'none', parkMs: 0, unparkMs: 0 } as const;
-  kit = startKit({ hosts: 1, policy: fair, config: { ...usual, ...config }, ...more });
+  kit = startKit({ hosts: 1, policy: fairPolicy, config: { ...usual, ...config }, ...more });
 }
 
 /** A new notebook of this user, with a cell that wants both GPUs and does not end. */
@@ -36,7 +36,7 @@ async function training(user: string, hint = '') {
   await pause(1_000);
   const run = () => kit.agents.groups.get(id)!.run;
   const message = (type: string, content = {}) =>
-    messageOf({ header: newHeader(type, id), content });
+    buildMessage({ header: newHeader(type, id), content });
   return {
     client,
     runs: (): boolean => run()?.isSuspended === false,
@@ -50,7 +50,7 @@ async function training(user: string, hint = '') {
         member: kernel.executor,
         channel: 'stdin',
       } as const;
-      kit.controlPlane.notice('h1', head, framesOf(message('input_request')));
+      kit.controlPlane.notice('h1', head, jupyterMessageToFrames(message('input_request')));
     },
     /** The texts under the cell, as a notebook shows them. */
     shown: (): string[] =>
@@ -77,7 +77,7 @@ test('the idle of another request repeats busy only once a cell is shown as wait
   const busyAfterIdle = async (): Promise<number> => {
     const before = client.received.length;
     const idle = { header: newHeader('status', id), content: { execution_state: 'idle' } };
-    kit.agents.output(id, outsideCells, messageOf(idle));
+    kit.agents.output(id, outsideCells, buildMessage(idle));
     await until(() => client.received.length > before, 'the idle arrives');
     return client.of(waiting, 'status').length;
   };
@@ -122,10 +122,10 @@ test('a heavy user is told so, by a notice that changes no decision', async () =
 });
 
 for (const [user, hint, config, policy, expected] of [
-  ['bob', '', {}, notebookos, /keep their GPUs until they end\./],
-  ['bob', 'background', {}, fair, /would otherwise be idle\./],
-  ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority/],
-  ['ann', '', {}, fair, /may finish its time slice first/],
+  ['bob', '', {}, notebookosPolicy, /keep their GPUs until they end\./],
+  ['bob', 'background', {}, fairPolicy, /would otherwise be idle\./],
+  ['bob', '', { userPriorities: { ann: 1 } }, fairPolicy, /lower priority/],
+  ['ann', '', {}, fairPolicy, /may finish its time slice first/],
 ] as const)
   test(`it reads ${expected.source}`, async () => {
     start(config, { policy, witness: ({ quotas }) => ({ observers: [quotas.observe] }) });

@@ -2,9 +2,9 @@ import { createConnection } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { Accounts } from '../../../live/gateway/grants/accounts.ts';
+import { UnixAccounts } from '../../../live/gateway/grants/accounts.ts';
 import { pathSecret } from '../../../live/gateway/users/users.ts';
-import { ACCOUNTS } from '../../../live/grants/settings.ts';
+import { ACCOUNTS_SCHEMA } from '../../../live/grants/settings.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../../../live/jupyter/websocket-v1.ts';
@@ -375,8 +375,8 @@ test('what is no HTTP gets 400, and nobody else notices', async () => {
 
 test('the connections of an account that expires are closed, and no others', async () => {
   const ann = { name: 'ann', uid: 2000, gid: 2000, groups: [], home: '', expiresAt: Infinity };
-  const accounts = new Accounts({
-    settings: () => ACCOUNTS.parse({}),
+  const accounts = new UnixAccounts({
+    settings: () => ACCOUNTS_SCHEMA.parse({}),
     directory: { user: async () => ann, gidOf: async () => undefined },
     workspace: '/',
     own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },

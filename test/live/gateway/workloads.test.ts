@@ -14,10 +14,10 @@ import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PlayerReport } from '../../../live/api/workload-types.ts';
+import { NbosCommandRunner } from '../../../live/gateway/workloads/command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from '../../../live/gateway/workloads/limits.ts';
-import { Program } from '../../../live/gateway/workloads/program.ts';
-import { Traces } from '../../../live/gateway/workloads/traces.ts';
-import { Workloads } from '../../../live/gateway/workloads/workloads.ts';
+import { TraceCatalog } from '../../../live/gateway/workloads/traces.ts';
+import { WorkloadControl } from '../../../live/gateway/workloads/workloads.ts';
 import { TIRESIAS } from '../../cli/nbos.ts';
 import { PROGRAM_WORDS } from '../commands/run-nbos.ts';
 import { FakeKernels, type Served, served } from './http-server.ts';
@@ -28,7 +28,7 @@ const log = pino({ level: 'silent' });
 
 let folder = '';
 let kernels: FakeKernels;
-let open: { workloads?: Workloads; http?: Served };
+let open: { workloads?: WorkloadControl; http?: Served };
 
 test.before.each(() => {
   folder = mkdtempSync(join(tmpdir(), 'nbos-workloads-'));
@@ -45,15 +45,15 @@ test.after.each(async () => {
 async function opened(
   given: Partial<WorkloadLimits> = {},
   words: readonly string[] = [process.execPath, ...PROGRAM_WORDS],
-): Promise<Workloads> {
+): Promise<WorkloadControl> {
   await open.workloads?.close(false);
   const limits = { ...WORKLOAD_LIMITS, ...given };
-  const program = new Program(words);
+  const program = new NbosCommandRunner(words);
   const [own, folders] = [join(folder, 'own'), [join(folder, 'named')]];
   const cluster = { hosts: 2, gpusPerHost: 8 };
-  open.workloads = new Workloads({
+  open.workloads = new WorkloadControl({
     folder: join(folder, 'workloads'),
-    traces: new Traces({ program, own, folders, cluster: () => cluster, limits }),
+    traces: new TraceCatalog({ program, own, folders, cluster: () => cluster, limits }),
     hostOf: (kernel) => `host of ${kernel}`,
     system: { policy: 'notebookos', config: {} },
     address: () => ['https://0.0.0.0:1', 'secret'],
@@ -65,7 +65,7 @@ async function opened(
   return open.workloads;
 }
 
-async function asking(workloads: Workloads): Promise<Served> {
+async function asking(workloads: WorkloadControl): Promise<Served> {
   open.http = await served({ workloads });
   return open.http;
 }
@@ -244,7 +244,7 @@ test('a child reads a path that goes through a descriptor of the gateway', async
   writeFileSync(join(folder, 'trace'), 'cells');
   const held = openSync(folder, 'r');
   const reader = "process.stdout.write(require('fs').readFileSync(process.argv[1]))";
-  const program = new Program([process.execPath, '-e', reader]);
+  const program = new NbosCommandRunner([process.execPath, '-e', reader]);
   assert.is(await program.output([`/proc/self/fd/${held}/trace`], 60_000), 'cells');
   closeSync(held);
 });

@@ -17,16 +17,19 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { RoomChannel } from '../../../live/agent/kernel/room/channel.ts';
-import { roomLibrary } from '../../../live/agent/kernel/room/library.ts';
-import { BURST, Pace } from '../../../live/agent/kernel/room/pace.ts';
-import type { GpuRoom } from '../../../live/agent/kernel/room/request.ts';
+import { GpuMemoryRequestSocket } from '../../../live/agent/kernel/room/channel.ts';
+import { loadLibcudaStandIn } from '../../../live/agent/kernel/room/libcuda-stand-in.ts';
+import type { GpuMemoryService } from '../../../live/agent/kernel/room/request.ts';
+import {
+  BURST_REQUESTS,
+  RequestThrottle,
+} from '../../../live/agent/kernel/room/request-throttle.ts';
 import { LOAD_STAND_IN } from '../../gpu/stand-in.ts';
 import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 
-const library = await roomLibrary();
+const library = await loadLibcudaStandIn();
 const MISSING = 'failure' in library ? library.failure : '';
 const folder = scratchFolder();
 
@@ -98,13 +101,17 @@ test.before(() => {
   for (const name of Object.values(USERS)) compile(USER, name, 'libcudart.so.13', 'libcuda.so.1');
 });
 
-async function open(make: GpuRoom['make'], isProven = () => true) {
+async function open(make: GpuMemoryService['make'], isProven = () => true) {
   const top = mkdtempSync(join(folder, 'kernel-'));
   const home = join(top, 'longer than the address of a socket '.repeat(4));
   mkdirSync(home);
   const neighbours = async () => ({ idleMb: 20, busyMb: 30 });
   const room = { make, isProven, neighbours, neighboursHeldMb: async () => 50 };
-  const channel = (await RoomChannel.open({ home, shown: '' }, room, pino({ level: 'silent' })))!;
+  const channel = (await GpuMemoryRequestSocket.open(
+    { home, shown: '' },
+    room,
+    pino({ level: 'silent' }),
+  ))!;
   const run = (code: string, libraryPath = folder) => {
     const users = Object.entries(USERS).map(([name, file]) => `${name} = ctypes.CDLL('${file}')`);
     const program = `${LOAD_STAND_IN}
@@ -249,9 +256,9 @@ check('malformed requests do not reach the ledger, and many refusals end no aski
 
 test('a kernel that asks very often is slowed down', () =>
   inVirtualTime(async () => {
-    const pace = new Pace(1_000);
+    const pace = new RequestThrottle(1_000);
     const start = performance.now();
-    for (let request = 0; request < BURST + 30; request++) {
+    for (let request = 0; request < BURST_REQUESTS + 30; request++) {
       await pace.turn();
       pace.count();
     }

@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { missingBpftool } from '../../../live/agent/gpu/bpftool.ts';
+import { whyNoBpftool } from '../../../live/agent/gpu/bpftool.ts';
 import { findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
 import { testWithPart } from '../../skip.ts';
 
-const missing = process.getuid?.() === 0 ? missingBpftool() : 'cgroups of the tests need root';
+const missing = process.getuid?.() === 0 ? whyNoBpftool() : 'cgroups of the tests need root';
 const devices = ['/dev/zero', '/dev/full'];
 
 /** The devices that a new process in this cgroup can open. */

@@ -13,13 +13,13 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  changeAccess,
   containerProcesses,
   devicesCgroup,
+  setDeviceAccess,
 } from '../../../live/agent/gpu/devices-cgroup.ts';
 import { findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
-import { descendants, openDevices } from '../../../live/agent/gpu/open-devices.ts';
+import { findOpenDevices, processTreesOf } from '../../../live/agent/gpu/open-devices.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbc-'));
 const ID = 'ab'.repeat(32);
@@ -49,7 +49,7 @@ test("a container's cgroup is found by its process, by both of the engine's driv
     const found = devicesCgroup(7, files);
     assert.equal(found, { folder: join(files.cgroups, 'devices', path) });
     assert.equal(await containerProcesses(7, files), [7, 8]);
-    await changeAccess(
+    await setDeviceAccess(
       (found as { folder: string }).folder,
       'deny',
       [{ path: '/dev/x', number: '1:5' }],
@@ -119,10 +119,10 @@ test('where it cannot be enforced, leases are granted and the reason is told onc
 
 test('open devices are seen through the descriptors of a process and its children', async () => {
   const [node] = (await findGpus({ devices: ['/dev/full'], count: 1 })).gpus;
-  assert.equal(await openDevices([process.pid], [node!.node!]), []);
+  assert.equal(await findOpenDevices([process.pid], [node!.node!]), []);
   openSync('/dev/full', 'r');
-  assert.equal(await openDevices([process.pid], [node!.node!]), [0]);
-  assert.equal(await openDevices([2 ** 22 + 1], [node!.node!]), []);
+  assert.equal(await findOpenDevices([process.pid], [node!.node!]), [0]);
+  assert.equal(await findOpenDevices([2 ** 22 + 1], [node!.node!]), []);
 
   const proc = join(folder, 'tree');
   for (const [pid, parent] of [
@@ -137,7 +137,7 @@ test('open devices are seen through the descriptors of a process and its childre
   mkdirSync(join(proc, '12', 'fd'));
   symlinkSync('/dev/full', join(proc, '12', 'fd', '3'));
   const files = { proc, cgroups: '' };
-  const found = await descendants([10, 13], files);
+  const found = await processTreesOf([10, 13], files);
   assert.equal(
     [...found],
     [
@@ -145,7 +145,7 @@ test('open devices are seen through the descriptors of a process and its childre
       [13, [13]],
     ],
   );
-  assert.equal(await openDevices(found.get(10)!, [node!.node!], files), [0]);
+  assert.equal(await findOpenDevices(found.get(10)!, [node!.node!], files), [0]);
 });
 
 test.after(() => rmSync(folder, { recursive: true, force: true }));

@@ -4,8 +4,8 @@ import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
-import { KERNEL_FILES, prepareAccess } from '../../../live/agent/gpu/devices-cgroup.ts';
+import type { GpuAccess, GpuConsumer } from '../../../live/agent/gpu/access.ts';
+import { LINUX_MOUNT_POINTS, prepareDeviceAccess } from '../../../live/agent/gpu/devices-cgroup.ts';
 import type { TestEngine } from '../container/engines.ts';
 
 /** Opens and closes devices as it is told over a socket; answers with the name of the error. */
@@ -34,7 +34,7 @@ while True:
 `;
 
 /** Why leases cannot be enforced here, '' when they can. */
-export const missingDevices = prepareAccess([], KERNEL_FILES);
+export const missingDevices = prepareDeviceAccess([], LINUX_MOUNT_POINTS);
 
 export interface PretendDevices {
   readonly paths: readonly [string, string];
@@ -55,7 +55,7 @@ export function pretendDevices(): PretendDevices {
   return { paths, remove };
 }
 
-export interface DeviceContainer extends GpuUser {
+export interface DeviceContainer extends GpuConsumer {
   /** 'ok', or the name of the error */
   notify(what: 'open' | 'read' | 'close', path: string): Promise<string>;
   prioritize(): Promise<void>;

@@ -5,14 +5,14 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { cdiDevices, type EngineCdi } from '../../../live/agent/gpu/cdi.ts';
-import { deviceNodes, numberOf } from '../../../live/agent/gpu/device-node.ts';
+import { deviceNodes, majorMinorOf } from '../../../live/agent/gpu/device-node.ts';
 import { cellMemoryMb, findGpus } from '../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
 import {
+  findNvidiaSmi,
+  gpuUuidsByPid,
   nvidiaGpus,
-  nvidiaNumbers,
-  nvidiaProgram,
-  nvidiaUsers,
+  queryNumericGpuField,
 } from '../../../live/agent/gpu/nvidia.ts';
 import { refusal } from './refusal.ts';
 
@@ -52,14 +52,14 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
       path: '/dev/nvidia5',
     },
   ]);
-  assert.equal([...(await nvidiaNumbers('utilization.gpu', places))].flat(), [
+  assert.equal([...(await queryNumericGpuField('utilization.gpu', places))].flat(), [
     'GPU-aa11',
     0,
     'GPU-cc33',
     41,
   ]);
   assert.equal(
-    [...(await nvidiaUsers(places))],
+    [...(await gpuUuidsByPid(places))],
     [
       [41, ['GPU-aa11']],
       [42, ['GPU-bb22', 'GPU-aa11']],
@@ -70,7 +70,7 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
 test('a host without a driver has none; a driver that fails or hangs is told', async () => {
   const absent = { ...driver(''), program: join(folder, 'nowhere') };
   assert.equal(await nvidiaGpus(absent), []);
-  assert.equal(await nvidiaUsers(absent), new Map());
+  assert.equal(await gpuUuidsByPid(absent), new Map());
   const failing = driver('echo "NVIDIA-SMI has failed: no driver is loaded"; exit 9');
   assert.match(await refusal(nvidiaGpus(failing)), /gpu-unusable: .*has failed: no driver/);
   const hanging = driver('exec sleep 30', 200);
@@ -147,9 +147,9 @@ test('character devices stand in for GPUs, each once; other files do not', async
 });
 
 test('numbers of devices beyond eight bits are told as the kernel writes them', () => {
-  assert.is(numberOf({ rdev: 0x0105n }), '1:5');
+  assert.is(majorMinorOf({ rdev: 0x0105n }), '1:5');
   // glibc: the minor's upper bits from bit 20, the major's from bit 32.
-  assert.is(numberOf({ rdev: (0xebn << 8n) | (0x123n << 20n) | 0x45n }), '235:74565');
+  assert.is(majorMinorOf({ rdev: (0xebn << 8n) | (0x123n << 20n) | 0x45n }), '235:74565');
 });
 
 test('pretend GPUs that are only numbers cannot be enforced, and containers get nothing', async () => {
@@ -165,12 +165,12 @@ test.after(() => rmSync(folder, { recursive: true, force: true }));
 test('nvidia-smi is found where WSL has it, unless it is on the PATH', () => {
   const wsl = '/usr/lib/wsl/lib/nvidia-smi';
   assert.is(
-    nvidiaProgram('/usr/bin', (path) => path === wsl),
+    findNvidiaSmi('/usr/bin', (path) => path === wsl),
     wsl,
   );
   for (const exists of [true, false])
     assert.is(
-      nvidiaProgram('/usr/bin', () => exists),
+      findNvidiaSmi('/usr/bin', () => exists),
       'nvidia-smi',
     );
 });

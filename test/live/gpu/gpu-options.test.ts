@@ -3,10 +3,14 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describedGpus, gpusOf, sharedDevices } from '../../../cli/live/options/gpu-options.ts';
-import { describedCluster } from '../../../cli/live/options/system-options.ts';
-import { settingsOf as given } from '../../../cli/live/settings/flags.ts';
-import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
+import {
+  detectHostGpus,
+  divideGpusAmongHosts,
+  resolveGpuSelection,
+} from '../../../cli/live/options/gpu-options.ts';
+import { buildClusterFile } from '../../../cli/live/options/system-options.ts';
+import { settingsFromFlags as given } from '../../../cli/live/settings/flags.ts';
+import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
 import { inFolder } from '../../cli/nbos.ts';
 import { refusal } from './refusal.ts';
 
@@ -14,37 +18,45 @@ const log = pino({ level: 'silent' });
 
 test('hosts on one machine share the devices that are named', async () => {
   const devices = ['/dev/zero', '/dev/full', '/dev/null'];
-  assert.equal(await sharedDevices(given({ 'gpu-device': devices }), 2), [
+  assert.equal(await divideGpusAmongHosts(given({ 'gpu-device': devices }), 2), [
     ['/dev/zero'],
     ['/dev/full', '/dev/null'],
   ]);
-  const four = await sharedDevices(given({ 'gpu-device': devices }), 4);
+  const four = await divideGpusAmongHosts(given({ 'gpu-device': devices }), 4);
   assert.equal(four, [[], ['/dev/zero'], ['/dev/full'], ['/dev/null']]);
-  assert.is(await sharedDevices(given({ 'gpus-per-host': 2 }), 4), undefined);
-  const both = sharedDevices(given({ 'gpu-device': devices, 'gpus-per-host': 2 }), 4);
+  assert.is(await divideGpusAmongHosts(given({ 'gpus-per-host': 2 }), 4), undefined);
+  const both = divideGpusAmongHosts(given({ 'gpu-device': devices, 'gpus-per-host': 2 }), 4);
   assert.match(await refusal(both), /usage: --gpu-device and --gpus-per-host/);
 });
 
 test('a host has its devices, so many pretend ones, or none of an engine elsewhere', async () => {
-  const named = await gpusOf(describedGpus(given({ 'gpu-device': '/dev/zero' })), undefined, log);
+  const named = await detectHostGpus(
+    resolveGpuSelection(given({ 'gpu-device': '/dev/zero' })),
+    undefined,
+    log,
+  );
   assert.is(named.capacity.gpus, 1);
   assert.equal(named.gpuAccess?.creation().devices, ['/dev/zero']);
-  const counted = await gpusOf(describedGpus(given({ 'gpus-per-host': 3 })), undefined, log);
+  const counted = await detectHostGpus(
+    resolveGpuSelection(given({ 'gpus-per-host': 3 })),
+    undefined,
+    log,
+  );
   assert.is(counted.capacity.gpus, 3);
   assert.is(counted.gpuAccess, undefined);
 
-  const docker = { ...STANDARD_DOCKER, engine: 'tcp://10.0.0.9:2375' };
-  const elsewhere = await gpusOf(describedGpus(given({})), docker, log);
+  const docker = { ...DEFAULT_DOCKER_SETTINGS, engine: 'tcp://10.0.0.9:2375' };
+  const elsewhere = await detectHostGpus(resolveGpuSelection(given({})), docker, log);
   assert.is(elsewhere.capacity.gpus, 0);
-  const wrong = gpusOf({ devices: ['/dev/zero'], count: undefined }, docker, log);
+  const wrong = detectHostGpus({ devices: ['/dev/zero'], count: undefined }, docker, log);
   assert.match(await refusal(wrong), /usage: --gpu-device: .* engine at tcp:\/\/10\.0\.0\.9:2375/);
 });
 
 test('a new site hibernates for memory, unless its operator names a time', () =>
   inFolder(async (data) => {
     const daysWith = async (...set: string[]) =>
-      (await describedCluster({ set }, data)).limits['keepAwakeDays'];
-    writeFileSync(join(data, 'cluster.json'), JSON.stringify(await describedCluster({}, data)));
+      (await buildClusterFile({ set }, data)).limits['keepAwakeDays'];
+    writeFileSync(join(data, 'cluster.json'), JSON.stringify(await buildClusterFile({}, data)));
     assert.is(await daysWith(), undefined);
     assert.is(await daysWith('hibernateAfterMin=60'), 0);
     assert.is(await daysWith('hibernateAfterMin=0'), 0);

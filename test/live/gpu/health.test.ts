@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { GpuAccess, GpuFinding } from '../../../live/agent/gpu/access.ts';
+import type { GpuAccess, GpuHealthProblem } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import { GpuHealth } from '../../../live/agent/gpu/gpu-health.ts';
 import { HostGpuAccess } from '../../../live/agent/gpu/host-access.ts';
@@ -76,8 +76,8 @@ esac`;
 test('GPUs that are lost, need a reset or are not listed are dead', async () => {
   const { access, says } = twoGpus();
   assert.equal(await access.check([], 100), ['nothing', 'nothing']);
-  const dead = (reason: string): GpuFinding => ({ cause: 'dead', reason });
-  const answers: readonly [line: string, found: GpuFinding | 'nothing'][] = [
+  const dead = (reason: string): GpuHealthProblem => ({ cause: 'dead', reason });
+  const answers: readonly [line: string, found: GpuHealthProblem | 'nothing'][] = [
     [
       'GPU-bb, 00000000:5E:00.0, [GPU is lost], [GPU is lost], [N/A]',
       dead('nvidia-smi says [GPU is lost]'),
@@ -220,7 +220,7 @@ test('programs that are no kernels of ours are foreign when they hold memory', a
 });
 
 const LIMITS = { gpuCheckMs: 0, gpuChecks: 3, gpuForeignMb: 100 };
-type Answer = GpuFinding | 'nothing' | 'unknown' | Error;
+type Answer = GpuHealthProblem | 'nothing' | 'unknown' | Error;
 
 /** The health of one GPU after each of these answers. */
 async function judged(answers: readonly Answer[], guard: DeviceGuard): Promise<string[]> {
@@ -277,7 +277,7 @@ test('a desktop service only reduces the memory that cells can share', async () 
   const { gpus } = new DeviceGuard(2, access, log, { gpuContextMb: 0 });
   writeFileSync(file('programs'), `41, GPU-aa, 400, desktop\n${'42, GPU-bb, 900, a\n'.repeat(30)}`);
   const [small, many] = await access.check([], AGENT_LIMITS.gpuForeignMb);
-  assert.equal([small, (many as GpuFinding).cause], ['nothing', 'foreign']);
+  assert.equal([small, (many as GpuHealthProblem).cause], ['nothing', 'foreign']);
   assert.equal(gpus.take('a', 1, [0], { shared: true, vramMb: 40_000 }), [0]);
   assert.is(gpus.take('b', 1, [0], { shared: true, vramMb: 39_601 }), 'busy');
   assert.equal(gpus.take('b', 1, [0], { shared: true, vramMb: 39_600 }), [0]);

@@ -2,9 +2,9 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
+import type { GpuAccess, GpuConsumer } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
-import { HostGpus } from '../../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../../live/agent/gpu/ledger/host-gpus.ts';
 import type { LedgerSettings } from '../../../live/agent/gpu/ledger/records.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };
@@ -12,7 +12,7 @@ const shareOf = (vramMb: number) => ({ shared: true, vramMb });
 
 /** Devices of which a test says who uses what; `said` has all that was asked of it. */
 function fakeAccess(used: Record<string, readonly number[]>, said: string[]): GpuAccess {
-  const note = async (what: string, { id, pid }: GpuUser, devices: readonly number[] = []) =>
+  const note = async (what: string, { id, pid }: GpuConsumer, devices: readonly number[] = []) =>
     void said.push(`${what} ${id} ${pid} [${devices}]`);
   return {
     count: 2,
@@ -29,7 +29,7 @@ function fakeAccess(used: Record<string, readonly number[]>, said: string[]): Gp
 }
 
 test('room that is made for a cell belongs to that cell', () => {
-  const gpus = new HostGpus(1, { memoryMb: [8_000], contextMb: 0, parkedMb: 90_000 });
+  const gpus = new HostGpuLedger(1, { memoryMb: [8_000], contextMb: 0, parkedMb: 90_000 });
   gpus.measured([{ memoryMb: 8_000, outsideMb: 0, isExclusive: false }]);
   const asking = (needMb: number) => ({ ...shareOf(0), claim: { needMb, spareMb: 0 } });
   for (const kernel of ['ann', 'bob']) {
@@ -50,7 +50,7 @@ test('room that is made for a cell belongs to that cell', () => {
 });
 
 test('devices are leased whole, all or none, and shared where asked', () => {
-  const gpus = new HostGpus(2);
+  const gpus = new HostGpuLedger(2);
   assert.equal(gpus.take('k1', 1, [0], WHOLE), [0]);
   assert.is(gpus.take('k2', 1, [0, 1], WHOLE), 'busy');
   assert.equal(gpus.holders(), ['k1', undefined]);
@@ -70,7 +70,7 @@ test('devices are leased whole, all or none, and shared where asked', () => {
 });
 
 test('a process has the devices again that it sees, whichever the state names', () => {
-  const gpus = new HostGpus(3);
+  const gpus = new HostGpuLedger(3);
   assert.equal(gpus.take('k1', 1, [0], WHOLE), [0]);
   assert.equal(gpus.take('k2', 1, [1], WHOLE), [1]);
   gpus.bind('k1', [0]);
@@ -96,7 +96,7 @@ test('a process has the devices again that it sees, whichever the state names', 
 });
 
 test('a device that is kept without a lease is asked back before another kernel has it', () => {
-  const gpus = new HostGpus(2);
+  const gpus = new HostGpuLedger(2);
   gpus.take('k1', 1, [0, 1], WHOLE);
   gpus.bind('k1', [0, 1]);
   assert.is(gpus.take('k2', 1, [0], WHOLE), 'busy');
@@ -116,7 +116,7 @@ test('a device that is kept without a lease is asked back before another kernel 
 });
 
 test('contexts of CUDA and shares must fit into the memory of a device', () => {
-  const gpus = new HostGpus(1, { memoryMb: [10_000], contextMb: 500 });
+  const gpus = new HostGpuLedger(1, { memoryMb: [10_000], contextMb: 500 });
   assert.equal(gpus.take('k1', 1, [0], shareOf(4_000)), [0]);
   assert.is(gpus.take('k2', 1, [0], shareOf(5_001)), 'busy', '9001 and two contexts');
   assert.equal(gpus.take('k2', 1, [0], shareOf(5_000)), [0]);
@@ -133,8 +133,13 @@ test('contexts of CUDA and shares must fit into the memory of a device', () => {
 });
 
 /** A host whose kernels k0, k1, … each keep the GPU of their number, with 1,000 MB on it. */
-function kept(count: number, memory: Partial<LedgerSettings> = {}): HostGpus {
-  const gpus = new HostGpus(count, { memoryMb: [], contextMb: 0, parkedMb: 10_000, ...memory });
+function kept(count: number, memory: Partial<LedgerSettings> = {}): HostGpuLedger {
+  const gpus = new HostGpuLedger(count, {
+    memoryMb: [],
+    contextMb: 0,
+    parkedMb: 10_000,
+    ...memory,
+  });
   for (let gpu = 0; gpu < count; gpu++) {
     gpus.take(`k${gpu}`, 0, [gpu]);
     gpus.bind(`k${gpu}`, [gpu]);
@@ -209,7 +214,7 @@ test('a GPU is opened only when the memory of its last process has fallen', asyn
 });
 
 test('devices in use bind a kernel to those it could see, and tell what is not its own', () => {
-  const gpus = new HostGpus(3);
+  const gpus = new HostGpuLedger(3);
   gpus.take('k1', 1, [0, 1], WHOLE);
   assert.equal(gpus.seen('k1', [1]), { never: [], taken: [] });
   assert.equal(gpus.keptBy('k1')?.cards, [0, 1], 'CUDA saw both');

@@ -8,26 +8,31 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
-import type { ParkingTrials, Verdict } from '../../../live/agent/gpu/parking-proof.ts';
-import { roomLibrary } from '../../../live/agent/kernel/room/library.ts';
+import type { ParkingTrials, TrialVerdict } from '../../../live/agent/gpu/gpu-feature-gate.ts';
+import { loadLibcudaStandIn } from '../../../live/agent/kernel/room/libcuda-stand-in.ts';
 import type { KernelEvents, KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { HostTrials } from '../../../live/agent/trial/trials.ts';
-import { NEVER_ENDED } from '../../../live/agent/trial/verdicts.ts';
-import { STAND_IN_AWAITED } from '../../../live/wire/gpu-memory.ts';
+import { GpuFeatureTrials } from '../../../live/agent/trial/trials.ts';
+import { UNFINISHED_TRIAL_REASON } from '../../../live/agent/trial/verdicts.ts';
+import { CUDA_SHIM_PENDING_TEXT } from '../../../live/wire/gpu-memory.ts';
 import { Machine } from '../../gpu-days/machine.ts';
 import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 
 const log = pino({ level: 'silent' });
-const library = await roomLibrary();
+const library = await loadLibcudaStandIn();
 const NO_LIBRARY = 'failure' in library ? library.failure : '';
 const WHOLE = { shared: false, vramMb: 0 };
 const SHARED = { shared: true, vramMb: 0, claim: { needMb: 0, spareMb: 0 } };
 const HOUR_MS = 3_600_000;
 
 /** A host whose trials take `trialMs`, and end with the next of `verdicts`. */
-async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, triesStandIn = false) {
+async function host(
+  models: string[],
+  verdicts: TrialVerdict[],
+  trialMs = 2_000,
+  triesStandIn = false,
+) {
   const tried: number[] = [];
   const trials: ParkingTrials = {
     models,
@@ -37,7 +42,9 @@ async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, trie
     forget: async () => undefined,
     run: (_subject, gpu, signal) => {
       tried.push(gpu);
-      const cancelled = once(signal, 'abort').then((): Verdict => ({ is: 'untried', reason: '' }));
+      const cancelled = once(signal, 'abort').then(
+        (): TrialVerdict => ({ is: 'untried', reason: '' }),
+      );
       return Promise.race([cancelled, sleep(trialMs).then(() => verdicts.shift()!)]);
     },
   };
@@ -78,7 +85,7 @@ test('a host parks nothing until a trial has passed on each of its models', () =
 
 test('a failed restore repeats the trial, and a failed trial is repeated after a pause', () =>
   inVirtualTime(async () => {
-    const verdicts: Verdict[] = [
+    const verdicts: TrialVerdict[] = [
       { is: 'passed' },
       { is: 'failed', reason: 'no' },
       { is: 'passed' },
@@ -137,9 +144,9 @@ test("a host's first cells wait for the trial of the stand-in, however slow", ()
       [{ is: 'passed' }, undefined],
       [{ is: 'failed', reason: 'it crashed' }, 'it crashed'],
     ] as const) {
-      const verdicts: Verdict[] = [verdict, { is: 'passed' }];
+      const verdicts: TrialVerdict[] = [verdict, { is: 'passed' }];
       const { ann, bob, tried } = await host(['A'], verdicts, 5 * 60_000, true);
-      assert.is(ann.whyNoRoom(), STAND_IN_AWAITED);
+      assert.is(ann.whyNoRoom(), CUDA_SHIM_PENDING_TEXT);
       for (const each of [ann, bob]) each.take(1, [0], SHARED);
       const seen = [ann, bob].map((each, at) => each.open!(1 + at, [0]).then(each.whyNoRoom));
       assert.equal(await Promise.all(seen), [whyNoRoom, whyNoRoom]);
@@ -177,13 +184,13 @@ function trialsOn(
       },
     }) as unknown as KernelRuntime;
   const removeFiles = async () => undefined;
-  return new HostTrials({ access, models: ['A'], folder, log, makeRuntime, removeFiles });
+  return new GpuFeatureTrials({ access, models: ['A'], folder, log, makeRuntime, removeFiles });
 }
 
 test('a verdict holds for one driver, model and kind of kernel, and a hang is remembered', async () => {
   const folder = mkdtempSync(join(scratchFolder(), 'host-'));
   const { signal } = new AbortController();
-  let afterHang: Verdict | undefined;
+  let afterHang: TrialVerdict | undefined;
   const works = async (): Promise<object> => {
     afterHang ??= await trialsOn(folder, works).recall('parking', 'A');
     return { state: 'done' };
@@ -213,7 +220,7 @@ test('a trial that is ended for a user leaves no verdict', async () => {
 test('if only exportable memory fails or hangs, other processes are still parked', async () => {
   const folder = mkdtempSync(join(scratchFolder(), 'host-'));
   let parkings = 0;
-  let afterHang: Verdict | undefined;
+  let afterHang: TrialVerdict | undefined;
   const park = async (): Promise<object> => {
     if (++parkings === 1) return { state: 'done' };
     afterHang = await trialsOn(folder, park).recall('parking', 'A');
@@ -225,7 +232,7 @@ test('if only exportable memory fails or hangs, other processes are still parked
     verdict,
   );
   assert.equal(await trialsOn(folder, park).recall('parking', 'A'), verdict);
-  assert.equal(afterHang, { is: 'passed', whyNoExportable: NEVER_ENDED });
+  assert.equal(afterHang, { is: 'passed', whyNoExportable: UNFINISHED_TRIAL_REASON });
 });
 
 testWithPart(

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert';
 import { UNUSABLE_MB } from '../../../core/gpus/booking.ts';
 import { GpuMeter } from '../../../live/agent/gpu/ledger/gpu-meter.ts';
-import { HostGpus } from '../../../live/agent/gpu/ledger/host-gpus.ts';
-import { makeRoom } from '../../../live/agent/gpu/ledger/make-room.ts';
-import { SharedGpus } from '../../../live/agent/gpu/ledger/shared-gpus.ts';
+import { HostGpuLedger } from '../../../live/agent/gpu/ledger/host-gpus.ts';
+import { freeMemoryForAllocation } from '../../../live/agent/gpu/ledger/make-room.ts';
+import { SharedGpuArbiter } from '../../../live/agent/gpu/ledger/shared-gpus.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
 const test = virtualSuite('who may have the room on a shared GPU');
@@ -14,7 +14,7 @@ const pass = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** One GPU, with idle processes of these sizes. */
 function host(sizesMb: Record<string, number>) {
-  const gpus = new HostGpus(1, { memoryMb: [GPU_MB], contextMb: 0, parkedMb: 90_000 });
+  const gpus = new HostGpuLedger(1, { memoryMb: [GPU_MB], contextMb: 0, parkedMb: 90_000 });
   const meter = new GpuMeter([GPU_MB]);
   const heldMb = new Map(Object.entries(sizesMb));
   const read = async (): Promise<void> => {
@@ -32,14 +32,14 @@ function host(sizesMb: Record<string, number>) {
     return read();
   };
   void read();
-  return { gpus, meter, shared: new SharedGpus(gpus, meter), heldMb, read, park };
+  return { gpus, meter, shared: new SharedGpuArbiter(gpus, meter), heldMb, read, park };
 }
 
 test('the room for a failed allocation is booked until the allocation is repeated', async () => {
   const { gpus, meter, read, park } = host({ ann: 1_000, idle: 6_000 });
   assert.equal(gpus.take('ann', 1, [0], asking(0)), [0]);
   const allocation = { mb: 5_000, extraMb: 0, signal: new AbortController().signal };
-  const room = makeRoom({ gpus, meter, read, announce() {} }, 'ann', allocation);
+  const room = freeMemoryForAllocation({ gpus, meter, read, announce() {} }, 'ann', allocation);
   await pass(10);
   assert.is(gpus.requests.wayOut('idle'), 'park');
   await park('idle');

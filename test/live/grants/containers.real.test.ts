@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import type { Finding } from '../../../live/doctor/finding.ts';
+import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingEngines, startEngines, type TestEngines } from '../container/engines.ts';
 import { ANN, BOB, checkOwnEnvironments, LAB, missingRoot, Site } from './site-kit.ts';
@@ -133,7 +133,7 @@ testWithPart(test, missing, 'the doctor checks the three sections', async () => 
     '--data',
     site.system.data,
   ]);
-  const problems = (JSON.parse(stdout) as Finding[]).filter(
+  const problems = (JSON.parse(stdout) as DoctorFinding[]).filter(
     ({ level, check }) =>
       level === 'problem' && /image|accounts|environments|data sets/.test(check),
   );

@@ -12,22 +12,22 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { checkGrants, describedGrants } from '../../../cli/live/options/grant-options.ts';
+import { checkGrants, resolveGrantSettings } from '../../../cli/live/options/grant-options.ts';
 import type { NbosError } from '../../../core/errors.ts';
 import { datasetMountsOf } from '../../../live/agent/container/dataset-mounts.ts';
-import { loginFor } from '../../../live/agent/container/registry-login.ts';
-import { AskedGrants } from '../../../live/agent/grants/asked-grants.ts';
-import { Accounts } from '../../../live/gateway/grants/accounts.ts';
-import { specForImage, specsOf } from '../../../live/gateway/grants/environments.ts';
-import { Grants } from '../../../live/gateway/grants/grants.ts';
+import { registryCredentialsFor } from '../../../live/agent/container/registry-login.ts';
+import { GrantClient } from '../../../live/agent/grants/grant-client.ts';
+import { UnixAccounts } from '../../../live/gateway/grants/accounts.ts';
+import { environmentKernelSpecs, specForImage } from '../../../live/gateway/grants/environments.ts';
+import { KernelGrantIssuer } from '../../../live/gateway/grants/grants.ts';
 import { LocalLogin } from '../../../live/gateway/grants/local-login.ts';
 import { Secrets } from '../../../live/gateway/grants/secrets.ts';
-import { sharedFiles } from '../../../live/gateway/leadership/shared-state.ts';
+import { readSharedFiles } from '../../../live/gateway/leadership/shared-state.ts';
 import { openUsers } from '../../../live/gateway/users/users.ts';
-import { refuseRoot } from '../../../live/grants/grant.ts';
-import { LINK_MINUTES, proofPath } from '../../../live/grants/login-proof.ts';
-import { ACCOUNTS, type GrantSettings } from '../../../live/grants/settings.ts';
-import type { AgentHello, AgentNotice } from '../../../live/wire/messages.ts';
+import { assertUnprivilegedAccount } from '../../../live/grants/grant.ts';
+import { LOGIN_LINK_MINUTES, proofPath } from '../../../live/grants/login-proof.ts';
+import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../live/grants/settings.ts';
+import type { AgentHello, AgentNotification } from '../../../live/wire/messages.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-grants-'));
@@ -49,9 +49,9 @@ const SYSTEM = [
   ].map((user) => ({ uid: 2004, gid: 2004, groups: [], ...user })),
 ];
 
-function accountsOf(settings: object, stored: { state?: never } = {}): Accounts {
-  return new Accounts({
-    settings: () => ACCOUNTS.parse(settings),
+function accountsOf(settings: object, stored: { state?: never } = {}): UnixAccounts {
+  return new UnixAccounts({
+    settings: () => ACCOUNTS_SCHEMA.parse(settings),
     workspace: '/home',
     own: OWN,
     hasSecondHome: async ({ name }) => name === 'old',
@@ -75,7 +75,7 @@ async function failureOf(work: () => unknown): Promise<string> {
 function described(content: object, before?: GrantSettings): GrantSettings {
   const config = join(folder, 'site.json');
   writeFileSync(config, JSON.stringify(content));
-  return describedGrants({ config }, before);
+  return resolveGrantSettings({ config }, before);
 }
 
 const KEYS = { publicKey: 'p', secretKey: 's' };
@@ -96,8 +96,8 @@ test('an account loses system groups, and system accounts are refused', async ()
   for (const user of ['nbos', 'wheel', 'toor', 'low', 'shared', 'constructor'])
     assert.match(await failureOf(() => accounts.of(user)), /^account-refused/, user);
   assert.match(await failureOf(() => accountsOf({ from: 'table' }).of('ann')), /no Unix account/);
-  assert.throws(() => refuseRoot({ ...OWN, groups: [0] }));
-  assert.throws(() => refuseRoot({ ...OWN, uid: 2 ** 32 }));
+  assert.throws(() => assertUnprivilegedAccount({ ...OWN, groups: [0] }));
+  assert.throws(() => assertUnprivilegedAccount({ ...OWN, uid: 2 ** 32 }));
 });
 
 test('accounts that have expired or have no shell are refused', async () => {
@@ -150,7 +150,11 @@ test("the manual's example gives each user their data sets", async () => {
   const example = /```json\n(.*?)```/s.exec(page)![1]!.replace('radiology', 'lab');
   const settings = described(JSON.parse(example));
   const accounts = accountsOf({ domain: 'example.org' });
-  const grants = new Grants({ settings: () => settings, accounts, secrets: await secretsIn('a') });
+  const grants = new KernelGrantIssuer({
+    settings: () => settings,
+    accounts,
+    secrets: await secretsIn('a'),
+  });
   const setsOf = async (user: string) =>
     (await grants.of({ user, spec: 'python3' })).datasets?.map(({ name }) => name);
   assert.equal(await setsOf('ann@example.org'), ['imagenet', 'scans', 'models']);
@@ -160,7 +164,7 @@ test("the manual's example gives each user their data sets", async () => {
   assert.match(grants.unfit({} as AgentHello), /too old/);
   assert.match(grants.unfit({ grants: 'own-account' } as AgentHello), /not root/);
 
-  const offered = { default: 'stats', specs: specsOf(settings.environments!) };
+  const offered = { default: 'stats', specs: environmentKernelSpecs(settings.environments!) };
   assert.is(specForImage(offered, 'stats', 'registry.example.org/ml/torch:2.8'), 'torch');
   assert.throws(() => specForImage(offered, 'torch', 'team/stats:1'), /not the image of torch/);
 });
@@ -202,7 +206,7 @@ test('secrets are checked, outlive the gateway, and go to its standby', async ()
   for (const [name, value] of wrong.map((pair) => pair.split(':')))
     assert.match(await failureOf(() => secrets.set('bob', name!, value!)), /^request-invalid/);
   assert.equal((await secretsIn('gateway/secrets.json')).valuesOf('ann'), { A: 'one', B: 'two' });
-  assert.equal(Object.keys(await sharedFiles(folder)), [
+  assert.equal(Object.keys(await readSharedFiles(folder)), [
     'gateway/secrets.json',
     'gateway/secret-names.json',
   ]);
@@ -211,8 +215,8 @@ test('secrets are checked, outlive the gateway, and go to its standby', async ()
 });
 
 test('a process waits for its grant, and a gateway of 0.1 is not asked', async () => {
-  const told: AgentNotice[] = [];
-  const grants = new AskedGrants((notice) => told.push(notice));
+  const told: AgentNotification[] = [];
+  const grants = new GrantClient((notice) => told.push(notice));
   const [wish, stop] = [{ user: 'ann', spec: 'python3' }, new AbortController()];
   const [first, second] = [grants.of(wish, stop.signal), grants.of(wish, stop.signal)];
   assert.equal(told, []);
@@ -236,7 +240,8 @@ test("a pull gets the login of its own registry from Docker's configuration", as
   writeFileSync(config, JSON.stringify({ auths, credHelpers: { 'cloud.test': 'mine' } }));
   const script = `#!/bin/sh\nread host\necho '{"Username":"<token>","Secret":"of-'$host'"}'`;
   writeFileSync(join(folder, 'docker-credential-mine'), script, { mode: 0o755 });
-  const login = (image: string) => loginFor(image, { DOCKER_CONFIG: folder, PATH: folder });
+  const login = (image: string) =>
+    registryCredentialsFor(image, { DOCKER_CONFIG: folder, PATH: folder });
   const hub = {
     serveraddress: 'https://index.docker.io/v1/',
     username: 'ann',
@@ -319,7 +324,7 @@ test('a proof is a private directory that counts once, and its link is short-liv
   ])
     assert.match(await failureOf(refused), 'no proof');
   const { now } = Date;
-  Date.now = () => now() + LINK_MINUTES * 60_000;
+  Date.now = () => now() + LOGIN_LINK_MINUTES * 60_000;
   const late = login.passOf(link);
   Date.now = now;
   assert.is(late, undefined);

@@ -3,15 +3,18 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { AskedGrants } from '../../../live/agent/grants/asked-grants.ts';
-import { type AccountDatabase, HostAccounts } from '../../../live/agent/setup/host-accounts.ts';
-import { Setup } from '../../../live/agent/setup/setup.ts';
-import { localGroupNames, passwdEntry } from '../../../live/grants/directory.ts';
-import type { Account } from '../../../live/grants/grant.ts';
+import { GrantClient } from '../../../live/agent/grants/grant-client.ts';
+import {
+  type AccountDatabase,
+  HostAccountChecker,
+} from '../../../live/agent/setup/host-accounts.ts';
+import { HostSetupService } from '../../../live/agent/setup/setup.ts';
+import type { UnixAccount } from '../../../live/grants/grant.ts';
+import { localGroupNames, passwdEntry } from '../../../live/grants/user-directory.ts';
 import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 
-const BOB: Account = {
+const BOB: UnixAccount = {
   name: 'bob',
   uid: 1002,
   gid: 1002,
@@ -40,7 +43,7 @@ function machine(users: Record<string, number>, groups: Record<number, string> =
       ran.push(words.join(' '));
     },
   };
-  return { users, ran, database, accounts: new HostAccounts('gpu2', true, database) };
+  return { users, ran, database, accounts: new HostAccountChecker('gpu2', true, database) };
 }
 
 function refusalOf(admitted: Promise<unknown>): Promise<string> {
@@ -52,9 +55,9 @@ function refusalOf(admitted: Promise<unknown>): Promise<string> {
 
 test('a uid that has another name is refused and reported, until that is corrected', async () => {
   const { users, ran, accounts } = machine({ carl: 1002 });
-  const grants = new AskedGrants(
+  const grants = new GrantClient(
     (asked) => 'id' in asked && grants.take({ t: 'grant', id: asked.id, grant: { account: BOB } }),
-    new Setup(PYTHON, accounts),
+    new HostSetupService(PYTHON, accounts),
   );
   grants.greeted(true);
   const start = () =>
@@ -109,9 +112,9 @@ test('a missing account is created once, with its groups and without a login', a
 test('an account that may not or cannot be created still runs, and is reported', async () => {
   const { database, ran } = machine({});
   const withLdap = { ...database, hasDirectoryService: async () => true };
-  const hosts: [HostAccounts, string][] = [
-    [new HostAccounts('gpu2', false, database), 'of bob, so ssh'],
-    [new HostAccounts('gpu2', true, withLdap), 'of bob, so ssh'],
+  const hosts: [HostAccountChecker, string][] = [
+    [new HostAccountChecker('gpu2', false, database), 'of bob, so ssh'],
+    [new HostAccountChecker('gpu2', true, withLdap), 'of bob, so ssh'],
     [machine({ bob: 7 }).accounts, "(useradd: user 'bob' already exists)"],
   ];
   for (const [accounts, text] of hosts) {
@@ -136,7 +139,7 @@ testWithPart(
     const python = join(folder, 'bin/python');
     const site = execFileSync(python, ['-c', 'import site; print(site.getsitepackages()[0])']);
     mkdirSync(join(String(site).trim(), 'coursekit-1.0.dist-info'));
-    const setup = new Setup(python);
+    const setup = new HostSetupService(python);
     setup.environments = [{ spec: 'gone', argv: [join(folder, 'none')], env: {}, prewarm: 0 }];
     const [usual, gone] = (await setup.describe()).pythons;
     assert.match(usual!.version, /^3\.\d+\.\d+$/);

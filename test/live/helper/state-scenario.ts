@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import type { Delta, Unit } from '../../../live/log/entries.ts';
+import type { Delta, StateUnit } from '../../../live/log/entries.ts';
 
 /**
  * A state scenario: cells that run on an executor and checks that run on standbys. Text:
@@ -123,7 +123,7 @@ export async function runScenario(scenario: Scenario, sides: readonly Side[]): P
 }
 
 class ScenarioRun {
-  private readonly table = new Map<string, Unit>();
+  private readonly table = new Map<string, StateUnit>();
   private last: Delta | undefined;
   private limits: object = {};
   private executor: Side;
@@ -167,7 +167,7 @@ class ScenarioRun {
 
   private async take(
     side: Side,
-    units: readonly Unit[],
+    units: readonly StateUnit[],
     dropped: readonly string[],
     reset: boolean,
   ) {
@@ -225,7 +225,7 @@ function words(text: string): string[] {
     .sort();
 }
 
-function namesOf(units: readonly Unit[]): string[] {
+function namesOf(units: readonly StateUnit[]): string[] {
   return units.flatMap(({ names }) => names).sort();
 }
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { System } from '../e2e/system.ts';
@@ -16,7 +16,7 @@ const HOSTS = ['h1', 'h2', 'h3', 'h4'];
 const HAND_OVER_MS = 60_000;
 
 async function startHosts(system: System, folder: string) {
-  const link = `127.0.0.1:${await freePort()}`;
+  const link = `127.0.0.1:${await findFreePort()}`;
   const workspace = join(folder, 'work');
   mkdirSync(workspace);
   const made = await system.nbos(['keys', '--data', system.data, '--out', folder]);

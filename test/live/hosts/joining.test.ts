@@ -1,6 +1,6 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { noteText } from '../../../live/gateway/hosts/note.ts';
+import { schedulingStatusText } from '../../../live/gateway/hosts/scheduling-status.ts';
 import { startKit, stopKit } from '../gateway/control-plane-kit.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -28,7 +28,10 @@ test('GPUs beyond what the gateway counts with are named', async () => {
   try {
     const { hosts } = kit.controlPlane;
     await eventually(() => hosts.isUp('h1'));
-    assert.match(noteText(hosts.get('h1')!.note), /1 of its 2 GPUs are used.*--gpus-per-host 2/);
+    assert.match(
+      schedulingStatusText(hosts.get('h1')!.note),
+      /1 of its 2 GPUs are used.*--gpus-per-host 2/,
+    );
   } finally {
     stopKit(kit);
   }

@@ -4,11 +4,17 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
-import { type HostKeys, readHostKeys, SHARED_KEYS } from '../../../live/keys/host-keys.ts';
-import { keyProof, refusalOf } from '../../../live/keys/key-proof.ts';
-import { AllowList, keyPair, newKeyPair, revoke, revokedKeys } from '../../../live/keys/keys.ts';
+import { type HostKeys, readHostKeys, SHARED_KEY_PAIR_NAME } from '../../../live/keys/host-keys.ts';
+import { keyProof, whyClaimRejected } from '../../../live/keys/key-proof.ts';
+import {
+  AllowList,
+  loadOrCreateKeyPair,
+  newKeyPair,
+  revokedKeys,
+  revokeKey,
+} from '../../../live/keys/keys.ts';
 import { decodeZ85, encodeZ85 } from '../../../live/keys/z85.ts';
-import { KnownHosts } from '../../../live/wire/known-hosts.ts';
+import { AcceptedPeers } from '../../../live/wire/known-hosts.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
 /** Keys of hosts on other machines: what nbos keys makes, and what they prove. */
@@ -27,19 +33,19 @@ test.after(() => rmSync(folder, { recursive: true, force: true }));
 test('each host gets a file that only its owner reads, with what it needs to join', async () => {
   await works(['keys', '--data', data, '--hosts', 'h1,h2', '--out', out], env);
   const allowed = new AllowList(join(data, 'keys'));
-  for (const id of ['h1', 'h2', SHARED_KEYS]) {
+  for (const id of ['h1', 'h2', SHARED_KEY_PAIR_NAME]) {
     assert.is(statSync(join(out, `${id}.keys`)).mode & 0o777, 0o600);
     const keys = await readHostKeys(join(out, `${id}.keys`));
     assert.is(allowed.nameOf(keys.pair.publicKey), id);
-    assert.is(keys.host, id === SHARED_KEYS ? '' : id);
+    assert.is(keys.host, id === SHARED_KEY_PAIR_NAME ? '' : id);
     assert.is(keys.gateway, readFileSync(join(data, 'keys', 'gateway.pub'), 'utf8').trim());
   }
-  assert.equal(Object.keys(keysOf('h1').hosts).sort(), [SHARED_KEYS, 'h2']);
+  assert.equal(Object.keys(keysOf('h1').hosts).sort(), [SHARED_KEY_PAIR_NAME, 'h2']);
   assert.is(keysOf('h1').hosts['h2'], keysOf('h2').pair.publicKey);
 });
 
 test('keys that are there stay; --renew makes new ones and shuts the old ones out', async () => {
-  const [first, shared] = [keysOf('h1'), keysOf(SHARED_KEYS)];
+  const [first, shared] = [keysOf('h1'), keysOf(SHARED_KEY_PAIR_NAME)];
   await works(['keys', '--data', data, '--hosts', 'h1,h3', '--out', out], env);
   assert.equal(keysOf('h1').pair, first.pair);
   await works(['keys', '--data', data, '--hosts', 'h1', '--out', out, '--renew'], env);
@@ -48,7 +54,7 @@ test('keys that are there stay; --renew makes new ones and shuts the old ones ou
   assert.is(allowed.nameOf(first.pair.publicKey), undefined);
   assert.equal(revokedKeys(join(data, 'keys')), [first.pair.publicKey], 'other hosts are told');
   assert.is(allowed.keyOf('h1'), keysOf('h1').pair.publicKey);
-  assert.equal(keysOf(SHARED_KEYS).pair, shared.pair);
+  assert.equal(keysOf(SHARED_KEY_PAIR_NAME).pair, shared.pair);
 });
 
 test('a gateway elsewhere takes its keys from a file, and no other gateway does', async () => {
@@ -61,11 +67,11 @@ test('a gateway elsewhere takes its keys from a file, and no other gateway does'
       readFileSync(join(data, 'keys', name), 'utf8'),
     );
   assert.equal(new AllowList(keys).names(), new AllowList(join(data, 'keys')).names());
-  await revoke(keys, 'h3');
+  await revokeKey(keys, 'h3');
   await installGatewayKeys(keys, file);
   assert.is(new AllowList(keys).keyOf('h3'), undefined, 'it starts again, without that key');
   const other = join(folder, 'other', 'keys');
-  await keyPair(other, 'gateway');
+  await loadOrCreateKeyPair(other, 'gateway');
   const refused = await installGatewayKeys(other, file).catch((error) => error);
   assert.is(refused.code, 'key-invalid');
   assert.equal(new AllowList(other).names().size, 0);
@@ -125,12 +131,12 @@ test('only who holds a key can claim its host, towards the one it is meant for',
   const names = new Map([
     [h1!.publicKey, 'h1'],
     [h2!.publicKey, 'h2'],
-    [shared!.publicKey, SHARED_KEYS],
+    [shared!.publicKey, SHARED_KEY_PAIR_NAME],
   ]);
   const keyOf = (name: string) => [...names].find((each) => each[1] === name)?.[0];
   const allowed = { nameOf: (key: string) => names.get(key), keyOf };
   const refusal = (host: string, pair = h1!, proof = keyProof(pair, gateway!.publicKey, 'agent')) =>
-    refusalOf({ host, key: pair.publicKey, proof }, gateway!, allowed, 'agent');
+    whyClaimRejected({ host, key: pair.publicKey, proof }, gateway!, allowed, 'agent');
   assert.is(refusal('h1'), '');
   assert.match(refusal('h2'), /belongs to host h1/);
   assert.match(refusal('h1', stranger), /not allowed/);
@@ -145,19 +151,19 @@ test('only who holds a key can claim its host, towards the one it is meant for',
 
 test('a host lets in those of its file, and those that the gateway names', () => {
   const [own, other, late, shared] = Array.from({ length: 4 }, () => newKeyPair());
-  const hosts = { h2: other!.publicKey, [SHARED_KEYS]: shared!.publicKey };
+  const hosts = { h2: other!.publicKey, [SHARED_KEY_PAIR_NAME]: shared!.publicKey };
   const keys = { v: 1 as const, pair: own!, gateway: '', hosts, seal: '' };
-  const known = new KnownHosts({ ...keys, host: 'h1' });
+  const known = new AcceptedPeers({ ...keys, host: 'h1' });
   assert.is(known.nameOf(other!.publicKey), 'h2');
   assert.is(known.nameOf(late!.publicKey), undefined);
   const address = { host: 'h3', peer: 'tcp://10.0.0.3:7401' };
   known.learn([{ ...address, key: late!.publicKey }]);
   assert.is(known.nameOf(late!.publicKey), 'h3');
   known.learn([{ ...address, key: shared!.publicKey }]);
-  assert.is(known.nameOf(shared!.publicKey), SHARED_KEYS);
+  assert.is(known.nameOf(shared!.publicKey), SHARED_KEY_PAIR_NAME);
   assert.is(known.nameOf(late!.publicKey), undefined);
-  const sharing = new KnownHosts({ ...keys, host: '', pair: shared!, hosts: {} });
-  assert.is(sharing.nameOf(shared!.publicKey), SHARED_KEYS);
+  const sharing = new AcceptedPeers({ ...keys, host: '', pair: shared!, hosts: {} });
+  assert.is(sharing.nameOf(shared!.publicKey), SHARED_KEY_PAIR_NAME);
 });
 
 test.run();

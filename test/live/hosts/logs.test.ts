@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LogReader } from '../../../live/agent/links/log-reader.ts';
-import { HostLogs } from '../../../live/gateway/record/host-logs.ts';
+import { HostLogCollector } from '../../../live/gateway/record/host-logs.ts';
 import { MAX_LOG_BYTES } from '../../../live/wire/messages.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 
@@ -24,13 +24,13 @@ class Site {
     this.reader = new LogReader(this.path);
   }
 
-  newGateway(): HostLogs {
+  newGateway(): HostLogCollector {
     const request = async (_host: string, { received }: { received: string }) => {
       const lines = await this.reader.read(received);
       if (this.losesAnswers) throw new Error('the link is lost');
       return lines;
     };
-    const gateway = new HostLogs({
+    const gateway = new HostLogCollector({
       links: { request: request as never },
       hosts: () => ['gpu2'],
       file: { write: (lines) => (this.#copied += lines) },

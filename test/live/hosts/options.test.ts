@@ -3,19 +3,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readCluster, writeCluster } from '../../../cli/live/options/cluster-file.ts';
-import { describedDocker } from '../../../cli/live/options/docker-options.ts';
+import { readClusterFile, writeClusterFile } from '../../../cli/live/options/cluster-file.ts';
+import { resolveDockerSettings } from '../../../cli/live/options/docker-options.ts';
 import {
-  addressOf,
-  describedCluster,
-  liveConfig,
+  buildClusterFile,
+  loadLiveConfig,
+  parseAddressOption,
 } from '../../../cli/live/options/system-options.ts';
-import { usedStores } from '../../../cli/live/options/used-stores.ts';
-import { withoutJoinedHost } from '../../../cli/live/serve/own-hosts.ts';
+import { storeUrlsInUse } from '../../../cli/live/options/used-stores.ts';
+import { withoutJoinedHost } from '../../../cli/live/serve/local-hosts.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
-import { notebookos } from '../../../core/policies/notebookos.ts';
+import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import { liveConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
+import { toLiveSchedulerConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
 
 /** How containers and other machines are described, and remembered. */
 const test = suite('options');
@@ -35,51 +35,54 @@ function refusal(action: () => unknown): string {
 }
 
 test('--docker alone takes the usual engine and image, without a network', () => {
-  const docker = describedDocker({ docker: '' }, undefined)!;
+  const docker = resolveDockerSettings({ docker: '' }, undefined)!;
   assert.is(docker.engine, '');
   assert.is(docker.image, DEFAULT_IMAGE);
   assert.is(docker.network, 'none');
-  assert.is(describedDocker({}, undefined), undefined);
+  assert.is(resolveDockerSettings({}, undefined), undefined);
 });
 
 test('what is given wins over what was said before, and none ends it', () => {
-  const before = describedDocker({ docker: 'unix:///run/a', pids: 50, image: 'mine' }, undefined)!;
-  const now = describedDocker({ image: 'other', 'memory-mb': 100 }, before)!;
+  const before = resolveDockerSettings(
+    { docker: 'unix:///run/a', pids: 50, image: 'mine' },
+    undefined,
+  )!;
+  const now = resolveDockerSettings({ image: 'other', 'memory-mb': 100 }, before)!;
   assert.equal(now, { ...before, image: 'other', memoryMb: 100 });
   assert.is(now.engine, 'unix:///run/a');
   assert.is(now.pids, 50);
-  assert.is(describedDocker({ docker: 'none' }, before), undefined);
+  assert.is(resolveDockerSettings({ docker: 'none' }, before), undefined);
 });
 
 test('options that mean nothing, or are of a wrong shape, are named', () => {
-  const of = (given: object) => refusal(() => describedDocker({ ...given }, undefined));
+  const of = (given: object) => refusal(() => resolveDockerSettings({ ...given }, undefined));
   assert.match(of({ image: 'mine' }), /^usage: --image applies to containers/);
   assert.match(of({ docker: 'here' }), /^usage: --docker: expected unix:/);
   assert.match(of({ docker: '', 'container-user': 'ann' }), /^usage: --container-user: .*UID:GID/);
   assert.match(of({ docker: '', 'workspace-mount': '/a' }), /^usage: --workspace-mount: .*nfs:/);
   for (const text of ['host', ':1', 'host:0', 'host:70000', 'a b:1', 'host:1:2'])
     assert.match(
-      refusal(() => addressOf('listen', text)),
+      refusal(() => parseAddressOption('listen', text)),
       /^usage: --listen: expected ADDRESS/,
     );
-  assert.equal(addressOf('listen', 'node-1.lan:7400'), { host: 'node-1.lan', port: 7400 });
+  assert.equal(parseAddressOption('listen', 'node-1.lan:7400'), { host: 'node-1.lan', port: 7400 });
 });
 
 test('a system moves every cell until it is told to stop', async () => {
-  const moving = await describedCluster({ 'move-every-cell': true }, join(data, 'moving'));
+  const moving = await buildClusterFile({ 'move-every-cell': true }, join(data, 'moving'));
   assert.is(moving.moveEveryCell, true);
-  writeCluster(join(data, 'moving'), moving);
-  const still = await describedCluster({}, join(data, 'moving'));
+  writeClusterFile(join(data, 'moving'), moving);
+  const still = await buildClusterFile({}, join(data, 'moving'));
   assert.is(still.moveEveryCell, true);
-  const ended = await describedCluster({ 'move-every-cell': false }, join(data, 'moving'));
+  const ended = await buildClusterFile({ 'move-every-cell': false }, join(data, 'moving'));
   assert.is(ended.moveEveryCell, false);
 });
 
 test('faults stay enabled until they are switched off', async () => {
   const folder = join(data, 'faults');
-  writeCluster(folder, await describedCluster({ 'enable-faults': true }, folder));
-  assert.is((await describedCluster({}, folder)).enableFaults, true);
-  assert.is((await describedCluster({ 'enable-faults': false }, folder)).enableFaults, false);
+  writeClusterFile(folder, await buildClusterFile({ 'enable-faults': true }, folder));
+  assert.is((await buildClusterFile({}, folder)).enableFaults, true);
+  assert.is((await buildClusterFile({ 'enable-faults': false }, folder)).enableFaults, false);
 });
 
 test('a data directory remembers containers and who may join', async () => {
@@ -90,34 +93,34 @@ test('a data directory remembers containers and who may join', async () => {
     hosts: 5,
     'gpus-per-host': 8,
   };
-  const cluster = await describedCluster(given, data);
+  const cluster = await buildClusterFile(given, data);
   assert.equal(cluster.hosts, []);
   assert.is(cluster.linkPort, 7400);
   assert.equal(cluster.joins, { host: '10.0.0.1', most: 5, gpusPerHost: 8 });
   const joined = { ...cluster, hosts: [{ id: 'h1', gpus: 8 }] };
-  writeCluster(data, joined);
-  assert.equal(readCluster(data), joined);
-  const again = await describedCluster({}, data);
+  writeClusterFile(data, joined);
+  assert.equal(readClusterFile(data), joined);
+  const again = await buildClusterFile({}, data);
   assert.equal(again, joined);
 });
 
 test("a revoked host is forgotten, but not its store, nor the gateway's own host", async () => {
   const cluster = {
-    ...(await describedCluster({ listen: '10.0.0.1:7400' }, data)),
+    ...(await buildClusterFile({ listen: '10.0.0.1:7400' }, data)),
     hosts: [{ id: 'h1', gpus: 8 }],
     hostStores: { h1: 'file:/srv/store' },
   };
   const rest = withoutJoinedHost(cluster, 'h1');
-  assert.equal([rest.hosts, usedStores(data, rest)], [[], ['file:/srv/store']]);
+  assert.equal([rest.hosts, storeUrlsInUse(data, rest)], [[], ['file:/srv/store']]);
   assert.equal(withoutJoinedHost({ ...cluster, invitePort: 7400 }, 'h1').hosts, cluster.hosts);
 });
 
 test('scaling rounds are short unless the user names an interval, whichever that is', async () => {
   const roundOf = async (given: object): Promise<number> => {
     const cluster = { policy: 'notebookos', hosts: [{ gpus: 1 }], config: given };
-    const { config } = await liveConfig(cluster as never, async (_, layers) => ({
-      policy: notebookos,
-      config: resolveConfig(notebookos.defaults, ...layers),
+    const { config } = await loadLiveConfig(cluster as never, async (_, layers) => ({
+      policy: notebookosPolicy,
+      config: resolveConfig(notebookosPolicy.defaults, ...layers),
     }));
     return gatewayConfig(config, 1).scaleIntervalMs;
   };

@@ -1,18 +1,18 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describedSecond } from '../../../cli/live/options/second-gateway.ts';
-import { settingsOf } from '../../../cli/live/settings/flags.ts';
+import { resolveFailoverSettings } from '../../../cli/live/options/failover-options.ts';
+import { settingsFromFlags } from '../../../cli/live/settings/flags.ts';
 
 const said = (words: Record<string, string>, isOpen = true): unknown =>
-  describedSecond(settingsOf(words), undefined, isOpen);
+  resolveFailoverSettings(settingsFromFlags(words), undefined, isOpen);
 
 test('a gateway is one of two when it has voters', () => {
   assert.is(said({}), undefined);
   const other = 'https://b:8888';
   const second = said({ voters: 'h1,h2,h3', 'other-gateway': `${other}/` });
   assert.equal(second, { voters: ['h1', 'h2', 'h3'], other });
-  assert.equal(describedSecond({}, second as never, true), second);
-  assert.is(describedSecond({ voters: ['none'] }, second as never, true), undefined);
+  assert.equal(resolveFailoverSettings({}, second as never, true), second);
+  assert.is(resolveFailoverSettings({ voters: ['none'] }, second as never, true), undefined);
 });
 
 test('voters that could not decide are refused', () => {

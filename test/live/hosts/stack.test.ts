@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 import { missingModule } from '../e2e/parts.ts';
@@ -147,7 +147,7 @@ async function placed(words: readonly string[], folder: string): Promise<string[
     data: join(folder, 'data'),
     keys: join(folder, 'gateway.keys'),
     workspace: join(folder, 'files'),
-    listen: `127.0.0.1:${await freePort()}`,
+    listen: `127.0.0.1:${await findFreePort()}`,
     host: '127.0.0.1',
     port: '0',
     hosts: '16',

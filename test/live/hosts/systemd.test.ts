@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { durationOf } from '../../../core/config/duration.ts';
-import { MAX_STOP_MS } from '../../../live/stop-times.ts';
+import { parseDurationOption } from '../../../core/config/duration.ts';
+import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 
@@ -48,7 +48,9 @@ for (const file of [
   test(`${file} lets the agent save and stop after the longest handover`, () => {
     const text = readFileSync(join(PROJECT_ROOT, file), 'utf8');
     const [, wait] = /(?:TimeoutStopSec=|stop_grace_period: )(.*)$/m.exec(text)!;
-    assert.ok(wait === 'infinity' || durationOf(file, wait!) >= MAX_HAND_OVER_MS + MAX_STOP_MS);
+    assert.ok(
+      wait === 'infinity' || parseDurationOption(file, wait!) >= MAX_HAND_OVER_MS + MAX_STOP_MS,
+    );
   });
 
 test.run();

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { expressions, filled } from '../monitoring/expressions.ts';
 import { eventually } from '../wire/eventually.ts';
@@ -52,7 +52,7 @@ export class Monitoring {
   async #query(query: string): Promise<Series[]> {
     const range = `start=${this.#startedAt / 1000}&end=${Date.now() / 1000}&step=1`;
     const text = await this.#server.run(
-      `curl -sS '127.0.0.1:9090/api/v1/query_range?${range}' --data-urlencode ${shellWord(`query=${query}`)}`,
+      `curl -sS '127.0.0.1:9090/api/v1/query_range?${range}' --data-urlencode ${shellQuote(`query=${query}`)}`,
     );
     const { status, data } = JSON.parse(text) as { status: string; data: { result: Series[] } };
     assert.is(status, 'success', `${query}: ${text}`);

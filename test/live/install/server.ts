@@ -13,7 +13,7 @@ import { networkInterfaces, tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { buildDriver, CUDA, type MachineShape, missingMachine } from '../../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { copyImage } from '../container/engines.ts';
@@ -114,7 +114,7 @@ export class Server {
       echo 'Failed to initialize NVML: Driver/library version mismatch'; exit 18`;
     const setup = `
       for card in $(seq 0 ${shape.gpus - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
-      echo ${shellWord(nvidiaSmi)} >/usr/local/bin/nvidia-smi
+      echo ${shellQuote(nvidiaSmi)} >/usr/local/bin/nvidia-smi
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
       mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../lab'))} /opt/nbos/jupyterlab
       printf '#!/bin/sh\\nexec env "$@"' >/usr/local/bin/sudo
@@ -209,7 +209,7 @@ export class Server {
 
   /** Runs a cell in a notebook, which stays open. /root/NAME.NOTEBOOK shows the output so far. */
   cell({ name, link }: Person, code: string, notebook = 'a'): Promise<string> {
-    const words = [...link.split('/?token='), `${name}/${notebook}.ipynb`, code].map(shellWord);
+    const words = [...link.split('/?token='), `${name}/${notebook}.ipynb`, code].map(shellQuote);
     const client = '/opt/nbos/jupyterlab/bin/python /opt/notebookos/test/live/install/cell.py';
     const ran = this.run(`set -o pipefail; ${client} ${words.join(' ')} | tee ${name}.${notebook}`);
     // A test may await this later. An unhandled rejection would end it without halting the server.
@@ -263,7 +263,7 @@ export class Server {
       ip link set server up
       ip link set lo up
       exec ${program} "$@"`;
-    writeFileSync(path, `#!/bin/sh\nexec unshare --mount sh -ec ${shellWord(script)} - "$@"`, {
+    writeFileSync(path, `#!/bin/sh\nexec unshare --mount sh -ec ${shellQuote(script)} - "$@"`, {
       mode: 0o755,
     });
     return path;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { launchFirefox, missingFirefox } from '../../support/firefox.ts';
@@ -44,8 +44,8 @@ async function setUp(server: Server): Promise<string> {
     useradd --create-home --shell /bin/bash ann
     install -d -o ann /srv/disk && ln -s /srv/disk /home/ann/data
     git init -b main /srv/course && cd /srv/course
-    echo ${shellWord(notebookOf(CELLS))} >week1.ipynb
-    echo ${shellWord(STREAMLIT)} >app.py
+    echo ${shellQuote(notebookOf(CELLS))} >week1.ipynb
+    echo ${shellQuote(STREAMLIT)} >app.py
     echo runs >.gitignore
     ${COMMIT}
     systemd-run git daemon --export-all --base-path=/srv --listen=127.0.0.1`);

@@ -1,7 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FoldedOutputs, type NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
+import {
+  CellOutputCollector,
+  type NotebookOutput,
+} from '../../../live/jupyter/output-collector.ts';
 import { TerminalText } from '../../../live/jupyter/terminal-text.ts';
 
 type Step = readonly [type: string, content: object];
@@ -17,9 +20,9 @@ const display = (text: string, id?: string, type = 'display_data'): Step => [
 ];
 
 function folded(...steps: readonly Step[]): NotebookOutput[] {
-  const outputs = new FoldedOutputs();
+  const outputs = new CellOutputCollector();
   for (const [type, content] of steps)
-    outputs.add(messageOf({ header: newHeader(type, 'k'), content }));
+    outputs.add(buildMessage({ header: newHeader(type, 'k'), content }));
   return outputs.outputs();
 }
 
@@ -126,7 +129,7 @@ test('outputs beyond the limit are left out, and said', () => {
 
 test('nested progress bars keep one line each, also in a copy', () => {
   const inner = (step: number) => ['\n', `\rbatch ${step}`, '\u001b[A'];
-  const outputs = new FoldedOutputs();
+  const outputs = new CellOutputCollector();
   for (const text of ['log\n', '\repoch 0', ...[1, 2].flatMap(inner)])
     outputs.addOutput('stream', { name: 'stderr', text });
   const copy = outputs.copy();
@@ -136,7 +139,7 @@ test('nested progress bars keep one line each, also in a copy', () => {
 });
 
 test("outputsForFile drops notes by their kind, and keeps a user's text that reads like one", () => {
-  const folded = new FoldedOutputs();
+  const folded = new CellOutputCollector();
   const own = { name: 'stderr', text: 'NotebookOS: 15\n' };
   const table = { data: { 'text/plain': 'NotebookOS  15\nplain sharing  29' }, metadata: {} };
   folded.addOutput('stream', own);

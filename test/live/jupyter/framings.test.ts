@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { membersOf } from '../../../live/jupyter/json-members.ts';
+import { splitJsonMembers } from '../../../live/jupyter/json-members.ts';
 import { CHANNELS, type JupyterMessage } from '../../../live/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
 import { decodeV1, encodeV1 } from '../../../live/jupyter/websocket-v1.ts';
@@ -89,16 +89,16 @@ test('numbers keep the form they were written in', () => {
 
 test('members are found in whatever JSON', () => {
   const check = fc.property(object, fc.nat(3), (value, indent) => {
-    const members = membersOf(JSON.stringify(value, null, indent));
+    const members = splitJsonMembers(JSON.stringify(value, null, indent));
     assert.equal([...members.keys()].sort(), Object.keys(value).sort());
     for (const [key, text] of members) assert.equal(JSON.parse(text), value[key]);
   });
   fc.assert(check, RUNS);
-  assert.equal(membersOf('{"a":1,"a":2}').get('a'), '2');
-  assert.is(membersOf(' { } ').size, 0);
+  assert.equal(splitJsonMembers('{"a":1,"a":2}').get('a'), '2');
+  assert.is(splitJsonMembers(' { } ').size, 0);
   for (const bad of ['', '[]', 'null', '7', '{', '{"a":}', '{"a":1}x', '\u0000'])
     assert.throws(
-      () => membersOf(bad),
+      () => splitJsonMembers(bad),
       (error: NbosError) => error.code === 'message-invalid',
     );
 });

@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { OpenPrompt } from '../../../live/jupyter/open-prompt.ts';
 
-const request = () => messageOf({ header: newHeader('input_request', 'kernel') });
-const reply = (parent: object) => messageOf({ header: newHeader('input_reply', 'me'), parent });
+const request = () => buildMessage({ header: newHeader('input_request', 'kernel') });
+const reply = (parent: object) => buildMessage({ header: newHeader('input_reply', 'me'), parent });
 
 test('a second answer to a prompt never reaches the next prompt', () => {
   const [prompt, first, second] = [new OpenPrompt(), request(), request()];

@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { parseHeader, parseObject, readField } from '../../../live/jupyter/fields.ts';
-import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../../live/jupyter/headers.ts';
 import { parseZmqFrames, signatureOf, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
 import { streamOutput } from '../../support/stream-output.ts';
 import { randomBytesOf, seeded } from './seeded.ts';
 
-const message = messageOf({
+const message = buildMessage({
   header: newHeader('execute_request', 's'),
   content: { code: 'x = "ü"' },
   buffers: [Buffer.from([1, 2, 3])],
@@ -24,10 +24,10 @@ test('a message survives its frames, with identities and buffers', () => {
 
 test('the signature is the one of the protocol', () => {
   const known = {
-    header: bytesOf('{"a":1}'),
-    parent: bytesOf('{}'),
-    metadata: bytesOf('{}'),
-    content: bytesOf('{}'),
+    header: encodeUtf8('{"a":1}'),
+    parent: encodeUtf8('{}'),
+    metadata: encodeUtf8('{}'),
+    content: encodeUtf8('{}'),
     buffers: [],
   };
   // python3 -c "import hmac; print(hmac.new(b'k', b'{\"a\":1}{}{}{}', 'sha256').hexdigest())"
@@ -37,7 +37,7 @@ test('the signature is the one of the protocol', () => {
 
 test('a wrong key, a changed part, a cut signature are refused', () => {
   assert.is(parseZmqFrames(zmqFrames(message, 'key'), 'other'), undefined);
-  const changed = zmqFrames({ ...message, content: bytesOf('{"code":"y"}') }, 'key');
+  const changed = zmqFrames({ ...message, content: encodeUtf8('{"code":"y"}') }, 'key');
   changed[1] = zmqFrames(message, 'key')[1]!;
   assert.is(parseZmqFrames(changed, 'key'), undefined);
   const cut = zmqFrames(message, 'key');
@@ -81,15 +81,15 @@ test('fields are read where JSON.parse finds them', () => {
     const object = Object.fromEntries(entries) as Record<string, unknown>;
     const text = JSON.stringify(object, undefined, next() < 0.3 ? 1 : 0);
     const expected = typeof object['msg_id'] === 'string' ? object['msg_id'] : undefined;
-    assert.is(readField(bytesOf(text), 'msg_id'), expected, `seed ${seed}: ${text}`);
+    assert.is(readField(encodeUtf8(text), 'msg_id'), expected, `seed ${seed}: ${text}`);
   }
 });
 
 test('what is no object has no fields', () => {
   for (const text of ['', '[]', '["msg_id","x"]', '5', '"msg_id"', '{"msg_id":', '{"msg_id":"x'])
-    assert.is(readField(bytesOf(text), 'msg_id'), undefined, text);
-  assert.is(parseObject(bytesOf('[1]')), undefined);
-  assert.is(parseHeader(bytesOf('{"msg_id":"x"}')), undefined);
+    assert.is(readField(encodeUtf8(text), 'msg_id'), undefined, text);
+  assert.is(parseObject(encodeUtf8('[1]')), undefined);
+  assert.is(parseHeader(encodeUtf8('{"msg_id":"x"}')), undefined);
 });
 
 test('a note answers the request it is given', () => {

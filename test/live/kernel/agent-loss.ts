@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import * as assert from 'uvu/assert';
 import { descendantsOf } from '../../../live/agent/kernel/tree/descendants.ts';
-import { procFile } from '../../../live/agent/kernel/tree/servers.ts';
+import { readProcFile } from '../../../live/agent/kernel/tree/server-processes.ts';
 import { eventually } from '../wire/eventually.ts';
 import { isAlive } from './kernel-kit.ts';
 
@@ -44,7 +44,7 @@ export async function checkAgentLoss(
     const { value } = await createInterface(agent.stdout)[Symbol.asyncIterator]().next();
     const [first, folder, directory] = JSON.parse(value) as [number, string, string];
     const pid = descendantsOf(first)[0] ?? first;
-    const step = (): number => Number(procFile(pid, 'comm')) || 0;
+    const step = (): number => Number(readProcFile(pid, 'comm')) || 0;
     const advances = async (steps: number): Promise<void> => {
       const from = step();
       await eventually(() => step() >= from + steps || !isAlive(pid), WAIT_MS);
@@ -57,7 +57,7 @@ export async function checkAgentLoss(
     agent.kill('SIGCONT');
     await advances(2);
     process.kill(pid, 'SIGUSR1');
-    await eventually(() => procFile(pid, 'comm').startsWith('native'), WAIT_MS);
+    await eventually(() => readProcFile(pid, 'comm').startsWith('native'), WAIT_MS);
     agent.kill('SIGKILL');
     await eventually(() => !isAlive(pid), WAIT_MS);
     rmSync(folder, { recursive: true, force: true });

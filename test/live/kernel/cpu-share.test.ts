@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CpuShare, SHARES } from '../../../live/agent/kernel/cpu-share.ts';
+import { KernelCpuPriority, NICE_VALUES } from '../../../live/agent/kernel/cpu-share.ts';
 import { skipAloud } from '../../skip.ts';
 import { eventually } from '../wire/eventually.ts';
 
@@ -14,16 +14,16 @@ if (existsSync('/proc/self/autogroup'))
   test(NAME, async () => {
     const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
     await once(child, 'spawn');
-    const share = new CpuShare(child.pid!, () => child.exitCode === null);
+    const share = new KernelCpuPriority(child.pid!, () => child.exitCode === null);
     const session = (): string =>
       readFileSync(`/proc/${child.pid}/autogroup`, 'utf8').trim().split(' ').pop()!;
     try {
       await eventually(() => session() === '5');
-      share.set(SHARES.later);
+      share.set(NICE_VALUES.later);
       await eventually(() => session() === '10');
-      share.set(SHARES.cells);
+      share.set(NICE_VALUES.cells);
       await eventually(() => session() === '5');
-      assert.is(getPriority(child.pid), SHARES.cells);
+      assert.is(getPriority(child.pid), NICE_VALUES.cells);
     } finally {
       child.kill();
     }
@@ -34,8 +34,8 @@ const FIRST = 'a service of root comes before kernels; what a terminal has start
 
 /** nice value of the session of a new process that put its session first */
 async function askedFirst(options: SpawnOptions): Promise<string> {
-  const module = new URL('../../../cli/live/serve/session-first.js', import.meta.url).href;
-  const code = `(await import('${module}')).putSessionFirst();
+  const module = new URL('../../../cli/live/serve/session-priority.js', import.meta.url).href;
+  const code = `(await import('${module}')).raiseSessionPriority();
     console.log((await import('node:fs')).readFileSync('/proc/self/autogroup', 'utf8'))`;
   const child = spawn(process.execPath, ['--input-type=module', '-e', code], options);
   let text = '';

@@ -3,7 +3,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { HelperCuda } from '../../../live/agent/kernel/cuda.ts';
+import { HelperCudaControl } from '../../../live/agent/kernel/cuda.ts';
 
 test.before.each(() => mock.timers.enable({ apis: ['setTimeout'] }));
 test.after.each(() => mock.timers.reset());
@@ -13,7 +13,7 @@ class SavingProcess {
   isGilHeld = false;
   outcome = 'waiting';
   finish = () => {};
-  readonly cuda = new HelperCuda({
+  readonly cuda = new HelperCudaControl({
     ask: async () => {
       if (this.isGilHeld) throw new NbosError('kernel-timeout', 'no answer');
       return { state: 'done' };
@@ -67,7 +67,7 @@ test('a long save goes on while its process is on the GPU, or parked and answeri
 
 for (const isRunnable of [true, false])
   test(`after a late ping, a ${isRunnable ? 'starved process needs no' : 'sleeping process needs a'} GPU`, async () => {
-    const cuda = new HelperCuda({
+    const cuda = new HelperCudaControl({
       ask: async (_, type) => {
         if (type === 'nbos_ping_request') throw new NbosError('kernel-timeout', 'no answer');
         return { state: 'done', cards: 0 };

@@ -3,14 +3,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describedKernelEnv, ownKernelEnv } from '../../../cli/live/options/kernel-env.ts';
-import { writeConnection } from '../../../live/agent/kernel/connection/connection-file.ts';
+import { ownerKernelEnvNames, parseKernelEnvFlag } from '../../../cli/live/options/kernel-env.ts';
+import { writeConnectionFile } from '../../../live/agent/kernel/connection/connection-file.ts';
 import {
   kernelEnvironment,
   withheldVariables,
 } from '../../../live/agent/kernel/environment/environment.ts';
 import { findKernelSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
-import { findPython, pythonsBeside } from '../../../live/agent/kernel/environment/python.ts';
+import { findPython, probeWorkspaceVenvs } from '../../../live/agent/kernel/environment/python.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbe-'));
 
@@ -104,7 +104,7 @@ test('a password reaches kernels only when the operator names its variable', () 
 
 test("one's own kernels lack the secrets that NotebookOS uses, and containers the machine's", () => {
   const outer = { DATA: 'a', PATH: '/bin', NBOS_TOKEN: 't', AWS_PROFILE: 'p', REDIS_PASSWORD: 'r' };
-  const own = (cluster: object) => ownKernelEnv({ store: '', ...cluster }, outer).join(' ');
+  const own = (cluster: object) => ownerKernelEnvNames({ store: '', ...cluster }, outer).join(' ');
   assert.is(own({}), 'DATA PATH AWS_PROFILE REDIS_PASSWORD');
   assert.is(own({ store: 's3://b/x' }), 'DATA PATH REDIS_PASSWORD');
   assert.is(own({ store: 'redis://r', docker: {} }), 'DATA AWS_PROFILE');
@@ -112,7 +112,7 @@ test("one's own kernels lack the secrets that NotebookOS uses, and containers th
 });
 
 test('--kernel-env takes names, but neither values nor reserved names', () => {
-  const described = (word: string) => describedKernelEnv({ 'kernel-env': [word] });
+  const described = (word: string) => parseKernelEnvFlag({ 'kernel-env': [word] });
   assert.equal(described('none'), []);
   assert.throws(() => described('NBOS_TOKEN'), /NBOS_TOKEN is reserved/);
   assert.throws(
@@ -122,7 +122,7 @@ test('--kernel-env takes names, but neither values nor reserved names', () => {
 });
 
 test('a directory too long for sockets is refused with the way out', async () => {
-  const { code, text } = await refusal(writeConnection(join(folder, 'x'.repeat(100))));
+  const { code, text } = await refusal(writeConnectionFile(join(folder, 'x'.repeat(100))));
   assert.is(code, 'path-too-long');
   assert.match(text, /107.*XDG_RUNTIME_DIR/s);
 });
@@ -204,7 +204,7 @@ test('virtual environments of the workspace have their own kernelspecs', async (
   const prefix = join(beside, '.venv');
   program('notebooks/.venv/bin/python', saying({ ...fields, prefix, ipykernel: '7.1' }));
   program('notebooks/venv/bin/python', saying({ ...fields, prefix: '/v', ipykernel: '' }));
-  const found = await pythonsBeside(beside, { PATH: '/bin' });
+  const found = await probeWorkspaceVenvs(beside, { PATH: '/bin' });
   assert.match(
     found.problems.join(),
     /venv\/bin\/python has no ipykernel.*-m pip install ipykernel/,

@@ -3,16 +3,16 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findPython, type Interpreter } from '../../../live/agent/kernel/environment/python.ts';
-import { localPlace } from '../../../live/agent/kernel/local/local-place.ts';
+import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
+import { createLocalLauncher } from '../../../live/agent/kernel/local/local-launcher.ts';
 import type { ProcessRuntime, RuntimeHost } from '../../../live/agent/kernel/process-runtime.ts';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import type {
   CellResult,
-  CellRun,
-  PooledKernel,
+  CellRunRequest,
+  PrewarmedProcess,
   RuntimeOptions,
 } from '../../../live/agent/kernel/runtime.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
 import { missingKernel } from '../e2e/parts.ts';
@@ -71,7 +71,12 @@ export function metaOf(cwd: string, fields: Partial<KernelMeta> = {}): KernelMet
 
 export function quietHost(workspace: string): RuntimeHost {
   const log = { info: () => {}, warn: () => {} };
-  const place = localPlace({ outer: process.env, workspace, userSite: PYTHON.userSite, log });
+  const place = createLocalLauncher({
+    outer: process.env,
+    workspace,
+    userSite: PYTHON.userSite,
+    log,
+  });
   return { place, quotaBytes: 0, log };
 }
 
@@ -91,7 +96,7 @@ export class TestKernel {
     options: Partial<RuntimeOptions> = {},
     workspace = this.folder,
     factory = new KernelFactory(quietHost(workspace)),
-    pooled?: PooledKernel,
+    pooled?: PrewarmedProcess,
   ) {
     this.options = {
       meta: metaOf(this.folder, meta),
@@ -111,14 +116,14 @@ export class TestKernel {
     this.runtime = factory.make(this.options, pooled);
   }
 
-  async run(code: string, fields: Partial<CellRun> = {}): Promise<CellResult> {
+  async run(code: string, fields: Partial<CellRunRequest> = {}): Promise<CellResult> {
     return this.runtime.run({ ...cellOf(++this.#cells, code, this.options.meta), ...fields });
   }
 
   /** Content of the answer to a client's request on shell. */
   async ask(type: string, content: object): Promise<Record<string, unknown>> {
     const header = newHeader(type, 'client');
-    this.runtime.send('shell', messageOf({ header, content }));
+    this.runtime.send('shell', buildMessage({ header, content }));
     const answer = await this.until(
       ({ channel, parent }) => channel === 'shell' && parent === header.msg_id,
     );
@@ -149,7 +154,7 @@ export class TestKernel {
   }
 }
 
-export function cellOf(cell: number, code: string, { need }: KernelMeta): CellRun {
+export function cellOf(cell: number, code: string, { need }: KernelMeta): CellRunRequest {
   const msgId = randomUUID();
   const header = { ...newHeader('execute_request', 'client'), msg_id: msgId };
   const content = {

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { OomWatch } from '../../../live/agent/kernel/tree/oom-watch.ts';
-import { adviceFor, diagnoseExit } from '../../../live/exit-diagnosis.ts';
+import { OomKillDetector } from '../../../live/agent/kernel/tree/oom-watch.ts';
+import { adviceForExitText, diagnoseExit } from '../../../live/exit-diagnosis.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'nbos-oom-'));
 test.after(() => rmSync(root, { recursive: true }));
@@ -29,14 +29,14 @@ for (const version of [1, 2]) {
     const limit = version === 1 ? 'memory/job/memory.limit_in_bytes' : 'job/memory.max';
     put(`sys/fs/cgroup/${limit}`, `${100 * 2 ** 20}`);
     count(3, 3, 3);
-    const watch = new OomWatch(7, root);
+    const watch = new OomKillDetector(7, root);
     count(4, 3, 3);
     assert.is(watch.limitHit(), undefined, 'a kill in another cgroup');
     count(5, 4, 4);
     watch.sample();
     const { cause } = diagnoseExit({ code: 137, outOfMemory: watch.limitHit()! });
     assert.match(cause, /out of memory.*100 MB, cgroup \/job\)/);
-    assert.match(adviceFor(cause), /agent's service/);
+    assert.match(adviceForExitText(cause), /agent's service/);
     watch.sample();
     assert.is(watch.limitHit(), undefined, 'an old kill');
     count(6, 5, 4);

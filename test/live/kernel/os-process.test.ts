@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelProcess } from '../../../live/agent/kernel/local/os-process.ts';
+import { LocalKernelProcess } from '../../../live/agent/kernel/local/os-process.ts';
 
 test('a process whose pid file cannot be written is not left running', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'nbos-process-'));
   mkdirSync(join(directory, 'pid'));
   const exits: string[] = [];
-  const outcome = await KernelProcess.start({
+  const outcome = await LocalKernelProcess.start({
     argv: ['/bin/sleep', '20'],
     env: {},
     cwd: directory,

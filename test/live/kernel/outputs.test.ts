@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { OutputLimits } from '../../../live/agent/kernel/limits.ts';
+import type { OutputBufferLimits } from '../../../live/agent/kernel/limits.ts';
 import {
   KernelOutputs,
   type SentOutput,
 } from '../../../live/agent/kernel/outputs/numbered-outputs.ts';
 import { decodeOutputs, encodeOutputs } from '../../../live/agent/kernel/outputs/output-file.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { seeded } from '../jupyter/seeded.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbo-'));
@@ -19,14 +19,14 @@ function textOf(output: SentOutput): string {
   return String(JSON.parse(Buffer.from(output.message.content).toString()).text);
 }
 
-function make(limits: Partial<OutputLimits> = {}): { outputs: KernelOutputs; path: string } {
+function make(limits: Partial<OutputBufferLimits> = {}): { outputs: KernelOutputs; path: string } {
   const path = join(folder, String(count++));
   return { outputs: new KernelOutputs(path, 0, limits), path };
 }
 
 function print(outputs: KernelOutputs, cell: number, text: string): SentOutput {
   const header = newHeader('stream', 'k');
-  return outputs.add(cell, 1, messageOf({ header, content: { name: 'stdout', text } }));
+  return outputs.add(cell, 1, buildMessage({ header, content: { name: 'stdout', text } }));
 }
 
 async function resent(outputs: KernelOutputs, from: number): Promise<SentOutput[]> {
@@ -149,7 +149,7 @@ test('files survive any content; cut ones are not believed', () => {
     cell: seq % 3 === 0 ? -1 : seq,
     attempt: 1,
     message: {
-      ...messageOf({ header: newHeader('stream', 'k'), content: { text: 'ü' } }),
+      ...buildMessage({ header: newHeader('stream', 'k'), content: { text: 'ü' } }),
       buffers: Array.from({ length: seq % 4 }, () => Buffer.alloc(Math.floor(next() * 100), seq)),
     },
   }));

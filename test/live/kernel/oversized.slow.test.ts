@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { withinLimits } from '../../../live/agent/kernel/connection/oversized.ts';
+import { replaceIfOversized } from '../../../live/agent/kernel/connection/oversized-messages.ts';
+import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
 import { TOOLS } from '../attack/hostile-cells.ts';
 import { ownCache } from '../own-cache.ts';
@@ -79,9 +79,9 @@ raise ValueError('x' * 1_500_000)`);
 
 test('a huge prompt still asks for input; a message with huge headers is refused', () => {
   const [header, huge] = [newHeader('input_request', 'kernel'), { prompt: 'x'.repeat(3e6) }];
-  const asked = withinLimits('stdin', messageOf({ header, content: huge }), limits)!;
+  const asked = replaceIfOversized('stdin', buildMessage({ header, content: huge }), limits)!;
   assert.match(String(contentOf(asked)['prompt']), 'a prompt of 3.0 MB was left out');
-  assert.is(withinLimits('iopub', messageOf({ header, parent: huge }), limits), undefined);
+  assert.is(replaceIfOversized('iopub', buildMessage({ header, parent: huge }), limits), undefined);
 });
 
 test.run();

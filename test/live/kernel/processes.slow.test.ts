@@ -13,11 +13,11 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { endLeftovers } from '../../../live/agent/kernel/local/leftovers.ts';
+import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
+import { killOrphanedKernels } from '../../../live/agent/kernel/local/orphaned-kernels.ts';
 import { startTime, startTimeByPs } from '../../../live/agent/kernel/local/os-process.ts';
-import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
-import type { KernelEvents, PooledOptions } from '../../../live/agent/kernel/runtime.ts';
-import { pickRecord } from '../../../live/agent/kernel/state/records.ts';
+import type { KernelEvents, PrewarmOptions } from '../../../live/agent/kernel/runtime.ts';
+import { consumeChangeReportFile } from '../../../live/agent/kernel/state/change-reports.ts';
 import { testWithPart } from '../../skip.ts';
 import { NO_EVENTS } from '../stub-runtime.ts';
 import {
@@ -33,7 +33,7 @@ import {
 
 const folder = mkdtempSync(join(tmpdir(), 'nbp-'));
 
-function pooledOptions(name: string): PooledOptions {
+function pooledOptions(name: string): PrewarmOptions {
   const { argv, hashSeed, language } = metaOf(folder);
   const directory = join(folder, name);
   const fields = { pooled: name, spec: 'python3', niced: true, orphanMs: 15_000 };
@@ -195,7 +195,7 @@ test('what an agent left is ended, a stranger with the number is not', async () 
   assert.match(await startTimeByPs(ours), /\d\d:\d\d:\d\d \d{4}$/);
   mkdirSync(join(root, 'c'));
   writeFileSync(join(root, 'c', 'pid'), 'garbage');
-  assert.equal(await endLeftovers(root), [ours]);
+  assert.equal(await killOrphanedKernels(root), [ours]);
   for (let i = 0; i < 3000 && isAlive(ours); i++) await new Promise((r) => setTimeout(r, 10));
   assert.not(isAlive(ours));
   assert.is(await startTimeByPs(ours), '');
@@ -214,10 +214,10 @@ test('records that are damaged or strange are refused', async () => {
   const wrong = ['{', '{"v":2}', JSON.stringify({ v: 1, delta }), '{"v":1,"delta":{}}'];
   for (const text of wrong) {
     writeFileSync(join(spool, 'r.json'), text);
-    const outcome = await pickRecord(folders, 'r').catch((error: Error) => error);
+    const outcome = await consumeChangeReportFile(folders, 'r').catch((error: Error) => error);
     assert.instance(outcome, Error, text);
   }
-  assert.is(await pickRecord(folders, 'none'), undefined);
+  assert.is(await consumeChangeReportFile(folders, 'none'), undefined);
 });
 
 test('links in place of a record or of a buffer are not followed', async () => {
@@ -232,10 +232,12 @@ test('links in place of a record or of a buffer are not followed', async () => {
   const delta = { units: [unit], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
   writeFileSync(join(folder, 'secret'), JSON.stringify({ v: 1, delta: null }));
   symlinkSync(join(folder, 'secret'), join(spool, 'r.json'));
-  assert.is(await pickRecord(folders, 'r'), undefined);
+  assert.is(await consumeChangeReportFile(folders, 'r'), undefined);
   writeFileSync(join(spool, 's.json'), JSON.stringify({ v: 1, delta }));
   symlinkSync(join(folder, 'secret'), join(spool, hash));
-  const outcome = await pickRecord(folders, 's').catch((error: Error) => error.message);
+  const outcome = await consumeChangeReportFile(folders, 's').catch(
+    (error: Error) => error.message,
+  );
   assert.match(String(outcome), /no file/);
   assert.not(existsSync(join(blobs, hash)));
   assert.ok(existsSync(join(folder, 'secret')));

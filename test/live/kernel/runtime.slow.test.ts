@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { checkAgentLoss, importOf } from './agent-loss.ts';
@@ -80,7 +80,7 @@ kernelTest('a cell is announced once, and after the request that was ahead', asy
       .filter(({ type }) => type !== 'is_complete_reply')
       .map(({ content }) => content['execution_state'] ?? content['code']);
   const header = newHeader('is_complete_request', 'client');
-  kernel.runtime.send('shell', messageOf({ header, content: { code: '1' } }));
+  kernel.runtime.send('shell', buildMessage({ header, content: { code: '1' } }));
   await kernel.run('x = 1');
   assert.equal(said(), ['busy', 'idle', 'busy', 'x = 1']);
   const running = kernel.run('x = 2');
@@ -97,7 +97,7 @@ kernelTest(
     kernel.runtime.pause();
     for (let sent = 0; sent < 100; sent++) {
       const header = newHeader('is_complete_request', 'client');
-      kernel.runtime.send('shell', messageOf({ header, content }));
+      kernel.runtime.send('shell', buildMessage({ header, content }));
       await new Promise(setImmediate);
     }
     const refused = replies().filter((reply) => reply.content['ename'] === 'KernelBusy').length;
@@ -188,7 +188,7 @@ kernelTest('input is asked for and answered', async (kernel) => {
   const question = await kernel.until(({ type }) => type === 'input_request');
   assert.equal(question.content['prompt'], 'name? ');
   const header = newHeader('input_reply', 'client');
-  kernel.runtime.send('stdin', messageOf({ header, content: { status: 'ok', value: 'you' } }));
+  kernel.runtime.send('stdin', buildMessage({ header, content: { status: 'ok', value: 'you' } }));
   await cell;
   assert.is(kernel.printed(), 'hello you\n');
 });
@@ -208,12 +208,12 @@ kernelTest('completion, inspection and comms pass through', async (kernel) => {
   const comm = { comm_id: 'c1', target_name: 't', data: {} };
   kernel.runtime.send(
     'shell',
-    messageOf({ header: newHeader('comm_open', 'client'), content: comm }),
+    buildMessage({ header: newHeader('comm_open', 'client'), content: comm }),
   );
   const said = { comm_id: 'c1', data: { n: 5 } };
   kernel.runtime.send(
     'shell',
-    messageOf({ header: newHeader('comm_msg', 'client'), content: said }),
+    buildMessage({ header: newHeader('comm_msg', 'client'), content: said }),
   );
   const echo = await kernel.until(({ type }) => type === 'comm_msg');
   assert.equal(echo.content['data'], { echo: { n: 5 } });

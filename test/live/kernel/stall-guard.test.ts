@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert';
-import type { StartedProcess } from '../../../live/agent/kernel/place.ts';
+import type { StartedProcess } from '../../../live/agent/kernel/launcher.ts';
 import type { RuntimeOptions } from '../../../live/agent/kernel/runtime.ts';
 import { StallGuard } from '../../../live/agent/kernel/stall-guard.ts';
-import { Fence } from '../../../live/agent/supervisor/fence.ts';
+import { IsolationFence } from '../../../live/agent/supervisor/fence.ts';
 import { ENDLESS_GRACE, GRACE_PERIOD, type GracePeriod } from '../../../live/log/grace-period.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { pause } from '../gateway/control-plane-kit.ts';
@@ -15,7 +15,7 @@ async function ordersFor(gracePeriod: GracePeriod): Promise<number[]> {
   const watchdog = { pauseAfter: (_: unknown, ms: number) => orders.push(ms), forget: () => {} };
   const options = { orphanMs: 15_000, watchdog } as unknown as RuntimeOptions;
   const guard = new StallGuard({} as StartedProcess, options, () => false);
-  guard.cellBegins(new Fence({ gracePeriod, marginMs: 600, contactMs: 500 }).pauseAfterMs);
+  guard.cellBegins(new IsolationFence({ gracePeriod, marginMs: 600, contactMs: 500 }).pauseAfterMs);
   await pause(3_000);
   guard.heartbeat(false);
   await pause(3_000);

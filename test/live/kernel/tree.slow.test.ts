@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { endLeftovers } from '../../../live/agent/kernel/local/leftovers.ts';
+import { killOrphanedKernels } from '../../../live/agent/kernel/local/orphaned-kernels.ts';
 import { startTime } from '../../../live/agent/kernel/local/os-process.ts';
 import { startInCgroup } from '../../../live/agent/kernel/tree/cgroup.ts';
-import { pidsIn } from '../../../live/agent/kernel/tree/descendants.ts';
+import { readPidsFile } from '../../../live/agent/kernel/tree/descendants.ts';
+import type { TreeCommand } from '../../../live/agent/kernel/tree/process-tree.ts';
 import { startUnderReaper } from '../../../live/agent/kernel/tree/reaper.ts';
-import type { TreeCommand } from '../../../live/agent/kernel/tree/tree.ts';
 import { PROJECT_ROOT, skipAloud } from '../../skip.ts';
 import { eventually } from '../wire/eventually.ts';
 import { isStopped } from './is-stopped.ts';
@@ -28,8 +28,8 @@ function commandOf(argv = ['/bin/sh', '-c', KERNEL]): TreeCommand {
 }
 
 async function jobOf({ cwd }: TreeCommand): Promise<number> {
-  await eventually(() => pidsIn(join(cwd, 'job')).length > 0);
-  return pidsIn(join(cwd, 'job'))[0]!;
+  await eventually(() => readPidsFile(join(cwd, 'job')).length > 0);
+  return readPidsFile(join(cwd, 'job'))[0]!;
 }
 
 const ended = (pid: number) => eventually(async () => (await startTime(pid)) === '');
@@ -96,7 +96,7 @@ await module.${start.name}(${JSON.stringify(command)}, '${PYTHON}');
       const { tree, job, cwd } = await withJob();
       process.kill(tree.pid, 'SIGKILL');
       writeFileSync(join(cwd, 'pid'), JSON.stringify({ v: 1, pid: tree.pid, ...tree.anchor }));
-      await endLeftovers(dirname(cwd));
+      await killOrphanedKernels(dirname(cwd));
       await ended(job);
       assert.not(existsSync(tree.anchor.cgroup!));
     });
@@ -105,7 +105,7 @@ await module.${start.name}(${JSON.stringify(command)}, '${PYTHON}');
 test('a kernel with only a process group ends when the agent is killed', async () => {
   const command = commandOf(['/bin/sh', '-c', 'echo $$ >job; exec sleep 200']);
   const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/tree/reaper.js');
-await module.startInGroup(${JSON.stringify(command)}); console.log();`;
+await module.startInProcessGroup(${JSON.stringify(command)}); console.log();`;
   const agent = spawn(process.execPath, ['--input-type=module', '-e', script]);
   await once(agent.stdout, 'data');
   await ended(await jobOf(command).finally(() => agent.kill('SIGKILL')));

@@ -3,15 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { version2 } from '../../../live/agent/kernel/users/controllers.ts';
-import { UserGroup } from '../../../live/agent/kernel/users/user-group.ts';
+import { cgroupV2Controllers } from '../../../live/agent/kernel/users/cgroup-controllers.ts';
+import { UserCgroup } from '../../../live/agent/kernel/users/user-cgroup.ts';
 import { testWithPart } from '../../skip.ts';
 
 /** Plain files stand in for cgroup v2 here, with the formats of Linux's documentation. */
 
 const MB = 2 ** 20;
 let service: string;
-let group: UserGroup;
+let group: UserCgroup;
 const read = (file: string): string => readFileSync(join(service, file), 'utf8');
 const write = (file: string, text: string): void => writeFileSync(join(service, file), text);
 const limitMb = (): number => Number(read('kernels/ann/memory.max')) / MB;
@@ -28,7 +28,7 @@ test.before.each(() => {
   service = mkdtempSync(join(tmpdir(), 'nbos-cgroup-'));
   mkdirSync(join(service, 'kernels'));
   write('cgroup.procs', '77\n');
-  group = new UserGroup('ann', version2(join(service, 'kernels')));
+  group = new UserCgroup('ann', cgroupV2Controllers(join(service, 'kernels')));
 });
 test.after.each(() => rmSync(service, { recursive: true }));
 

@@ -4,16 +4,16 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  AGENT,
-  CLUSTER,
-  DOCKER,
-  GATEWAY,
-  memberOf,
-  SHARED,
-  type Table,
+  AGENT_SETTINGS,
+  DOCKER_SETTINGS,
+  GATEWAY_SETTINGS,
+  MULTI_HOST_SETTINGS,
+  type SettingTable,
+  SHARED_SETTINGS,
+  siteFileKeyOf,
 } from '../../../cli/live/settings/settings.ts';
-import { idOfNode } from '../../../cli/live/site/host-id.ts';
-import { MAX_STOP_MS } from '../../../live/stop-times.ts';
+import { hostIdOfKubernetesNode } from '../../../cli/live/site/host-id.ts';
+import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 import {
@@ -156,7 +156,7 @@ testWithPart(
       objects.find((each) => each.kind === kind && each.metadata.name === name)!;
     const gateways = named('StatefulSet', 'nbos-gateway');
     assert.is(gateways.spec.replicas, 2);
-    const last = idOfNode('ip-10-0-0-1.eu-central-1.compute.internal');
+    const last = hostIdOfKubernetesNode('ip-10-0-0-1.eu-central-1.compute.internal');
     const words = (object: Manifest) => object.spec.template!.spec.containers[0]!.args;
     assert.ok(words(gateways).includes(`--voters=n1,n2,${last}`), words(gateways).join(' '));
     const join = [0, 1].map((at) => `tcp://nbos-gateway-${at}.nbos-links:7400`);
@@ -267,10 +267,10 @@ testWithPart(test, missingTools, 'the job of experiments is valid, and runs the 
 
 testWithPart(test, missingTools, 'no flag of a pod overrules a setting of `site`', () => {
   const sections = [
-    ['', SHARED],
-    ['docker.', DOCKER],
-    ['gateway.', { ...GATEWAY, ...CLUSTER }],
-    ['agents.', AGENT],
+    ['', SHARED_SETTINGS],
+    ['docker.', DOCKER_SETTINGS],
+    ['gateway.', { ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }],
+    ['agents.', AGENT_SETTINGS],
   ] as const;
   const taken = new Set<string>();
   for (const values of [
@@ -280,8 +280,8 @@ testWithPart(test, missingTools, 'no flag of a pod overrules a setting of `site`
     for (const { name, args } of containersOf(podsOf(objectsIn(rendered(values)))))
       for (const word of name === 'engine' ? [] : args) {
         const [flag = '', option] = word.slice(2).split('=');
-        const members = sections.flatMap(([section, table]: readonly [string, Table]) => {
-          const member = table[flag] && memberOf(flag, table[flag]);
+        const members = sections.flatMap(([section, table]: readonly [string, SettingTable]) => {
+          const member = table[flag] && siteFileKeyOf(flag, table[flag]);
           return member && section !== (name === 'agent' ? 'gateway.' : 'agents.')
             ? [section + member]
             : [];

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { skipAloud } from '../../skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { CHART, HELM, missingTools } from './chart.ts';
@@ -83,7 +83,7 @@ class Door {
 
   async open(): Promise<void> {
     await this.close();
-    const port = await freePort();
+    const port = await findFreePort();
     const words = ['--namespace', namespace, 'port-forward', `service/${RELEASE}`, `${port}:80`];
     this.#forward = spawn('kubectl', words, { stdio: 'ignore' });
     this.url = `http://127.0.0.1:${port}`;

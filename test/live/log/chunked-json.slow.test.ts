@@ -3,10 +3,14 @@ import { isDeepStrictEqual } from 'node:util';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PIECE_CHARS, parseInChunks, stringifyInChunks } from '../../../live/log/chunked-json.ts';
+import {
+  JSON_CHUNK_CHARS,
+  parseInChunks,
+  stringifyInChunks,
+} from '../../../live/log/chunked-json.ts';
 
 const WORDS = ['', 'a', '"', '\\', '\\"', '],[', '},{"', ':', '__proto__', '7', 'ü😀', '\n'];
-const LONG = JSON.stringify('x'.repeat(PIECE_CHARS));
+const LONG = JSON.stringify('x'.repeat(JSON_CHUNK_CHARS));
 
 /** A value of about so many characters. */
 function valueFrom(random: () => number, chars: number, level = 0): unknown {
@@ -30,7 +34,7 @@ async function iterationsDuring(work: Promise<unknown>): Promise<number> {
 
 test('random values are written and read as JSON does', async () => {
   for (let seed = 0; seed < 30; seed++) {
-    const value = valueFrom(seedrandom(String(seed)), 3 * PIECE_CHARS);
+    const value = valueFrom(seedrandom(String(seed)), 3 * JSON_CHUNK_CHARS);
     assert.ok((await stringifyInChunks(value)) === JSON.stringify(value), `seed ${seed}`);
     const text = JSON.stringify(value, null, seed % 2);
     assert.ok(isDeepStrictEqual(await parseInChunks(text), JSON.parse(text)), `seed ${seed}`);
@@ -57,8 +61,8 @@ test('the event loop runs after each piece, and not at all for a small value', a
   const buffers = Array.from({ length: 40_000 }, (_, bytes) => ({ hash: 'a'.repeat(64), bytes }));
   const value = { delta: { units: [{ buffers }] } };
   const text = JSON.stringify(value);
-  assert.ok((await iterationsDuring(parseInChunks(text))) >= text.length / PIECE_CHARS);
-  assert.ok((await iterationsDuring(stringifyInChunks(value))) >= text.length / PIECE_CHARS);
+  assert.ok((await iterationsDuring(parseInChunks(text))) >= text.length / JSON_CHUNK_CHARS);
+  assert.ok((await iterationsDuring(stringifyInChunks(value))) >= text.length / JSON_CHUNK_CHARS);
   assert.is(await iterationsDuring(parseInChunks('[1]').then(stringifyInChunks)), 0);
 });
 

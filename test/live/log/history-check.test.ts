@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { LogEntry } from '../../../live/log/entries.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 import { startOf, submitOf } from '../replica/world.ts';
 import { checkHistory, type MemberHistory } from './history-check.ts';
 
@@ -58,7 +58,7 @@ test('each kind of violation is found', () => {
 });
 
 test('a log whose beginning is compacted away is told from its state on', () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   for (const [at, entry] of TWO.slice(0, 3).entries()) log.apply(at + 1, entry);
   const rest = history(1, TWO.slice(3), 4);
   const compacted = { ...rest, state: log.state() };

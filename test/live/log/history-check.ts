@@ -1,10 +1,10 @@
 import type { LogEntry, SubmitEntry } from '../../../live/log/entries.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 
 /** The committed log of one member, as far as it is still there. */
 export interface MemberHistory {
   readonly member: number;
-  /** `state()` of a KernelLog from which the entries go on; left out when they begin at 1 */
+  /** `state()` of a KernelLogStateMachine from which the entries go on; left out when they begin at 1 */
   readonly state?: unknown;
   readonly entries: readonly { readonly index: number; readonly entry: LogEntry }[];
 }
@@ -84,10 +84,10 @@ function notify(
   idOf: (submit: SubmitEntry) => string,
 ): Story {
   const states = histories.flatMap(({ state }) => (state === undefined ? [] : [state]));
-  const logs = states.map((state) => KernelLog.from(state));
+  const logs = states.map((state) => KernelLogStateMachine.from(state));
   const oldest = logs.sort((a, b) => a.applied - b.applied)[0];
   const begins = histories.some(({ state }) => state === undefined);
-  const log = begins ? new KernelLog() : (oldest ?? new KernelLog());
+  const log = begins ? new KernelLogStateMachine() : (oldest ?? new KernelLogStateMachine());
   const story: Story = { open: new Map(), ended: [], aborted: [], started: [], from: log.applied };
   for (const { submit, start } of log.open.values()) {
     story.open.set(submit.cell, idOf(submit));
@@ -102,7 +102,7 @@ function notify(
 }
 
 function advance(
-  log: KernelLog,
+  log: KernelLogStateMachine,
   index: number,
   entry: LogEntry,
   story: Story,

@@ -1,13 +1,23 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Delta, EndEntry, LogEntry, StartEntry, Unit } from '../../../live/log/entries.ts';
-import { DECIDED_KEPT, KernelLog, REQUESTS_KEPT } from '../../../live/log/kernel-log.ts';
+import type {
+  Delta,
+  EndEntry,
+  LogEntry,
+  StartEntry,
+  StateUnit,
+} from '../../../live/log/entries.ts';
+import {
+  KernelLogStateMachine,
+  MAX_DECIDED_CELLS,
+  MAX_RECENT_REQUESTS,
+} from '../../../live/log/kernel-log.ts';
 import { unitOf } from '../replica/fake-python.ts';
 import { META, submitOf } from '../replica/world.ts';
 
 /** A log that is fed entry by entry, and says what became of each. */
 class Fed {
-  readonly log = new KernelLog();
+  readonly log = new KernelLogStateMachine();
   #index = 0;
 
   feed(entry: LogEntry) {
@@ -145,17 +155,17 @@ test('a request is taken once, also under another number', () => {
 
 test('what is remembered of requests and decided cells is bounded', () => {
   const fed = new Fed();
-  for (let cell = 0; cell < REQUESTS_KEPT + 10; cell++) fed.cell(cell, cell + 1);
+  for (let cell = 0; cell < MAX_RECENT_REQUESTS + 10; cell++) fed.cell(cell, cell + 1);
   const state = fed.log.state();
-  assert.is(state.requests.length, REQUESTS_KEPT);
-  assert.is(state.decided.length, DECIDED_KEPT);
+  assert.is(state.requests.length, MAX_RECENT_REQUESTS);
+  assert.is(state.decided.length, MAX_DECIDED_CELLS);
   assert.is(fed.log.open.size, 0);
 });
 
 test('STATE counts once, of the executor in its epoch, and not after the END that has it', () => {
   const fed = new Fed();
   fed.cell(0, 1, 1);
-  const state = (n: number, epoch: number, executor: number, units: Unit[]): LogEntry => ({
+  const state = (n: number, epoch: number, executor: number, units: StateUnit[]): LogEntry => ({
     v: 1,
     type: 'state',
     epoch,
@@ -220,7 +230,7 @@ test('a log goes on from its state as if it had all entries', () => {
   fed.feed(submitOf(2, 'x'));
   fed.feed(start(2, 3, 3));
   fed.feed(submitOf(3, 'x'));
-  const again = KernelLog.from(JSON.parse(JSON.stringify(fed.log.state())));
+  const again = KernelLogStateMachine.from(JSON.parse(JSON.stringify(fed.log.state())));
   assert.equal(again.state(), fed.log.state());
   assert.is(again.running?.submit.cell, 2);
   for (const log of [again, fed.log]) log.apply(20, end(2, 3, 3));
@@ -231,7 +241,7 @@ test('a damaged state is refused', () => {
   const state = new Fed().log.state();
   const code = (value: unknown): string => {
     try {
-      KernelLog.from(value);
+      KernelLogStateMachine.from(value);
     } catch (error) {
       return (error as { code: string }).code;
     }

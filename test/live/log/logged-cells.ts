@@ -1,6 +1,6 @@
-import { ZERO } from '../../../core/state/resources.ts';
+import { ZERO_RESOURCES } from '../../../core/state/resources.ts';
 import type { Delta, EndEntry, LogEntry } from '../../../live/log/entries.ts';
-import type { KernelLog } from '../../../live/log/kernel-log.ts';
+import type { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 
 export const NO_CHANGE: Delta = {
   units: [],
@@ -11,12 +11,15 @@ export const NO_CHANGE: Delta = {
 };
 export const ROOMY = { states: 100, bytes: 2 ** 40 };
 
-export function append(log: KernelLog, entry: LogEntry): void {
+export function append(log: KernelLogStateMachine, entry: LogEntry): void {
   log.apply(log.applied + 1, entry);
 }
 
 /** Applies a cell's SUBMIT and START, and returns a function that applies its END. */
-export function beginCell(log: KernelLog, content: { code: string; silent?: true } = { code: '' }) {
+export function beginCell(
+  log: KernelLogStateMachine,
+  content: { code: string; silent?: true } = { code: '' },
+) {
   const ids = { v: 1, cell: log.nextCell, attempt: log.nextAttempt, epoch: log.epoch + 1 } as const;
   const request = {
     header: '{}',
@@ -24,7 +27,13 @@ export function beginCell(log: KernelLog, content: { code: string; silent?: true
     content: JSON.stringify(content),
     buffers: [],
   };
-  const sender = { session: '', msgId: `${ids.cell}`, userId: '', submittedAt: 0, need: ZERO };
+  const sender = {
+    session: '',
+    msgId: `${ids.cell}`,
+    userId: '',
+    submittedAt: 0,
+    need: ZERO_RESOURCES,
+  };
   append(log, { ...ids, type: 'submit', ...request, ...sender });
   append(log, {
     ...ids,

@@ -1,24 +1,24 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { savingStatus } from '../../../live/api/saving-status.ts';
-import { lossesInSleep } from '../../../live/log/losses.ts';
+import { hibernationLosses } from '../../../live/log/losses.ts';
 import {
   caveatsOf,
-  graphHolders,
-  heldBy,
   isPinned,
   keepLevelOf,
-  lagOf,
   pinsOf,
-} from '../../../live/log/pins.ts';
+  unsavedCellsText,
+  unsavedStateText,
+  variablesWithAutograd,
+} from '../../../live/log/process-pins.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
 
 test('the kind decides, whatever the reason says', () => {
   const state = { pinned: ['the saved state lags: a file'], pinKinds: ['value'], unreplicated: [] };
-  assert.equal([lagOf(state), heldBy(state)], ['', state.pinned[0]]);
-  assert.is(heldBy({ ...state, pinKinds: ['graph'] }), '');
+  assert.equal([unsavedCellsText(state), unsavedStateText(state)], ['', state.pinned[0]]);
+  assert.is(unsavedStateText({ ...state, pinKinds: ['graph'] }), '');
   assert.is(pinsOf({ ...state, pinKinds: ['of a later release'] })[0]!.kind, 'value');
 });
 
@@ -26,10 +26,10 @@ test('a pin names its variable in a field, and in logs up to 0.4 by its text', (
   const pinKinds = ['graph'];
   const pinVariables = ['loss:val'];
   assert.equal(
-    graphHolders({ pinned: [`loss:val: ${GRAPH}`], pinKinds, pinVariables }),
+    variablesWithAutograd({ pinned: [`loss:val: ${GRAPH}`], pinKinds, pinVariables }),
     pinVariables,
   );
-  assert.equal(graphHolders({ pinned: [`loss: ${GRAPH}`], pinKinds }), ['loss']);
+  assert.equal(variablesWithAutograd({ pinned: [`loss: ${GRAPH}`], pinKinds }), ['loss']);
 });
 
 test('caveats lose nothing, and say how long a process is kept', () => {
@@ -38,17 +38,20 @@ test('caveats lose nothing, and say how long a process is kept', () => {
     pinKinds: ['graph', 'opaque', 'changed'],
     unreplicated: [{ name: 'loss', reason: 'graph' }],
   };
-  assert.equal([heldBy(state), isPinned(state), keepLevelOf(state)], ['', false, 2]);
+  assert.equal([unsavedStateText(state), isPinned(state), keepLevelOf(state)], ['', false, 2]);
   assert.equal(caveatsOf(state), ['model.py has changed', 'loss: graph', 'mol: untested']);
   const levelOf = (kind: string) => keepLevelOf({ pinned: ['x'], pinKinds: [kind] });
   assert.equal(['lag', 'graph', 'opaque'].map(levelOf), [0, 1, 1]);
   const writes = { pinned: ['db writes at its import'], pinKinds: ['import'], unreplicated: [] };
-  assert.equal([heldBy(writes), isPinned(writes)], [writes.pinned[0], true]);
+  assert.equal([unsavedStateText(writes), isPinned(writes)], [writes.pinned[0], true]);
 });
 
 test('a variable is named before the processes that it holds', () => {
   const pinned = ['process 1 is running', 'pool: process pool'];
-  assert.is(heldBy({ pinned, pinKinds: ['activity', 'value'], unreplicated: [] }), pinned[1]);
+  assert.is(
+    unsavedStateText({ pinned, pinKinds: ['activity', 'value'], unreplicated: [] }),
+    pinned[1],
+  );
 });
 
 test('pins that release 0.2 wrote get their kinds', () => {
@@ -60,7 +63,7 @@ test('pins that release 0.2 wrote get their kinds', () => {
   ];
   const kinds = pinsOf({ pinned }).map(({ kind }) => kind);
   assert.equal(kinds, ['lag', 'unrecorded', 'graph', 'value']);
-  assert.is(lagOf({ pinned }), 'cells 5 to 7');
+  assert.is(unsavedCellsText({ pinned }), 'cells 5 to 7');
 });
 
 test('only verified variables count as saved, and the worst state wins', () => {
@@ -86,7 +89,7 @@ test('a module that waits for its import is not called lost in hibernation', () 
     pinKinds: ['import', 'activity'],
     unreplicated: [],
   };
-  assert.equal(lossesInSleep(state), ['Lost in hibernation: a thread runs.']);
+  assert.equal(hibernationLosses(state), ['Lost in hibernation: a thread runs.']);
 });
 
 test.run();

@@ -1,14 +1,14 @@
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { answerWithText } from '../../../live/agent/kernel/connection/cell-request.ts';
-import { runCommand } from '../../../live/agent/undo/commands.ts';
+import { textOnlyCellMessages } from '../../../live/agent/kernel/connection/cell-request.ts';
+import { runUndoCommand } from '../../../live/agent/undo/commands.ts';
 import { findTarget } from '../../../live/agent/undo/target.ts';
-import { filesOf } from '../../../live/log/delta.ts';
-import type { Delta, SubmitEntry, Unit } from '../../../live/log/entries.ts';
+import { fileBlobsOf } from '../../../live/log/delta.ts';
+import type { Delta, StateUnit, SubmitEntry } from '../../../live/log/entries.ts';
 import { historyCommandOf } from '../../../live/log/history-command.ts';
 import { allUnits } from '../../../live/log/history-format.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 import { FIRST_SEED, seedCount } from '../../seeds.ts';
 import { append, beginCell, NO_CHANGE, ROOMY } from './logged-cells.ts';
 
@@ -20,11 +20,11 @@ function set(id: string, value: number): Delta {
   };
 }
 
-function valuesOf(units: ReadonlyMap<string, Unit>): Record<string, number> {
+function valuesOf(units: ReadonlyMap<string, StateUnit>): Record<string, number> {
   return Object.fromEntries([...units].map(([id, { skeleton }]) => [id, Number(skeleton.hash)]));
 }
 
-async function command(log: KernelLog, code: string, history = ROOMY) {
+async function command(log: KernelLogStateMachine, code: string, history = ROOMY) {
   const end = beginCell(log, { code });
   const done = async () => undefined;
   const saving = {
@@ -42,7 +42,7 @@ async function command(log: KernelLog, code: string, history = ROOMY) {
     ensure: done,
     select: done,
   };
-  const result = await runCommand(parts, historyCommandOf(code)!);
+  const result = await runUndoCommand(parts, historyCommandOf(code)!);
   end({ command: result.change, delta: result.delta ?? NO_CHANGE, history });
   return result;
 }
@@ -53,7 +53,7 @@ async function randomLife(seed: number): Promise<number> {
   const draw = (n: number): number => Math.floor(random() * n);
   const history = { states: 1 + draw(8), bytes: 10 * draw(8) };
   const copies = new Map<string, Record<string, number>>([['0', {}]]);
-  let [log, now, undos] = [new KernelLog(), {} as Record<string, number>, 0];
+  let [log, now, undos] = [new KernelLogStateMachine(), {} as Record<string, number>, 0];
   for (let step = 0; step < 80; step++) {
     const [id, value, name, action] = [`v${draw(4)}`, draw(12), `n${draw(2)}`, draw(16)];
     const succeeds = async (code: string) => !(await command(log, code, history)).isRefused;
@@ -73,7 +73,8 @@ async function randomLife(seed: number): Promise<number> {
       }
     } else if (action === 12 && (await succeeds(`%keep ${name}`))) copies.set(name, now);
     else if (action === 13 && (await succeeds(`%states drop ${name}`))) copies.delete(name);
-    else if (action === 14) log = KernelLog.from(JSON.parse(JSON.stringify(log.state())));
+    else if (action === 14)
+      log = KernelLogStateMachine.from(JSON.parse(JSON.stringify(log.state())));
     else if (draw(3) === 0) {
       append(log, { v: 1, type: 'reset', epoch: log.epoch + 1 });
       now = {};
@@ -88,7 +89,10 @@ async function randomLife(seed: number): Promise<number> {
     );
     assert.is(named.length, Number(copies.has('n0')) + Number(copies.has('n1')));
     const needed = new Set([now, ...kept].flatMap(Object.values));
-    assert.equal(new Set(filesOf(allUnits(log.state())).map(({ hash }) => Number(hash))), needed);
+    assert.equal(
+      new Set(fileBlobsOf(allUnits(log.state())).map(({ hash }) => Number(hash))),
+      needed,
+    );
     assert.is(bytes, 10 * (needed.size - new Set(Object.values(now)).size));
     assert.ok(states.length - named.length <= history.states);
     const free = new Set(
@@ -109,7 +113,7 @@ test('random histories keep exactly the blobs of their states, within their limi
 });
 
 test('late changes belong to the previous cell, and saves within a cell to that cell', async () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   beginCell(log)({ delta: set('a', 1) });
   const end = beginCell(log);
   append(log, { v: 1, type: 'state', epoch: log.epoch, delta: set('late', 2) });
@@ -124,7 +128,7 @@ test('late changes belong to the previous cell, and saves within a cell to that 
 });
 
 test('a state that is too large, or cells that change nothing, evict no useful state', async () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   const history = { states: 5, bytes: 15 };
   const large = { ...NO_CHANGE, units: [...set('b', 2).units, ...set('c', 3).units] };
   for (const delta of [set('a', 1), large, { ...NO_CHANGE, dropped: ['a', 'b', 'c'] }])
@@ -137,7 +141,7 @@ test('a state that is too large, or cells that change nothing, evict no useful s
 });
 
 test('a state whose saving was put off needs --force', async () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   beginCell(log)({ delta: { ...NO_CHANGE, pinned: ['the saved state lags: cell 1'] } });
   beginCell(log)({ delta: set('model', 1) });
   assert.match((await command(log, '%undo')).text, /changes of cell 1 were not saved.*--force/s);
@@ -145,7 +149,7 @@ test('a state whose saving was put off needs --force', async () => {
 });
 
 test('an undo asks before it drops the handle of a thread that still runs', async () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   const running = {
     unreplicated: [{ name: 't', reason: 'thread' }],
     pinned: ['thread A is running', 't: thread'],
@@ -164,11 +168,14 @@ test('an undo asks before it drops the handle of a thread that still runs', asyn
 });
 
 test('a state without a history opens with an empty one, and a newer history is refused', async () => {
-  const old = new KernelLog();
+  const old = new KernelLogStateMachine();
   beginCell(old)({ delta: set('a', 1) });
   const { history, ...state } = old.state();
-  assert.throws(() => KernelLog.from({ ...state, history: { ...history, v: 2 } }), /version 2/);
-  const log = KernelLog.from(state);
+  assert.throws(
+    () => KernelLogStateMachine.from({ ...state, history: { ...history, v: 2 } }),
+    /version 2/,
+  );
+  const log = KernelLogStateMachine.from(state);
   assert.ok((await command(log, '%undo')).isRefused);
   beginCell(log)({ delta: set('a', 2) });
   await command(log, '%undo');
@@ -178,12 +185,12 @@ test('a state without a history opens with an empty one, and a newer history is 
 });
 
 test('the reply of a refused undo says whether --force would help', async () => {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   beginCell(log)({ delta: { ...NO_CHANGE, pinned: ['the saved state lags: cell 1'] } });
   beginCell(log)({ delta: set('model', 1) });
   const request = { header: '{}', content: '{}' } as SubmitEntry;
   const needsForce = async (code: string): Promise<string> =>
-    Object(answerWithText(request, 1, '', await command(log, code)).reply).nbos_needs_force;
+    Object(textOnlyCellMessages(request, 1, '', await command(log, code)).reply).nbos_needs_force;
   assert.match(await needsForce('%undo'), 'cell 1');
   assert.is(await needsForce('%undo unknown'), '');
 });

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { parser } from '@grafana/lezer-logql';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { BOARDS } from '../../../live/monitoring/dashboards.ts';
-import { dashboardOf } from '../../../live/monitoring/panels.ts';
+import { GRAFANA_DASHBOARDS } from '../../../live/monitoring/dashboards.ts';
+import { toGrafanaJson } from '../../../live/monitoring/panels.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { System } from '../e2e/system.ts';
@@ -27,17 +27,20 @@ const UNSEEN: Record<string, string> = {
 };
 
 test('the committed dashboards are those of the code; `npm run dashboards` writes them', () => {
-  assert.equal(readdirSync(FOLDER).sort(), BOARDS.map(({ name }) => `${name}.json`).sort());
-  for (const board of BOARDS) {
+  assert.equal(
+    readdirSync(FOLDER).sort(),
+    GRAFANA_DASHBOARDS.map(({ name }) => `${name}.json`).sort(),
+  );
+  for (const board of GRAFANA_DASHBOARDS) {
     const committed = JSON.parse(readFileSync(join(FOLDER, `${board.name}.json`), 'utf8'));
-    assert.equal(committed, JSON.parse(JSON.stringify(dashboardOf(board))), board.name);
+    assert.equal(committed, JSON.parse(JSON.stringify(toGrafanaJson(board))), board.name);
   }
 });
 
 test('panels say what they show, and stand beside each other', () => {
-  for (const board of BOARDS) {
+  for (const board of GRAFANA_DASHBOARDS) {
     const taken = new Set<string>();
-    for (const panel of dashboardOf(board).panels ?? []) {
+    for (const panel of toGrafanaJson(board).panels ?? []) {
       if (!('targets' in panel)) continue;
       const { title, description, gridPos } = panel;
       assert.ok(title && description, `${board.name}: ${title}`);

@@ -1,5 +1,5 @@
-import { BOARDS } from '../../../live/monitoring/dashboards.ts';
-import { dashboardOf } from '../../../live/monitoring/panels.ts';
+import { GRAFANA_DASHBOARDS } from '../../../live/monitoring/dashboards.ts';
+import { toGrafanaJson } from '../../../live/monitoring/panels.ts';
 
 export interface Expression {
   /** dashboard and panel */
@@ -14,8 +14,8 @@ interface Target {
 
 /** What the panels ask a data source of this type. */
 export function expressions(source: 'prometheus' | 'loki'): Expression[] {
-  return BOARDS.flatMap((board) =>
-    (dashboardOf(board).panels ?? []).flatMap((panel) => {
+  return GRAFANA_DASHBOARDS.flatMap((board) =>
+    (toGrafanaJson(board).panels ?? []).flatMap((panel) => {
       if (!('targets' in panel)) return [];
       const targets = panel.targets as unknown as Target[];
       return targets

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { NO_POOL, System } from '../e2e/system.ts';
@@ -76,7 +76,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
   };
   const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
   try {
-    const port = await freePort();
+    const port = await findFreePort();
     const store = `http://127.0.0.1:${port}`;
     const logs = join(system.data, 'logs');
     const config = configure(folder, logs, store);

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { System } from '../e2e/system.ts';
@@ -115,7 +115,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
   }).listen(0, '127.0.0.1');
   const system = await System.up(['--hosts', '3', '--gpus-per-host', '2']);
   try {
-    const [port, alertPort] = [await freePort(), await freePort()];
+    const [port, alertPort] = [await findFreePort(), await findFreePort()];
     const { port: hook } = webhook.address() as AddressInfo;
     writeFileSync(join(folder, 'token'), system.token);
     configure(folder, {

@@ -2,13 +2,13 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { checkParsable, measureJson } from '../../../live/notebook/json-size.ts';
-import { linesOf } from '../../../live/notebook/model.ts';
+import { splitIntoLines } from '../../../live/notebook/model.ts';
 import { FIRST_SEED } from '../../seeds.ts';
 
 test('measureJson never underestimates the indented text', () => {
   const texts = fc.dictionary(fc.string(), fc.string({ unit: fc.constantFrom('\n', '"', '[') }));
   const property = fc.property(fc.jsonValue(), texts, (value, bundle) => {
-    const split = Object.entries(bundle).map(([key, text]) => [key, linesOf(text)]);
+    const split = Object.entries(bundle).map(([key, text]) => [key, splitIntoLines(text)]);
     const indented = JSON.stringify([value, Object.fromEntries(split)], null, 1);
     const { bytes } = measureJson(Buffer.from(JSON.stringify([value, bundle]))).indented;
     return bytes >= Buffer.byteLength(indented);

@@ -2,17 +2,21 @@ import { randomUUID } from 'node:crypto';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { fingerprintNotebook } from '../../../live/notebook/fingerprints.ts';
 import { CONFLICT_TAG, mergeNotebooks } from '../../../live/notebook/merge.ts';
-import type { Cell, Notebook } from '../../../live/notebook/model.ts';
-import { outlineOf } from '../../../live/notebook/outline.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../live/notebook/model.ts';
 import { seedCount, seedsWith } from '../../seeds.ts';
 import { cell, notebook, withoutIds } from './notebooks.ts';
 
 const digest = (text: string): string => text;
 
-function merge(base: Notebook | undefined, mine: Notebook, theirs: Notebook): Notebook {
+function merge(
+  base: ContentsNotebook | undefined,
+  mine: ContentsNotebook,
+  theirs: ContentsNotebook,
+): ContentsNotebook {
   const { cells, metadata } = mergeNotebooks({
-    base: base && outlineOf(base, digest),
+    base: base && fingerprintNotebook(base, digest),
     mine,
     theirs,
     digest,
@@ -21,10 +25,10 @@ function merge(base: Notebook | undefined, mine: Notebook, theirs: Notebook): No
   return { ...mine, metadata, cells: cells.map((each) => each.cell) };
 }
 
-const sourcesOf = ({ cells }: Notebook): string[] => cells.map(({ source }) => source);
+const sourcesOf = ({ cells }: ContentsNotebook): string[] => cells.map(({ source }) => source);
 
 /** Reads "a b2 c:4": the cells a, b in its second version, and c with the execution count 4. */
-function parse(text: string): Notebook {
+function parse(text: string): ContentsNotebook {
   const cells = [...text.matchAll(/((\w)\w*)(?::(\d+))?/g)];
   return notebook(
     cells.map(([, code, id, count]) => cell(id!, code, count ? Number(count) : null)),
@@ -46,7 +50,7 @@ const CASES = {
 } as const;
 
 for (const [name, [base, mine, theirs, expected]] of Object.entries(CASES))
-  for (const form of [(same: Notebook) => same, withoutIds]) {
+  for (const form of [(same: ContentsNotebook) => same, withoutIds]) {
     // Without ids, an edit next to a deletion cannot be told from an edit of the deleted cell.
     if (form === withoutIds && name.includes('has deleted')) continue;
     test(`mergeNotebooks ${name}${form === withoutIds ? ', without ids' : ''}`, () => {
@@ -63,7 +67,7 @@ test("mergeNotebooks tags the other's version of a cell, and gives it a new id",
 });
 
 test('mergeNotebooks merges metadata by key', () => {
-  const withMetadata = (metadata: Cell['metadata']): Notebook => ({
+  const withMetadata = (metadata: ContentsCell['metadata']): ContentsNotebook => ({
     ...notebook([{ ...cell('a'), metadata }]),
     metadata,
   });
@@ -82,7 +86,7 @@ test("mergeNotebooks gives the other's outputs only the other's trust", () => {
 });
 
 test('mergeNotebooks without a base keeps every source once', () => {
-  for (const form of [(same: Notebook) => same, withoutIds])
+  for (const form of [(same: ContentsNotebook) => same, withoutIds])
     assert.equal(sourcesOf(merge(undefined, form(parse('a b2 m')), form(parse('a b t')))).sort(), [
       'a',
       'b',
@@ -99,7 +103,7 @@ test('mergeNotebooks without a base keeps every source once', () => {
 function playWriters(seed: number, hasIds: boolean): void {
   const random = seedrandom.alea(`${seed}`);
   const below = (limit: number): number => Math.floor(random() * limit);
-  const form = (each: Notebook): Notebook => (hasIds ? each : withoutIds(each));
+  const form = (each: ContentsNotebook): ContentsNotebook => (hasIds ? each : withoutIds(each));
   let made = 0;
   const written = new Set<string>();
   const replaced = new Set<string>();

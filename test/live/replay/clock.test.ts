@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WorkloadClock } from '../../../live/client/replay/clock.ts';
-import { Progress } from '../../../live/client/replay/progress.ts';
+import { ReplayProgress } from '../../../live/client/replay/progress.ts';
 import type { PlayedSession } from '../../../live/client/replay/session-player.ts';
 
 const ALWAYS = new AbortController().signal;
@@ -62,7 +62,7 @@ function sessionNamed(id: string): PlayedSession {
 test('rows and GPUs are drawn by the time of the workload, with room for a late end', () => {
   const clock = { ms: 0, at: () => clock.ms };
   const [a, b] = [sessionNamed('a'), sessionNamed('b')];
-  const progress = new Progress([a, b], 240 / 1.05, clock);
+  const progress = new ReplayProgress([a, b], 240 / 1.05, clock);
   assert.is(Math.round(progress.endMs), 240);
   progress.opened(a, 'k1');
   progress.change(a, 'thinking');
@@ -95,7 +95,7 @@ test('Progress.played does not pass a cell that has not ended, or the end of the
   const clock = { ms: 5, at: () => clock.ms };
   const step = { ...cell, thinkMs: 10, durationMs: 20 };
   const session = { ...sessionNamed('a'), openAtMs: 1, cells: [step, step] };
-  const progress = new Progress([session], 100, clock);
+  const progress = new ReplayProgress([session], 100, clock);
   assert.is(progress.played().ms, 5);
   clock.ms = 5_000;
   assert.is(progress.played().ms, 31);

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { randomExponential, randomLogNormal } from 'd3-random';
 import seedrandom from 'seedrandom';
-import type { Fidelity } from '../../../experiments/fidelity/fidelity.ts';
+import type { FidelityReport } from '../../../experiments/fidelity/fidelity.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import type { Trace } from '../../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
@@ -77,7 +77,7 @@ export interface LivePlan {
 export interface LiveRun {
   /** what the replay printed */
   readonly printed: string;
-  readonly fidelity: Fidelity;
+  readonly fidelity: FidelityReport;
   /** the run folder, until `end` */
   readonly folder: string;
 }
@@ -106,7 +106,9 @@ async function replayed(plan: LivePlan, { system, files }: Place): Promise<LiveR
   const words = ['--trace', trace, '--speed', String(plan.speed), '--limit', `${limitMs}ms`];
   const replay = ['replay', ...words, '--out', folder];
   const printed = await succeeds(system, replay, limitMs + SPARE_MS);
-  const fidelity = JSON.parse(await succeeds(system, ['fidelity', folder, '--json'])) as Fidelity;
+  const fidelity = JSON.parse(
+    await succeeds(system, ['fidelity', folder, '--json']),
+  ) as FidelityReport;
   return { printed, fidelity, folder };
 }
 

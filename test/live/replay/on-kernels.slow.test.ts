@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Fidelity } from '../../../experiments/fidelity/fidelity.ts';
+import type { FidelityReport } from '../../../experiments/fidelity/fidelity.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { readReport } from '../../../traces/runs/run-folder.ts';
@@ -60,7 +60,9 @@ testWithPart(
       assert.equal(gpus, [0, 0, 0, 1, 1, 1, 1, 2, 2]);
       // Whoever needs two GPUs and those who need one cannot run at once.
       assert.ok(cells.texts('reason').includes('waited-for-gpus'));
-      const fidelity: Fidelity = JSON.parse(await works(['fidelity', 'live', '--json'], env, dir));
+      const fidelity: FidelityReport = JSON.parse(
+        await works(['fidelity', 'live', '--json'], env, dir),
+      );
       assert.ok(fidelity.isSame);
       assert.is(fidelity.compared, fidelity.events);
       assert.is(fidelity.simulated['completed'], 9);

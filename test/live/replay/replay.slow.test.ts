@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { partsSince } from '../../../cli/live/replay-actions.ts';
+import { journalPartsSince } from '../../../cli/live/replay-actions.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { POLICIES } from '../../../core/policies/index.ts';
 import type { KernelListener } from '../../../live/client/remote-kernel.ts';
@@ -16,9 +16,9 @@ import {
   playSession,
 } from '../../../live/client/replay/session-player.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { displayNote } from '../../../live/jupyter/notes.ts';
-import { configFor } from '../../../sim/policy-file.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
+import { displayNote } from '../../../live/jupyter/user-notes.ts';
+import { buildRunConfig } from '../../../sim/policy-file.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { inFolder, TIRESIAS } from '../../cli/nbos.ts';
 import { FakeGateway } from '../commands/fake-gateway.ts';
@@ -92,8 +92,8 @@ test("tensors have the trace's size, and warnings name each exception", () => {
 test('of a journal only what ran during the replay is kept', () => {
   const part = (epochMs: number) => `{"t":"start","epochMs":${epochMs}}\n{"t":"event"}\n`;
   const journal = part(10) + part(20) + part(30);
-  assert.is(partsSince(journal, 25), part(20) + part(30));
-  assert.is(partsSince(journal, 30), part(30));
+  assert.is(journalPartsSince(journal, 25), part(20) + part(30));
+  assert.is(journalPartsSince(journal, 30), part(30));
 });
 
 interface Played {
@@ -142,7 +142,7 @@ async function played(
 
 const reply = (kernel: KernelListener, parent: Uint8Array, status: string): void => {
   const header = newHeader('execute_reply', 'k');
-  kernel.onMessage('shell', messageOf({ header, parent, content: { status } }), header);
+  kernel.onMessage('shell', buildMessage({ header, parent, content: { status } }), header);
 };
 
 const SESSION = playedSessions(smallTrace(), 1)[0]!;
@@ -191,13 +191,13 @@ test('a cell that could not allocate causes a warning', async () => {
     const header = newHeader('execute_reply', 'k');
     const why = { data: { 'text/plain': "'PyTorch finds no GPU'" } };
     const content = { status: 'ok', user_expressions: { why } };
-    kernel.onMessage('shell', messageOf({ header, parent, content }), header);
+    kernel.onMessage('shell', buildMessage({ header, parent, content }), header);
   });
   assert.match(seen.notes[0]!, 'no GPU memory, because PyTorch finds no GPU.');
 });
 
 const newHeaderBytes = (): Uint8Array =>
-  messageOf({ header: newHeader('execute_request', 'other') }).header;
+  buildMessage({ header: newHeader('execute_request', 'other') }).header;
 
 test('the end of everything closes the session at once', async () => {
   const stop = new AbortController();
@@ -228,7 +228,7 @@ test('a trace is played on a gateway, and its journal becomes a run folder', () 
     const gateway = await FakeGateway.start();
     try {
       const policy = POLICIES['notebookos']!;
-      const config = configFor(policy, { hosts: 2, gpusPerHost: 8, fixed: true });
+      const config = buildRunConfig(policy, { hosts: 2, gpusPerHost: 8, fixed: true });
       const lines = [
         { t: 'start', v: 1, policy: 'notebookos', config, epochMs: 0 },
         { t: 'event', event: { kind: 'cluster-started', at: 0 } },

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { PlayerReport } from '../../../live/api/workload-types.ts';
 import { WorkloadClock } from '../../../live/client/replay/clock.ts';
-import { Progress } from '../../../live/client/replay/progress.ts';
-import { Reporter } from '../../../live/client/replay/reporter.ts';
+import { ReplayProgress } from '../../../live/client/replay/progress.ts';
+import { ProgressReporter } from '../../../live/client/replay/reporter.ts';
 
 test('Reporter.end sends the outcome again if the connection was closed', async () => {
   const sent: (string | undefined)[] = [];
@@ -13,9 +13,12 @@ test('Reporter.end sends the outcome again if the connection was closed', async 
     return { rows: 0, hosts: {} };
   };
   const clock = new WorkloadClock(60);
-  const progress = new Progress([], 1000, clock);
+  const progress = new ReplayProgress([], 1000, clock);
   const about = { name: 'a', trace: 'a', clock, progress, onStop: () => undefined };
-  await new Reporter({ ...about, client: { json } as never }).end({ state: 'done', reason: '' });
+  await new ProgressReporter({ ...about, client: { json } as never }).end({
+    state: 'done',
+    reason: '',
+  });
   assert.equal(sent, ['done', 'done']);
 });
 

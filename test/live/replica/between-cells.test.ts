@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelReplica } from '../../../live/agent/replica/replica.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { notices, runCell, started } from './driver.ts';
 import { LARGE, unitOf } from './fake-python.ts';
 import type { World } from './world.ts';
@@ -84,7 +84,7 @@ test('a slow last check does not end a cell that has started meanwhile', async (
 
 test("a widget's callback changes a variable long after the last cell", async () => {
   await world.run(60_000);
-  executor().replica!.toKernel('shell', messageOf({ header: newHeader('comm_msg', 's') }));
+  executor().replica!.toKernel('shell', buildMessage({ header: newHeader('comm_msg', 's') }));
   executor().python!.vars.set('x', 2);
   await world.run(3_000);
   assert.equal(values(), [2, 2, 2]);

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { AgentNotice, AppliedEntry } from '../../../live/wire/messages.ts';
+import type { AgentNotification, AppliedEntry } from '../../../live/wire/messages.ts';
 import { checkHistory } from '../log/history-check.ts';
 import { startOf, submitOf, World, type WorldOptions } from './world.ts';
 
@@ -16,12 +16,12 @@ export async function started(options: Partial<WorldOptions> = {}): Promise<Worl
   return world;
 }
 
-export function notices<Kind extends AgentNotice['t']>(
+export function notices<Kind extends AgentNotification['t']>(
   world: World,
   kind: Kind,
-): [string, Extract<AgentNotice, { t: Kind }>][] {
+): [string, Extract<AgentNotification, { t: Kind }>][] {
   return world.told.flatMap(({ host, notice }) =>
-    notice.t === kind ? [[host, notice as Extract<AgentNotice, { t: Kind }>]] : [],
+    notice.t === kind ? [[host, notice as Extract<AgentNotification, { t: Kind }>]] : [],
   );
 }
 

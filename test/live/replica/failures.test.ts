@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { PIECE_CHARS } from '../../../live/log/chunked-json.ts';
+import { JSON_CHUNK_CHARS } from '../../../live/log/chunked-json.ts';
 import type { MemberAddress } from '../../../live/wire/messages.ts';
 import { longestJsonDuring } from '../log/longest-json.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
@@ -242,7 +242,7 @@ test('entries and snapshots of a large state never hold up the loop in one piece
     // One reads the snapshot from its disk, the other gets it from the leader.
     await Promise.all([second!.restart(), third!.restart(), world.run(10_000)]);
   });
-  assert.ok(longest < 2 * PIECE_CHARS, `${longest} characters`);
+  assert.ok(longest < 2 * JSON_CHUNK_CHARS, `${longest} characters`);
   for (const host of world.hosts) assert.is(host.python!.vars.size, 6_001);
   await world.close();
 });

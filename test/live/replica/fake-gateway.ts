@@ -1,6 +1,6 @@
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
-import type { AgentNotice } from '../../../live/wire/messages.ts';
+import type { AgentNotification } from '../../../live/wire/messages.ts';
 import { type Host, startOf, submitOf, type World } from './world.ts';
 
 interface Asked {
@@ -51,7 +51,7 @@ export class FakeGateway {
     return host.replica !== undefined && !this.#world.cut.has(`gateway>${host.name}`);
   }
 
-  #hear(host: Host, notice: AgentNotice): void {
+  #hear(host: Host, notice: AgentNotification): void {
     if (!this.#reaches(host)) return;
     if (notice.t === 'yielded') {
       const asked = this.cells[notice.cell];

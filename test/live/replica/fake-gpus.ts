@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccess, GpuUser } from '../../../live/agent/gpu/access.ts';
+import type { GpuAccess, GpuConsumer } from '../../../live/agent/gpu/access.ts';
 import {
-  type CudaFacts,
+  type CudaControl,
+  type CudaStatus,
+  type CudaWaiterKind,
   type GpuNeed,
-  type KernelCuda,
   NO_CUDA,
-  NO_NEED,
-  type ParkAnswer,
-  type Waiter,
+  NO_GPU_NEED,
+  type ParkResult,
 } from '../../../live/agent/kernel/cuda.ts';
-import type { CellRun } from '../../../live/agent/kernel/runtime.ts';
+import type { CellRunRequest } from '../../../live/agent/kernel/runtime.ts';
 import type { FakePython } from './fake-python.ts';
 
 export const GPUS = [0, 1];
@@ -18,7 +18,7 @@ export const GROWTH_MB = 1_500;
 const MAX_GROWN_MB = 3 * GROWTH_MB;
 const JOB_MS = 8_000;
 const JOB_PIN = { pinned: ['a background job'], pinKinds: ['activity'] };
-const DONE: ParkAnswer = { state: 'done', reason: '' };
+const DONE: ParkResult = { state: 'done', reason: '' };
 
 /** A host's GPUs behind a devices cgroup. It knows what is on them, and records violations. */
 export class FakeGpus implements GpuAccess {
@@ -53,19 +53,19 @@ export class FakeGpus implements GpuAccess {
     return { devices: [], deviceRequests: [], env: {} };
   }
 
-  async started({ pid }: GpuUser): Promise<void> {
+  async started({ pid }: GpuConsumer): Promise<void> {
     this.processes.get(pid)?.allowed.clear();
   }
 
-  async lease({ pid }: GpuUser, gpus: readonly number[]): Promise<void> {
+  async lease({ pid }: GpuConsumer, gpus: readonly number[]): Promise<void> {
     for (const gpu of gpus) this.processes.get(pid)?.allowed.add(gpu);
   }
 
-  async end({ pid }: GpuUser, gpus: readonly number[]): Promise<void> {
+  async end({ pid }: GpuConsumer, gpus: readonly number[]): Promise<void> {
     for (const gpu of gpus) this.processes.get(pid)?.allowed.delete(gpu);
   }
 
-  usedBy(users: readonly GpuUser[]) {
+  usedBy(users: readonly GpuConsumer[]) {
     return this.#late(users.map(({ pid }) => this.processes.get(pid)?.occupied ?? []));
   }
 
@@ -77,7 +77,7 @@ export class FakeGpus implements GpuAccess {
     return this.occupants(gpu).reduce((sum, { sizeMb }) => sum + sizeMb, this.outsideMb);
   }
 
-  read(users: readonly GpuUser[]) {
+  read(users: readonly GpuConsumer[]) {
     const readings = GPUS.map((gpu) => {
       const here = users.filter(({ pid }) => this.processes.get(pid)?.occupied.includes(gpu));
       return {
@@ -90,7 +90,7 @@ export class FakeGpus implements GpuAccess {
     return this.#late(readings);
   }
 
-  heldMb({ pid }: GpuUser) {
+  heldMb({ pid }: GpuConsumer) {
     const { occupied = [], sizeMb = 0 } = this.processes.get(pid) ?? {};
     return this.#late(occupied.length * sizeMb);
   }
@@ -107,8 +107,8 @@ export class FakeGpus implements GpuAccess {
  * on the cell's GPUs, `job` leaves such a child running, `managed` makes the process unparkable,
  * `grow` takes more memory, and `assert` is a fatal CUDA error.
  */
-export class GpuProcess implements KernelCuda {
-  facts: CudaFacts = NO_CUDA;
+export class GpuProcess implements CudaControl {
+  facts: CudaStatus = NO_CUDA;
   /** Its memory on each GPU that it occupies. */
   sizeMb = PROCESS_MB;
   readonly allowed = new Set(GPUS);
@@ -146,7 +146,7 @@ export class GpuProcess implements KernelCuda {
       },
       delta: () => ({ ...delta(), ...(this.#jobContexts.length > 0 && JOB_PIN) }),
       collect: async () => python.delta(),
-      run: async (cell: CellRun) => {
+      run: async (cell: CellRunRequest) => {
         const state = this.#begin(cell);
         const result = await run(cell);
         this.#childContexts = [];
@@ -179,7 +179,7 @@ export class GpuProcess implements KernelCuda {
   }
 
   /** Returns the state of CUDA that the helper will report after the cell. */
-  #begin({ request, devices }: CellRun): CudaFacts['state'] {
+  #begin({ request, devices }: CellRunRequest): CudaStatus['state'] {
     const words: string[] = JSON.parse(request.content).code.split(';');
     const { state } = this.facts;
     this.#callsCuda = words.includes('cuda');
@@ -226,7 +226,7 @@ export class GpuProcess implements KernelCuda {
   }
 
   async needs(): Promise<GpuNeed> {
-    return NO_NEED;
+    return NO_GPU_NEED;
   }
 
   async isBlocked(): Promise<boolean> {
@@ -239,7 +239,7 @@ export class GpuProcess implements KernelCuda {
     return false;
   }
 
-  async waiter(): Promise<Waiter> {
+  async waiter(): Promise<CudaWaiterKind> {
     await this.#call();
     return this.#jobContexts.length > 0 ? 'thread' : 'none';
   }
@@ -256,7 +256,7 @@ export class GpuProcess implements KernelCuda {
     return this.#call();
   }
 
-  async park(): Promise<ParkAnswer> {
+  async park(): Promise<ParkResult> {
     await this.#call();
     this.#machine.seen.add('parked');
     if (this.#jobContexts.length > 0) this.#machine.seen.add('parked with a job');
@@ -264,7 +264,7 @@ export class GpuProcess implements KernelCuda {
     return { ...DONE, isEmpty: !this.#isParked };
   }
 
-  async restore(): Promise<ParkAnswer> {
+  async restore(): Promise<ParkResult> {
     await this.#call();
     if (this.#isParked) this.#enter(this.#allContexts, 'is restored');
     this.#machine.seen.add('restored');

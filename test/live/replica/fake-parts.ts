@@ -1,19 +1,19 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Entry } from '../../../core/raft/index.ts';
+import type { RaftEntry } from '../../../core/raft/index.ts';
 import type {
-  Blobs,
-  ForwardAnswer,
+  ForwardedEntriesReply,
+  HostBlobStore,
   LogStore,
   Peers,
-  Replica,
+  ReplicaHandle,
   StoredGroup,
   StoredUpdate,
-} from '../../../live/agent/ports.ts';
-import type { Numbered, ReplicaOutputs } from '../../../live/agent/replica/options.ts';
+} from '../../../live/agent/interfaces.ts';
+import type { NumberedKernelOutput, ReplicaOutputs } from '../../../live/agent/replica/options.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
-import type { DescribeRequest } from '../../../live/wire/messages.ts';
+import type { FingerprintRequest } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
 import type { Host, World } from './world.ts';
 
@@ -23,7 +23,7 @@ const FORWARD_MS = 2_000;
 export class FakeStore {
   readonly #world: World;
   readonly groups = new Map<string, StoredGroup>();
-  readonly #ever = new Map<number, Entry>();
+  readonly #ever = new Map<number, RaftEntry>();
   /** state of the newest snapshot taken over from another member */
   #commit = 0;
   #life = 0;
@@ -125,17 +125,21 @@ export class FakePeers implements Peers {
     });
   }
 
-  sendRaft(to: string, _kernel: string, messages: Parameters<Replica['step']>[0]): void {
+  sendRaft(to: string, _kernel: string, messages: Parameters<ReplicaHandle['step']>[0]): void {
     const copy = structuredClone(messages);
     this.#deliver(to, (host) => host.replica?.step(copy, this.host));
   }
 
-  async describe(to: string, request: DescribeRequest): Promise<string | undefined> {
+  async describe(to: string, request: FingerprintRequest): Promise<string | undefined> {
     const { world } = this.#host;
     return world.connected(this.host, to) ? world.host(to).replica?.describe(request) : undefined;
   }
 
-  forward(to: string, _kernel: string, entries: readonly LogEntry[]): Promise<ForwardAnswer> {
+  forward(
+    to: string,
+    _kernel: string,
+    entries: readonly LogEntry[],
+  ): Promise<ForwardedEntriesReply> {
     const { world } = this.#host;
     return new Promise((resolve, reject) => {
       world.after(FORWARD_MS, () => reject(new NbosError('peer-unreachable', 'no answer')));
@@ -169,7 +173,7 @@ export class FakePeers implements Peers {
   }
 }
 
-export class FakeBlobs implements Blobs {
+export class FakeBlobs implements HostBlobStore {
   readonly #host: Host;
 
   constructor(host: Host) {
@@ -182,7 +186,7 @@ export class FakeBlobs implements Blobs {
 
   async replicate(
     _kernel: string,
-    blobs: Parameters<Blobs['replicate']>[1],
+    blobs: Parameters<HostBlobStore['replicate']>[1],
     hosts: readonly string[],
     quorum: number,
   ): Promise<void> {
@@ -196,11 +200,11 @@ export class FakeBlobs implements Blobs {
     for (const host of roomy) for (const { hash } of blobs) world.host(host).blobs.add(hash);
   }
 
-  hasRoomFor(_kernel: string, blobs: Parameters<Blobs['ensure']>[1]): boolean {
+  hasRoomFor(_kernel: string, blobs: Parameters<HostBlobStore['ensure']>[1]): boolean {
     return !this.#host.lacksDisk || blobs.every(({ hash }) => this.#host.blobs.has(hash));
   }
 
-  async ensure(_kernel: string, blobs: Parameters<Blobs['ensure']>[1]): Promise<void> {
+  async ensure(_kernel: string, blobs: Parameters<HostBlobStore['ensure']>[1]): Promise<void> {
     const { world, name } = this.#host;
     for (const { hash } of blobs) {
       const found = world.hosts.some(
@@ -226,13 +230,13 @@ export class FakeOutputs implements ReplicaOutputs {
   next = 0;
   first = 0;
   seen = -1;
-  readonly kept: Numbered[] = [];
+  readonly kept: NumberedKernelOutput[] = [];
 
   advanceTo(next: number): void {
     this.next = Math.max(this.next, next);
   }
 
-  add(cell: number, attempt: number, message: JupyterMessage): Numbered {
+  add(cell: number, attempt: number, message: JupyterMessage): NumberedKernelOutput {
     const after = this.kept.at(-1)?.seq ?? -1;
     const output = { seq: this.next++, after, cell, attempt, message };
     this.kept.push(output);
@@ -249,7 +253,7 @@ export class FakeOutputs implements ReplicaOutputs {
     return this.kept.some(({ seq }) => seq >= from);
   }
 
-  async read(from: number): Promise<Numbered[]> {
+  async read(from: number): Promise<NumberedKernelOutput[]> {
     return this.kept.filter(({ seq }) => seq >= from);
   }
 

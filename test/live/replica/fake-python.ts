@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto';
 import type {
   ApplyResult,
   CellResult,
-  CellRun,
+  CellRunRequest,
   KernelEvents,
   KernelRuntime,
   StateUpdate,
 } from '../../../live/agent/kernel/runtime.ts';
-import { IMPORTS } from '../../../live/agent/supervisor/spare.ts';
+import { IMPORTS_UNIT_ID } from '../../../live/agent/supervisor/spare-standby.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
-import type { Delta, Unit } from '../../../live/log/entries.ts';
+import type { Delta, StateUnit } from '../../../live/log/entries.ts';
 
 const bytes = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 
@@ -84,7 +84,7 @@ export class FakePython implements KernelRuntime {
     if (this.state === 'dead') throw new Error('the process is dead');
   }
 
-  async run(cell: CellRun): Promise<CellResult> {
+  async run(cell: CellRunRequest): Promise<CellResult> {
     this.#live();
     if (this.state !== 'ready') throw new Error(`a cell comes to a process that is ${this.state}`);
     this.state = 'busy';
@@ -102,7 +102,7 @@ export class FakePython implements KernelRuntime {
     return result;
   }
 
-  async #execute(cell: CellRun): Promise<CellResult> {
+  async #execute(cell: CellRunRequest): Promise<CellResult> {
     const parent = Buffer.from(cell.request.header);
     this.#deps.witness(cell.request.msgId);
     const { code } = JSON.parse(cell.request.content) as { code: string };
@@ -127,7 +127,7 @@ export class FakePython implements KernelRuntime {
       this.vars.set(name!, how === '=' ? value : Number(this.vars.get(name!) ?? 0) + value);
     } else if (verb === 'del') this.vars.delete(argument!);
     else if (verb === 'sleep') await this.#wait(Number(argument));
-    else if (verb === 'import') this.vars.set(IMPORTS, 'm'.repeat(28 * Number(argument)));
+    else if (verb === 'import') this.vars.set(IMPORTS_UNIT_ID, 'm'.repeat(28 * Number(argument)));
     else if (verb === 'train') await this.#untilInterrupted();
     else if (verb === 'print') this.print(parent);
     else if (verb === 'die') this.die('signal 9');
@@ -151,7 +151,7 @@ export class FakePython implements KernelRuntime {
 
   /** What changed since the last time it was asked. */
   delta(): Delta {
-    const units: Unit[] = [];
+    const units: StateUnit[] = [];
     const dropped: string[] = [];
     for (const [name, value] of this.vars) {
       const text = JSON.stringify(value);
@@ -255,7 +255,7 @@ export class FakePython implements KernelRuntime {
   }
 }
 
-export function unitOf(id: string, version: number, text: string): Unit {
+export function unitOf(id: string, version: number, text: string): StateUnit {
   const hash = createHash('sha256').update(text).digest('hex');
   const inline = Buffer.from(text).toString('base64');
   const skeleton = { hash, bytes: text.length, mac: '', inline };

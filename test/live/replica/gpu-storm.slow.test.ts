@@ -4,7 +4,7 @@ import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import type { LogEntry } from '../../../live/log/entries.ts';
 import { seedCount, seedsWith } from '../../seeds.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
@@ -120,7 +120,7 @@ class Notebook {
     for (let cell = 0; cell < CELLS; cell++) {
       await sleep(storm.pick([1, 200, 3_000]));
       if (storm.shares && storm.random() < 0.3)
-        replica.toKernel('shell', messageOf({ header: newHeader('comm_msg', 'page') }));
+        replica.toKernel('shell', buildMessage({ header: newHeader('comm_msg', 'page') }));
       const growth = storm.shares ? storm.pick(['', ';grow']) : '';
       const code = `x+=1;${storm.pick(WORDS)}${growth};sleep ${storm.pick([5, 500, 4_000])}`;
       const gpus = storm.pick([0, 1, 1, 1, 2]);

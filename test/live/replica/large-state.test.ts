@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
-import { lagOf } from '../../../live/log/pins.ts';
+import { unsavedCellsText } from '../../../live/log/process-pins.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { HUGE } from './fake-python.ts';
 import { startOf, type World } from './world.ts';
@@ -16,7 +16,8 @@ async function withSlowNetwork(limits = {}): Promise<World> {
   return world;
 }
 
-const lagOn = (world: World, host: string): string => lagOf(world.host(host).replica!.report());
+const lagOn = (world: World, host: string): string =>
+  unsavedCellsText(world.host(host).replica!.report());
 const variablesOn = (world: World, host: string) =>
   Object.fromEntries(world.host(host).python!.vars);
 

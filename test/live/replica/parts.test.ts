@@ -3,25 +3,25 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Blobs, Peers } from '../../../live/agent/ports.ts';
+import type { HostBlobStore, Peers } from '../../../live/agent/interfaces.ts';
 import {
-  addressOf,
-  encodeChange,
+  addedMemberAddress,
   encodeIdentity,
-  encodeSnapshot,
+  encodeMemberChange,
+  encodeSnapshotData,
   parseIdentity,
-  parseSnapshot,
+  parseSnapshotData,
 } from '../../../live/agent/raft/identity.ts';
-import { KernelTable } from '../../../live/agent/replica/state-table.ts';
-import { Fence, silenceOf } from '../../../live/agent/supervisor/fence.ts';
+import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
+import { IsolationFence, isolatedForMs } from '../../../live/agent/supervisor/fence.ts';
 import {
-  differenceOf,
-  filesOf,
+  diffStateUnits,
+  fileBlobsOf,
   inLoadingOrder,
   inlineBytes,
   mergeDeltas,
-  unreplicatedWith,
-  withFewerInline,
+  moveInlineBlobsToFiles,
+  unreplicatedVariables,
 } from '../../../live/log/delta.ts';
 import type { Delta } from '../../../live/log/entries.ts';
 import { gracePeriodOf } from '../../../live/log/grace-period.ts';
@@ -36,7 +36,7 @@ function deltaOf(delta: Partial<Delta>): Delta {
 
 test('a fence stops a cell before the gateway gives it up, and lets it go on after that', () => {
   const gracePeriod = gracePeriodOf(1_000);
-  const fence = new Fence({ gracePeriod, marginMs: 200, contactMs: 100 });
+  const fence = new IsolationFence({ gracePeriod, marginMs: 200, contactMs: 100 });
   assert.is(fence.check(0, 800), undefined);
   assert.is(fence.check(100, 801), 'pause');
   assert.is(fence.check(200, 901), undefined);
@@ -55,10 +55,10 @@ test('a majority is heard as long as its slowest member', () => {
     lastContact,
     gatewaySilentMs: () => 7,
   } as Peers;
-  assert.is(silenceOf(['me'], peers, 100), 7, 'the gateway alone decides');
-  assert.is(silenceOf(['me', 'a', 'b'], peers, 100), 10);
-  assert.is(silenceOf(['me', 'a', 'b', 'gone'], peers, 100), 60);
-  assert.is(silenceOf(['me', 'gone', 'lost'], peers, 100), Number.POSITIVE_INFINITY);
+  assert.is(isolatedForMs(['me'], peers, 100), 7, 'the gateway alone decides');
+  assert.is(isolatedForMs(['me', 'a', 'b'], peers, 100), 10);
+  assert.is(isolatedForMs(['me', 'a', 'b', 'gone'], peers, 100), 60);
+  assert.is(isolatedForMs(['me', 'gone', 'lost'], peers, 100), Number.POSITIVE_INFINITY);
 });
 
 test('variables of a kernel that are small one by one do not make its log large', async () => {
@@ -68,8 +68,8 @@ test('variables of a kernel that are small one by one do not make its log large'
     replicate: async (_: string, found: readonly { hash: string }[]) => {
       files.push(...found.map(({ hash }) => hash));
     },
-  } as unknown as Blobs;
-  const table = new KernelTable({
+  } as unknown as HostBlobStore;
+  const table = new ReplicaStateTable({
     undoStates: 0,
     undoMb: 0,
     kernel: 'k',
@@ -95,11 +95,11 @@ test('variables of a kernel that are small one by one do not make its log large'
 });
 
 test('a lost cell names what is lost first, and own data before modules and outputs', () => {
-  const table = new KernelTable({
+  const table = new ReplicaStateTable({
     undoStates: 0,
     undoMb: 0,
     kernel: 'k',
-    blobs: {} as Blobs,
+    blobs: {} as HostBlobStore,
     entryBytes: 1,
     tableBytes: 1,
     mostTableBytes: 1,
@@ -129,7 +129,7 @@ test('a lost cell names what is lost first, and own data before modules and outp
 
 test('what a process lacks is what differs in version', () => {
   const table = new Map([unitOf('x', 2, '2'), unitOf('y', 1, '1')].map((unit) => [unit.id, unit]));
-  const { units, dropped } = differenceOf(
+  const { units, dropped } = diffStateUnits(
     table,
     new Map([
       ['x', 1],
@@ -154,15 +154,15 @@ test('two changes are as one, whatever was dropped between', () => {
 test('the largest parts leave an entry that is too large, until it fits', async () => {
   const units = [unitOf('small', 1, '1'), unitOf('large', 1, JSON.stringify('x'.repeat(9_000)))];
   const delta = deltaOf({ units });
-  assert.is(await withFewerInline(delta, 50_000, async () => assert.unreachable()), delta);
+  assert.is(await moveInlineBlobsToFiles(delta, 50_000, async () => assert.unreachable()), delta);
   const written: string[] = [];
-  const fits = await withFewerInline(delta, 5_000, async ({ hash }, bytes) => {
+  const fits = await moveInlineBlobsToFiles(delta, 5_000, async ({ hash }, bytes) => {
     assert.is(bytes.length, 9_002);
     written.push(hash);
   });
   assert.ok(inlineBytes(fits) <= 5_000);
   assert.equal(
-    filesOf(fits.units).map(({ hash }) => hash),
+    fileBlobsOf(fits.units).map(({ hash }) => hash),
     written,
   );
   assert.is(fits.units[0]?.skeleton.inline, units[0]?.skeleton.inline);
@@ -176,7 +176,7 @@ test('definitions load first, and what failed is told by name', () => {
     ['definition', 'ambient', 'names'],
   );
   const failed = [{ names: ['a', 'b'], message: 'no module named torch' }];
-  assert.equal(unreplicatedWith([{ name: 'a', reason: 'a file' }], failed), [
+  assert.equal(unreplicatedVariables([{ name: 'a', reason: 'a file' }], failed), [
     { name: 'a', reason: 'no module named torch', isGone: true },
     { name: 'b', reason: 'no module named torch', isGone: true },
   ]);
@@ -187,13 +187,16 @@ test('what a host keeps beside a log is read back, and damage is refused', async
   const identity = { member: 1, meta: META, members };
   const text = encodeIdentity(identity);
   assert.equal(parseIdentity('k', text), identity);
-  assert.equal(await parseSnapshot('k', await encodeSnapshot({ members, state: { a: 1 } })), {
-    members,
-    state: { a: 1 },
-  });
-  assert.is(await parseSnapshot('k', ''), undefined);
-  assert.equal(addressOf(encodeChange(members[0])), members[0]);
-  assert.is(addressOf(encodeChange(undefined)), undefined);
+  assert.equal(
+    await parseSnapshotData('k', await encodeSnapshotData({ members, state: { a: 1 } })),
+    {
+      members,
+      state: { a: 1 },
+    },
+  );
+  assert.is(await parseSnapshotData('k', ''), undefined);
+  assert.equal(addedMemberAddress(encodeMemberChange(members[0])), members[0]);
+  assert.is(addedMemberAddress(encodeMemberChange(undefined)), undefined);
   const codeOf = (damaged: string): string => {
     try {
       parseIdentity('k', damaged);
@@ -208,9 +211,9 @@ test('what a host keeps beside a log is read back, and damage is refused', async
 });
 
 test('small changes do not add up to a table without limit', async () => {
-  const blobs = { directory: () => '' } as unknown as Blobs;
+  const blobs = { directory: () => '' } as unknown as HostBlobStore;
   const limits = { entryBytes: 1e6, tableBytes: 1e6, mostTableBytes: 15_000 };
-  const table = new KernelTable({ undoStates: 0, undoMb: 0, kernel: 'k', blobs, ...limits });
+  const table = new ReplicaStateTable({ undoStates: 0, undoMb: 0, kernel: 'k', blobs, ...limits });
   const change = (id: string) =>
     deltaOf({ units: [{ ...unitOf(id, 1, '1'), names: ['x'.repeat(10_000)] }] });
   table.log.apply(1, { v: 1, type: 'state', epoch: 0, delta: await table.keep(change('a'), []) });

@@ -2,12 +2,12 @@
 import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Blobs } from '../../../live/agent/ports.ts';
-import { Saver } from '../../../live/agent/saving/saver.ts';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import type { HostBlobStore } from '../../../live/agent/interfaces.ts';
+import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';
 import { decisionOf, nextEpoch, notices, runCell } from './driver.ts';
 import { FakeBlobs } from './fake-parts.ts';
@@ -28,8 +28,8 @@ async function perCellSetup(): Promise<PerCellSetup> {
   const [host] = world.hosts as [Host];
   const raw = new ShakyStore();
   const store = new KernelStore(
-    new CheckedStore(raw, { tries: 1, stallMs: 200 }),
-    new Seal(randomBytes(32)),
+    new RetryingStore(raw, { tries: 1, stallMs: 200 }),
+    new StoreCipher(randomBytes(32)),
   );
   host.meta = { ...META, replicas: 1, visits: true };
   host.saver = saverOf(world, host, store);
@@ -38,13 +38,18 @@ async function perCellSetup(): Promise<PerCellSetup> {
   return { world, host, raw, store };
 }
 
-function saverOf(world: World, host: Host, store: KernelStore): Saver {
+function saverOf(world: World, host: Host, store: KernelStore): HostSaver {
   const log = {
     info: () => undefined,
     warn: (fields: object, text: string) =>
       world.warnings.push(`${text} ${JSON.stringify(fields)}`),
   };
-  return new Saver({ store, blobs: new FakeBlobs(host) as Blobs, log, now: () => world.now });
+  return new HostSaver({
+    store,
+    blobs: new FakeBlobs(host) as HostBlobStore,
+    log,
+    now: () => world.now,
+  });
 }
 
 /** What `work` comes to, while the world goes on. */
@@ -114,7 +119,7 @@ test('a member at rest takes cells, drops them, is reset and renamed without a p
   assert.is(report.meta.path, 'b.ipynb');
   assert.equal(report.open, []);
   assert.is(report.resetAt, report.applied);
-  host.replica!.toKernel('shell', messageOf({ header: newHeader('comm_msg', 's') }));
+  host.replica!.toKernel('shell', buildMessage({ header: newHeader('comm_msg', 's') }));
   await within(world, host.replica!.interrupt());
   await world.run(10_000);
   assert.is(state(host), 'resting');

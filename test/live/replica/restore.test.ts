@@ -1,16 +1,16 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
-import { type Ground, restoreGroup } from '../../../live/agent/raft/restore.ts';
+import { type RestoreHost, restoreGroup } from '../../../live/agent/raft/restore.ts';
 import type { KernelReplica } from '../../../live/agent/replica/replica.ts';
 import type { Blob, LogEntry } from '../../../live/log/entries.ts';
-import type { SavedTable } from '../../../live/stores/kernel-store.ts';
-import type { Beginning, Begun } from '../../../live/wire/messages.ts';
+import type { SavedSnapshot } from '../../../live/stores/kernel-store.ts';
+import type { LogRestoreParameters, RestoreOrigin } from '../../../live/wire/messages.ts';
 import { nextEpoch, runCell, started } from './driver.ts';
 import { type Host, KERNEL, META, startOf, submitOf, type World } from './world.ts';
 
 /** Member 7 on an empty host, when the one that had the kernel is gone for good. */
-const LATER: Beginning = {
+const LATER: LogRestoreParameters = {
   meta: { ...META, replicas: 1, path: 'renamed.ipynb' },
   member: 7,
   beyond: 0,
@@ -20,17 +20,17 @@ const LATER: Beginning = {
 };
 
 /** What the store has when this is the moment at which it was saved. */
-function tableOf({ replica }: Host): SavedTable {
+function tableOf({ replica }: Host): SavedSnapshot {
   const { applied } = replica!.report();
-  const state = structuredClone((replica as KernelReplica).snapshot()) as SavedTable['state'];
+  const state = structuredClone((replica as KernelReplica).snapshot()) as SavedSnapshot['state'];
   return { index: applied, state };
 }
 
 async function restored(
   world: World,
-  table: SavedTable | undefined,
-  how: Partial<Beginning> = {},
-): Promise<{ host: Host; begun: Begun; fetched: Blob[] }> {
+  table: SavedSnapshot | undefined,
+  how: Partial<LogRestoreParameters> = {},
+): Promise<{ host: Host; begun: RestoreOrigin; fetched: Blob[] }> {
   const [lost, host] = world.hosts;
   lost!.kill();
   host!.leave();
@@ -50,7 +50,7 @@ async function restored(
   return { host: host!, begun, fetched };
 }
 
-function groundOf({ name, store }: Host, fetch: Ground['fetch']): Ground {
+function groundOf({ name, store }: Host, fetch: RestoreHost['fetch']): RestoreHost {
   return { host: name, logs: store.forLife(), fetch, clear: async () => undefined };
 }
 

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
 import { seedCount, seedsWith } from '../../seeds.ts';
 import { sound, started } from './driver.ts';
 import { FakeGateway } from './fake-gateway.ts';
@@ -181,7 +181,7 @@ function restartIfStopped(world: World, host: Host): void {
 
 /** Every process holds exactly what the log says. */
 function inStep(world: World): void {
-  const log = new KernelLog();
+  const log = new KernelLogStateMachine();
   const entries = new Map(
     world.histories().flatMap(({ entries }) => entries.map((e) => [e.index, e.entry])),
   );

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostGpus } from '../../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../../live/agent/gpu/ledger/host-gpus.ts';
 import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
@@ -88,7 +88,7 @@ test('a cell that ends just as an isolated host pauses it leaves no paused proce
 });
 
 test("a host's ledger gives a suspended cell its own GPUs back, and never ends it for memory", () => {
-  const gpus = new HostGpus(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
+  const gpus = new HostGpuLedger(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
   assert.equal(gpus.take('long', 0, [1]), [1]);
   assert.equal(gpus.suspend('long', 0, 800), [1]);
   assert.equal(gpus.take('quick', 0, [0, 1]), [0, 1]);
@@ -103,7 +103,7 @@ test("a host's ledger gives a suspended cell its own GPUs back, and never ends i
 });
 
 test('a suspended cell needs its leased GPU back, and the one on which a job was seen', () => {
-  const gpus = new HostGpus(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
+  const gpus = new HostGpuLedger(2, { memoryMb: [], contextMb: 0, parkedMb: 1_000 });
   gpus.take('long', 0, [0]);
   gpus.release('long', 0);
   gpus.take('long', 1, [1]);

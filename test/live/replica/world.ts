@@ -3,16 +3,16 @@ import * as assert from 'uvu/assert';
 import type { Payload } from '../../../core/raft/index.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { KernelDevices } from '../../../live/agent/gpu/kernel-devices.ts';
+import type { ReplicaHandle } from '../../../live/agent/interfaces.ts';
 import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
-import type { Replica } from '../../../live/agent/ports.ts';
 import { GROUP_LIMITS } from '../../../live/agent/raft/options.ts';
-import { reopenReplica, startReplica } from '../../../live/agent/replica/open.ts';
+import { reopenReplica, startNewReplica } from '../../../live/agent/replica/open.ts';
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../live/agent/replica/options.ts';
-import type { Saver } from '../../../live/agent/saving/saver.ts';
+import type { HostSaver } from '../../../live/agent/saving/host-saver.ts';
 import { brokenInvariant } from '../../../live/agent/supervisor/invariants.ts';
 import type { KernelMeta, StartEntry, SubmitEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
-import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
+import type { AgentNotification, MemberAddress } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
 import { FakeBlobs, FakeOutputs, FakePeers, FakeStore } from './fake-parts.ts';
 import { FakePython, type FakePythonDependencies } from './fake-python.ts';
@@ -46,12 +46,12 @@ export class World {
   readonly hosts: Host[] = [];
   readonly witness: string[] = [];
   readonly committed = new Map<number, Payload>();
-  readonly told: { host: string; notice: AgentNotice }[] = [];
+  readonly told: { host: string; notice: AgentNotification }[] = [];
   /** links that carry nothing, as "from>to" */
   readonly cut = new Set<string>();
   readonly options: Required<Omit<WorldOptions, 'limits'>>;
   readonly limits: ReplicaLimits;
-  onTold: (host: Host, notice: AgentNotice) => void = () => undefined;
+  onTold: (host: Host, notice: AgentNotification) => void = () => undefined;
   warnings: string[] = [];
   #due: Due[] = [];
   #order = 0;
@@ -150,11 +150,11 @@ export class Host {
   readonly blobs = new Set<string>();
   member: number;
   up = true;
-  replica: Replica | undefined;
+  replica: ReplicaHandle | undefined;
   python: FakePython | undefined;
   pythonOf: FakePythonDependencies;
   meta: KernelMeta = META;
-  saver: Saver | undefined;
+  saver: HostSaver | undefined;
   /** devices of this host that are held */
   readonly held = new Map<number, readonly number[]>();
   busy = false;
@@ -188,7 +188,7 @@ export class Host {
   async start(joins = false, members: readonly MemberAddress[] = this.#first()): Promise<void> {
     const options = this.#options();
     const { meta, member } = this;
-    this.replica = await startReplica(options, { meta, member, members, joins });
+    this.replica = await startNewReplica(options, { meta, member, members, joins });
     this.#live();
   }
 

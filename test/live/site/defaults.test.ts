@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { knownCluster, writeCluster } from '../../../cli/live/options/cluster-file.ts';
-import { describedCluster } from '../../../cli/live/options/system-options.ts';
+import { requireClusterFile, writeClusterFile } from '../../../cli/live/options/cluster-file.ts';
+import { buildClusterFile } from '../../../cli/live/options/system-options.ts';
 import type { Settings } from '../../../cli/live/settings/settings.ts';
 import { HostLimits } from '../../../cli/live/site/host-limits.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
@@ -35,8 +35,8 @@ function madeBy(commit: string, changes: object = {}): string {
 }
 
 async function start(data: string, given: Settings = {}) {
-  writeCluster(data, await describedCluster(given, data));
-  return knownCluster(data);
+  writeClusterFile(data, await buildClusterFile(given, data));
+  return requireClusterFile(data);
 }
 
 const TODAY = { policy: 'shared', isPolicyAuto: true, takeGpus: 'auto' };
@@ -92,7 +92,7 @@ test('listed choices stay although they equal the defaults of their release', as
 
 test('a remembered --set of a removed option is dropped, and a typed one is refused', async () => {
   const site = { path: '/site.json', said: [], overruled: [], set: ['gpuSyncMb=1', 'undoMb=1'] };
-  assert.equal(knownCluster(madeBy('d17c6638', { site })).site!.set, ['undoMb=1']);
+  assert.equal(requireClusterFile(madeBy('d17c6638', { site })).site!.set, ['undoMb=1']);
   assert.match(await refusal(start(newData(), { set: ['gpuSyncMb=1'] })), 'no longer exists');
 });
 
@@ -118,7 +118,7 @@ test("a host's own options win, and it names those of the gateway that need a re
 
 test('a new site takes any number of hosts, but rents one at first and 16 at most', async () => {
   const site = (more: object) =>
-    describedCluster({ listen: '127.0.0.1:7400', ...more }, '/nonexistent');
+    buildClusterFile({ listen: '127.0.0.1:7400', ...more }, '/nonexistent');
   const renting = { 'provision-command': '/bin/true' };
   const sites = await Promise.all([{}, renting].map(site));
   assert.equal(

@@ -5,12 +5,16 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { joinedArguments } from '../../../cli/live/site/joined.ts';
-import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
+import { joiningAgentArguments } from '../../../cli/live/site/joined-host.ts';
+import { askToJoin, refreshTlsPin } from '../../../live/client/ask-to-join.ts';
 import { Enrolment, type EnrolmentOptions } from '../../../live/gateway/hosts/enrolment.ts';
-import { invitationSecret, invitationText, pinOf } from '../../../live/keys/invitation.ts';
+import {
+  certificatePinOf,
+  encodeInvitation,
+  invitationSecret,
+} from '../../../live/keys/invitation.ts';
 import { InvitationList } from '../../../live/keys/invitation-list.ts';
-import { AllowList, newKeyPair, revoke } from '../../../live/keys/keys.ts';
+import { AllowList, newKeyPair, revokeKey } from '../../../live/keys/keys.ts';
 import { testWithPart } from '../../skip.ts';
 import { controlPlaneOver, stopKit, until } from '../gateway/control-plane-kit.ts';
 import { FakeAgents } from '../gateway/fake-agents.ts';
@@ -64,7 +68,7 @@ test('an invitation can be withdrawn, and brings no revoked host back', async ()
   await joins('h1', { secret: ticket }, publicKey);
 
   await joins('h2', second);
-  await revoke(keysFolder, 'h2');
+  await revokeKey(keysFolder, 'h2');
   for (const id of ['h2', 'renamed'])
     assert.match((await errorOf(joins(id, second))).message, /revocation of a host/);
   await joins('h2', await invite(3));
@@ -74,14 +78,14 @@ test('a removed host joins again with a new invitation, and with a new key', asy
   const { keysFolder, enrolment, invite } = gatewayIn('rejoining');
   const http = await served({ enrolment });
   const keyAfterJoining = async (hours: number) => {
-    const text = invitationText({ url: http.server.url, secret: (await invite(hours)).secret });
-    await joinedArguments({ data: join(top, 'gpu2'), host: 'gpu2', quiet: true }, text);
+    const text = encodeInvitation({ url: http.server.url, secret: (await invite(hours)).secret });
+    await joiningAgentArguments({ data: join(top, 'gpu2'), host: 'gpu2', quiet: true }, text);
     return new AllowList(keysFolder).keyOf('gpu2');
   };
   try {
     const first = await keyAfterJoining(1);
     assert.is(await keyAfterJoining(2), first);
-    await revoke(keysFolder, 'gpu2');
+    await revokeKey(keysFolder, 'gpu2');
     const second = await keyAfterJoining(3);
     assert.ok(second !== undefined && second !== first);
   } finally {
@@ -96,13 +100,13 @@ testWithPart(test, NO_OPENSSL, "a host follows its gateway's new certificate onl
   const other = await served({ tls: renewed, enrolment: gatewayIn('other').enrolment });
   try {
     const key = newKeyPair().publicKey;
-    const first = { url: http.server.url, pin: pinOf(new X509Certificate(old.cert)) };
+    const first = { url: http.server.url, pin: certificatePinOf(new X509Certificate(old.cert)) };
     const { ticket } = await askToJoin({ ...first, ...(await invite(1)) }, 'h1', key);
     const way = { ...first, secret: ticket };
     http.server.useCertificate(renewed);
     assert.match((await errorOf(askToJoin(way, 'h1', key))).message, /does not trust/);
-    assert.is((await askToJoin(await withPresentPin(way, 'h1', key), 'h1', key)).ticket, ticket);
-    assert.is((await withPresentPin({ ...way, url: other.server.url }, 'h1', key)).pin, first.pin);
+    assert.is((await askToJoin(await refreshTlsPin(way, 'h1', key), 'h1', key)).ticket, ticket);
+    assert.is((await refreshTlsPin({ ...way, url: other.server.url }, 'h1', key)).pin, first.pin);
   } finally {
     await Promise.all([http.stop(), other.stop()]);
   }

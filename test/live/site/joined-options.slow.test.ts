@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { missingKernel } from '../e2e/parts.ts';
@@ -14,7 +14,7 @@ async function onJoinedHost() {
   const system = System.on(join(folder, 'gateway'));
   try {
     await system.nbos(['keys', '--data', system.data, '--out', folder]);
-    const link = `127.0.0.1:${await freePort()}`;
+    const link = `127.0.0.1:${await findFreePort()}`;
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     const options = [...NO_POOL, ...LONG_HOST_TIMEOUT, '--set', 'undoStates=0'];
     await system.start(['gateway', '--listen', link, '--hosts', '1', ...place, ...options]);

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
@@ -54,7 +54,7 @@ testWithPart(
   "with the manual's configuration, a notebook has its variables after its hub server was stopped",
   async () => {
     const folder = mkdtempSync(join(tmpdir(), 'nbos-hub-'));
-    const [hubPort, serverPort] = [await freePort(), await freePort()];
+    const [hubPort, serverPort] = [await findFreePort(), await findFreePort()];
     const hubUrl = `http://127.0.0.1:${hubPort}`;
     const server = `http://127.0.0.1:${serverPort}/user/ann`;
     const system = await System.up([

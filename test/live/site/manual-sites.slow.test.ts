@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readSite } from '../../../cli/live/settings/site-file.ts';
+import { readSiteFile } from '../../../cli/live/settings/site-file.ts';
 import { OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
 import { SCENARIOS, simulate, synthesize } from '../../../experiments/index.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
@@ -42,7 +42,7 @@ test('every site file of the manual serves a class no worse than plain Jupyter',
   for (const { page, text } of files) {
     const file = join(scratchFolder(), 'site.json');
     writeFileSync(file, text);
-    const { gateway, options } = readSite(file);
+    const { gateway, options } = readSiteFile(file);
     const simulated = Object.entries(options).filter(([name]) => name in OPTIONS);
     const lost = await minutesLost(gateway.policy ?? 'auto', Object.fromEntries(simulated));
     assert.ok(lost <= plain, `${page}: ${lost} minutes lost, against ${plain}`);

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from '../e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
@@ -24,7 +24,7 @@ testWithPart(
     mkdirSync(workspace);
     writeCertificate(folder, '127.0.0.1');
     const certificate = join(folder, 'cert.pem');
-    const port = await freePort();
+    const port = await findFreePort();
     const url = `https://127.0.0.1:${port}/notebooks`;
     const system = await System.up([
       ...NO_POOL,

@@ -1,6 +1,6 @@
 // Runs one cell, in a new kernel unless one is named, and prints the kernel's id and the output.
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running.ts';
+import { findSystem } from '../../../live/client/running-systems.ts';
 import { NotebookClient } from '../e2e/notebook-client.ts';
 
 const [code, known] = process.argv.slice(2);

@@ -3,23 +3,23 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { newSite } from '../../../cli/live/install/layout.ts';
-import { withHosts } from '../../../cli/live/install/more-hosts.ts';
-import { writeCluster } from '../../../cli/live/options/cluster-file.ts';
-import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
+import { applyHostsFlag } from '../../../cli/live/install/additional-hosts.ts';
+import { newSiteFile } from '../../../cli/live/install/layout.ts';
+import { writeClusterFile } from '../../../cli/live/options/cluster-file.ts';
+import { buildClusterFile, parseAddressOption } from '../../../cli/live/options/system-options.ts';
 import {
-  afterInvitation,
+  endpointAfterInvitation,
   hasLocalProcesses,
-  siteForHosts,
-} from '../../../cli/live/serve/own-hosts.ts';
-import { commandLineOf } from '../../../cli/live/settings/flags.ts';
-import { OF_GATEWAY, type Settings } from '../../../cli/live/settings/settings.ts';
-import { hostSettings, readSite } from '../../../cli/live/settings/site-file.ts';
-import { storedSettings } from '../../../cli/live/settings/stored.ts';
-import { effectiveSettings } from '../../../cli/live/site/effective.ts';
-import { gatewayStart } from '../../../cli/live/site/remembered.ts';
+  siteFileForHosts,
+} from '../../../cli/live/serve/local-hosts.ts';
+import { settingsToArguments } from '../../../cli/live/settings/flags.ts';
+import { ALL_GATEWAY_SETTINGS, type Settings } from '../../../cli/live/settings/settings.ts';
+import { hostSettings, readSiteFile } from '../../../cli/live/settings/site-file.ts';
+import { storedSettings } from '../../../cli/live/settings/stored-settings.ts';
+import { effectiveSettings } from '../../../cli/live/site/effective-settings.ts';
+import { mergeGatewaySettings } from '../../../cli/live/site/start-settings.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
-import { allow, newKeyPair } from '../../../live/keys/keys.ts';
+import { allowKey, newKeyPair } from '../../../live/keys/keys.ts';
 import { nbosHere } from '../../cli/here.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { refuses, works } from '../commands/run-here.ts';
@@ -40,9 +40,9 @@ test.after.each(() => rmSync(folder, { recursive: true }));
 
 /** What a gateway with these flags would run with; it is remembered as at a start. */
 async function started(flags: object = {}) {
-  const { given, kept } = gatewayStart({ data: at('data'), ...flags });
-  const cluster = { ...(await describedCluster(given, at('data'))), ...kept };
-  writeCluster(at('data'), cluster);
+  const { given, kept } = mergeGatewaySettings({ data: at('data'), ...flags });
+  const cluster = { ...(await buildClusterFile(given, at('data'))), ...kept };
+  writeClusterFile(at('data'), cluster);
   return cluster;
 }
 
@@ -76,9 +76,9 @@ test('hosts find the gateway by its URL, and their flags win', () => {
     'shm-mb': 9,
   });
   assert.is(hostSettings({ config, docker: 'none' }).image, undefined);
-  assert.equal(addressOf('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
-  assert.equal(addressOf('listen', '[10.0.0.1]:7401'), { host: '10.0.0.1', port: 7401 });
-  assert.throws(() => addressOf('listen', 'fd00::1:7400'), /expected ADDRESS:PORT/);
+  assert.equal(parseAddressOption('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
+  assert.equal(parseAddressOption('listen', '[10.0.0.1]:7401'), { host: '10.0.0.1', port: 7401 });
+  assert.throws(() => parseAddressOption('listen', 'fd00::1:7400'), /expected ADDRESS:PORT/);
 });
 
 test('TLS and login that flags gave stay until they are switched off', async () => {
@@ -135,12 +135,12 @@ test('flags that overruled the file do so after a restart, until the file is nam
 
 /** Starts as `started` does, and returns how to ask for the values in force. */
 async function inForce(flags: object = {}) {
-  const start = gatewayStart({ data: at('data'), ...flags });
+  const start = mergeGatewaySettings({ data: at('data'), ...flags });
   const cluster = await started(flags);
   const running = { start, data: at('data'), cluster, takesTurns: false };
   const scheduler = resolveConfig(cluster.config, { fixed: true });
   return (reloaded = {}) => {
-    const now = { ...running, config: scheduler, site: readSite(config), reloaded };
+    const now = { ...running, config: scheduler, site: readSiteFile(config), reloaded };
     const { settings, warnings } = effectiveSettings(now);
     const shown = new Map(settings.map(({ name, value, from }) => [name, [value, from]]));
     return { shown, warnings: warnings.map((text) => text.split(/[,:]/)[0]), settings };
@@ -216,7 +216,7 @@ test('every setting with a place in cluster.json is remembered there', async () 
     port: 4,
     url: 'https://example.org',
   };
-  const stored = Object.entries(OF_GATEWAY).filter(([, row]) => row.stored !== undefined);
+  const stored = Object.entries(ALL_GATEWAY_SETTINGS).filter(([, row]) => row.stored !== undefined);
   const usual = stored.map(([name, { kind }]) => [name, byKind[kind] ?? at(name)]);
   const values = { ...Object.fromEntries(usual), ...special };
   await started({ ...values, voters: 'a,b,c', listen: '127.0.0.1:7400' });
@@ -272,7 +272,7 @@ test('settings without effect, and deleted ones that are remembered, give warnin
   assert.equal((await inForce())().warnings, []);
   write({ gateway: { kernelSpec: 'r', defaults: '0.5.0' }, sharedCommitMs: 0, gpuSyncMb: 64 });
   assert.equal((await inForce())().warnings, ['the site file']);
-  assert.equal(readSite(config).removed, ['sharedCommitMs', 'gpuSyncMb', 'gateway.defaults']);
+  assert.equal(readSiteFile(config).removed, ['sharedCommitMs', 'gpuSyncMb', 'gateway.defaults']);
 });
 
 test('a changed file says what waits for a restart', async () => {
@@ -298,7 +298,12 @@ test('a change that a restart alone would not make effective says so', async () 
 });
 
 test('a child process gets every kind of setting', () => {
-  const words = commandLineOf({ docker: '', port: 0, 'trust-users': false, set: ['a=1', 'b=2'] });
+  const words = settingsToArguments({
+    docker: '',
+    port: 0,
+    'trust-users': false,
+    set: ['a=1', 'b=2'],
+  });
   assert.is(words.join(' '), '--docker --port 0 --no-trust-users --set a=1 b=2');
 });
 
@@ -338,14 +343,14 @@ test("the manual's site file for a class is valid, and has all that an installat
   const page = readFileSync(join(PROJECT_ROOT, 'docs/operating.md'), 'utf8');
   const site = JSON.parse(/```json\n(.*?)```/s.exec(page)![1]!);
   write(site);
-  assert.is(readSite(config).gateway.policy, undefined);
-  assert.equal(site.gateway, { ...newSite().gateway, url: site.gateway.url });
+  assert.is(readSiteFile(config).gateway.policy, undefined);
+  assert.equal(site.gateway, { ...newSiteFile().gateway, url: site.gateway.url });
 });
 
 test('the doctor uses the site file that a data directory remembers', async () => {
   write({ workspace: at('gone'), docker: false });
-  const { given, kept } = gatewayStart({ config, data: at('data') });
-  writeCluster(at('data'), { ...(await describedCluster(given, at('data'))), ...kept });
+  const { given, kept } = mergeGatewaySettings({ config, data: at('data') });
+  writeClusterFile(at('data'), { ...(await buildClusterFile(given, at('data'))), ...kept });
   const doctor = () => nbosHere(['doctor', '--quick', '--json', '--data', at('data')]);
   assert.match((await doctor()).stdout, at('gone'));
   rmSync(config);
@@ -356,23 +361,23 @@ test('a single server that opens to other hosts keeps its own host, port, files 
   const data = at('data');
   const start = async (gateway: object) => {
     write({ accounts: {}, gateway: { url: 'https://gpu', ...gateway } });
-    const { given, kept } = gatewayStart({ config, data });
-    const cluster = { ...(await describedCluster(given, data)), ...kept };
-    writeCluster(data, cluster);
+    const { given, kept } = mergeGatewaySettings({ config, data });
+    const cluster = { ...(await buildClusterFile(given, data)), ...kept };
+    writeClusterFile(data, cluster);
     return cluster;
   };
   const alone = await start({ hosts: 1 });
-  const open = await start(withHosts({ gateway: { hosts: 1 } }, 3).gateway!);
+  const open = await start(applyHostsFlag({ gateway: { hosts: 1 } }, 3).gateway!);
   assert.equal([open.hosts, open.linkPort, open.invitePort], [alone.hosts, alone.linkPort, 7400]);
   assert.ok(hasLocalProcesses(open));
   assert.is((await start({ listenAfterInvite: '0.0.0.0:7400' })).joins?.gpusPerHost, 0);
-  const { isDue } = afterInvitation(data, open, 7400);
-  await allow(join(data, 'keys'), 'h1', newKeyPair().publicKey);
+  const { isDue } = endpointAfterInvitation(data, open, 7400);
+  await allowKey(join(data, 'keys'), 'h1', newKeyPair().publicKey);
   assert.not(isDue());
-  await allow(join(data, 'keys'), 'h2', newKeyPair().publicKey);
+  await allowKey(join(data, 'keys'), 'h2', newKeyPair().publicKey);
   assert.ok(isDue());
-  write(siteForHosts(data, open, readSite(config)));
-  assert.equal(readSite(config).hosts, {
+  write(siteFileForHosts(data, open, readSiteFile(config)));
+  assert.equal(readSiteFile(config).hosts, {
     store: `file:${data}/store`,
     join: ['gpu:7400'],
     listen: '0.0.0.0:7401',

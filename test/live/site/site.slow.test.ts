@@ -12,8 +12,8 @@ import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { invitationText, readInvitation } from '../../../live/keys/invitation.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { encodeInvitation, readInvitation } from '../../../live/keys/invitation.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { ended } from '../../cli/nbos.ts';
 import { testWithPart } from '../../skip.ts';
 import * as here from '../commands/run-here.ts';
@@ -31,7 +31,7 @@ const MISSING = NO_OPENSSL || (hasIpv6 ? await whyNoKernel() : 'the loopback has
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-site-'));
 const at = (...names: string[]): string => join(folder, ...names);
-const [port, link] = [await freePort(), await freePort()];
+const [port, link] = [await findFreePort(), await findFreePort()];
 const url = `https://[::1]:${port}/nbos`;
 const SITE = {
   workspace: '../work',
@@ -108,12 +108,16 @@ testWithPart(test, MISSING, 'other invitations are refused, each with its reason
       { ...plain, NBOS_INVITATION },
       why,
     );
-  await refuses('h1', invitationText(good), /another machine has joined as h1/);
-  await refuses('h2', invitationText(good), /1 hosts have keys already/);
-  await refuses('agents', invitationText(good), /agents cannot be the id/);
-  await refuses('h2', invitationText(good).slice(0, -9), /not a complete invitation/);
-  await refuses('h2', invitationText({ ...good, secret: `9${good.secret}` }), /not this gateway's/);
-  await refuses('h2', invitationText({ ...good, pin: 'another' }), /does not trust/);
+  await refuses('h1', encodeInvitation(good), /another machine has joined as h1/);
+  await refuses('h2', encodeInvitation(good), /1 hosts have keys already/);
+  await refuses('agents', encodeInvitation(good), /agents cannot be the id/);
+  await refuses('h2', encodeInvitation(good).slice(0, -9), /not a complete invitation/);
+  await refuses(
+    'h2',
+    encodeInvitation({ ...good, secret: `9${good.secret}` }),
+    /not this gateway's/,
+  );
+  await refuses('h2', encodeInvitation({ ...good, pin: 'another' }), /does not trust/);
   await refuses('h2', await invitationOf('--for', '0s'), /this invitation expired at/);
   await here.refuses(['invite', '--for', '169h'], plain, /at most 168 hours/);
   const { id, invitation } = JSON.parse(await here.works(['invite', '--json'], plain));

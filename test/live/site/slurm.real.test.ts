@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { missingForSlurm, OneNodeSlurm } from '../../experiments/slurm.ts';
 import { PROGRAM } from '../../program.ts';
 import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
@@ -70,7 +70,7 @@ async function onLoginNode(options: string, body: (node: LoginNode) => Promise<v
     SLURM_CONF: join(folder, 'slurm.conf'),
     NBOS_TOKEN: system.token,
     NBOS_SLURM_GPUS: '0',
-    NBOS_SLURM_LISTEN: `127.0.0.1:${await freePort()}`,
+    NBOS_SLURM_LISTEN: `127.0.0.1:${await findFreePort()}`,
     NBOS_SLURM_SET: options,
   };
   let gateway: ChildProcess | undefined;

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { works } from '../commands/run-nbos.ts';
@@ -96,7 +96,7 @@ test.before(async () => {
   const settingsOfLab = join(folder, '.jupyter', '@jupyterlab', 'apputils-extension');
   mkdirSync(settingsOfLab, { recursive: true });
   writeFileSync(join(settingsOfLab, 'notification.jupyterlab-settings'), '{"fetchNews": "false"}');
-  const port = await freePort();
+  const port = await findFreePort();
   url = `http://127.0.0.1:${port}`;
   const words = ['-m', 'jupyterlab', '--no-browser', '--allow-root', `--ServerApp.port=${port}`];
   const offline = ['--LabApp.news_url=', '--LabApp.extension_manager=readonly'];

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { buildMessage, newHeader } from '../../../live/jupyter/headers.ts';
 import { encodeLegacy } from '../../../live/jupyter/websocket-legacy.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { NotebookClient, textOf } from '../e2e/notebook-client.ts';
 import { missingKernel } from '../e2e/parts.ts';
@@ -125,7 +125,7 @@ class Between {
 }
 
 async function serves(python: string, module: string): Promise<void> {
-  const between = new Between(python, module, await freePort());
+  const between = new Between(python, module, await findFreePort());
   try {
     await between.ready();
     const { id, client } = await between.notebook();
@@ -169,7 +169,7 @@ async function upload(between: Between, kernel: string, file: Buffer): Promise<W
   await once(page, 'open');
   const send = (type: string, more: object, buffers: Buffer[]): void => {
     const content = { comm_id: 'c', data: {}, ...more };
-    const message = messageOf({ header: newHeader(type, 'page'), content, buffers });
+    const message = buildMessage({ header: newHeader(type, 'page'), content, buffers });
     const { data, binary } = encodeLegacy('shell', message);
     page.send(data, { binary });
   };
@@ -183,7 +183,7 @@ testWithPart(
   missingKernel || missingJupyter,
   'a notebook of jupyter_server 2 is known by its path, and takes files',
   async () => {
-    const between = new Between(JUPYTER_PYTHON, 'jupyter_server', await freePort());
+    const between = new Between(JUPYTER_PYTHON, 'jupyter_server', await findFreePort());
     try {
       await between.ready();
       const place = { path: 'deep.ipynb', name: 'deep.ipynb', type: 'notebook' };
@@ -220,7 +220,7 @@ testWithPart(
   missingKernel || missingJupyter,
   'variables return by %undo after a Jupyter server ends, and stay if it is killed',
   async () => {
-    const between = new Between(JUPYTER_PYTHON, 'jupyter_server', await freePort());
+    const between = new Between(JUPYTER_PYTHON, 'jupyter_server', await findFreePort());
     try {
       writeFileSync(join(between.folder, 'a.ipynb'), '{"cells":[{"source":"x = 41"}]}');
       await between.ready();

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { works } from '../commands/run-nbos.ts';
@@ -56,7 +56,7 @@ test.before(async () => {
   writeFileSync(join(folder, 'work.ipynb'), JSON.stringify(NOTEBOOK));
   system = await System.up(['--python', JUPYTER_PYTHON]);
   await works(['extension', 'install'], { ...process.env, JUPYTER_DATA_DIR: folder });
-  const port = await freePort();
+  const port = await findFreePort();
   labUrl = `http://127.0.0.1:${port}`;
   const words = ['-m', 'jupyterlab', '--no-browser', '--allow-root', `--ServerApp.port=${port}`];
   lab = spawn(JUPYTER_PYTHON, [...words, `--gateway-url=${system.url}`, '--LabApp.news_url='], {

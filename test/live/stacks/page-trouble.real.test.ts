@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { WAIT_MS } from '../e2e/notebook-client.ts';
@@ -55,7 +55,7 @@ class Line {
 testWithPart(test, missing, 'it says what is wrong, and goes on by itself', async () => {
   const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
   const browser = await launchChromium();
-  const port = await freePort();
+  const port = await findFreePort();
   const line = new Line(port, Number(new URL(system.url).port));
   try {
     const page = await browser.newPage();

@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { launchChromium } from '../../support/chromium.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 import { writeCertificate } from '../site/kit.ts';
@@ -59,12 +59,12 @@ export class ServedSite {
     process.umask(0);
     chmodSync(folder, 0o777);
     mkdirSync(work);
-    const [port, link] = [await freePort(), `127.0.0.1:${await freePort()}`];
+    const [port, link] = [await findFreePort(), `127.0.0.1:${await findFreePort()}`];
     this.url = `http://127.0.0.1:${port}/gpu`;
     let proxied: string[] = [];
     if (hasNginx) {
-      const apps = await freePort();
-      const outer = await freePort();
+      const apps = await findFreePort();
+      const outer = await findFreePort();
       writeCertificate(folder, '127.0.0.1');
       this.#nginx = startNginx(
         folder,
@@ -148,7 +148,7 @@ export class ServedSite {
 
   /** Another origin of the same site, to which browsers also send the cookie. */
   async neighbourUrl(): Promise<string> {
-    const port = await freePort();
+    const port = await findFreePort();
     await once(this.#neighbour.listen(port, '127.0.0.1'), 'listening');
     return `http://127.0.0.1:${port}`;
   }

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import type { Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Notebook } from '../../../live/notebook/model.ts';
+import type { ContentsNotebook } from '../../../live/notebook/model.ts';
 import { PROGRAM } from '../../program.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingChromium } from '../../support/chromium.ts';
@@ -42,13 +42,13 @@ async function agent(...words: string[]): Promise<void> {
   await promisify(execFile)(process.execPath, [PROGRAM, 'exec', path, ...words], { env });
 }
 
-const stored = (): Notebook => JSON.parse(readFileSync(path, 'utf8'));
+const stored = (): ContentsNotebook => JSON.parse(readFileSync(path, 'utf8'));
 const storedSources = (): string[] => stored().cells.map(({ source }) => [source].flat().join(''));
 const editor = (text: string) => ann.locator('.jp-Cell .cm-content', { hasText: text });
 const output = (text: string) => ann.locator('.jp-OutputArea-output', { hasText: text });
 const isDirty = async () => (await ann.locator('.lm-TabBar-tab.jp-mod-dirty').count()) > 0;
 
-function editFile(edit: (notebook: Notebook) => unknown): void {
+function editFile(edit: (notebook: ContentsNotebook) => unknown): void {
   const notebook = stored();
   edit(notebook);
   writeFileSync(path, JSON.stringify(notebook));

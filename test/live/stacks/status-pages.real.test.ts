@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { stateLabel, totalsOf } from '../../../core/status/words.ts';
+import { stateLabel, stateTotalsOf } from '../../../core/status/state-labels.ts';
 import type { SystemStatus } from '../../../live/api/admin-types.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
@@ -73,7 +73,7 @@ async function agreedStates(): Promise<string[]> {
   return site.system.until('the page agrees with nbos status', async () => {
     const { kernels, closing = [], states } = await printed<SystemStatus>('status');
     const labels = [...kernels, ...closing].map((each) => stateLabel(each.notebookState!)).sort();
-    const totals = totalsOf(states!).map(({ count, word }) => `${count} ${word}`);
+    const totals = stateTotalsOf(states!).map(({ count, word }) => `${count} ${word}`);
     const shown = (await table().locator('.state').allInnerTexts()).sort();
     const counted = (await boss.locator('.totals > li:not(.none)').allTextContents()).slice(1, -1);
     return isDeepStrictEqual([shown, counted], [labels, totals]) && labels;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingChromium } from '../../support/chromium.ts';
 import { webApp } from '../e2e/web-app.ts';
@@ -39,7 +39,7 @@ function suiteOf(hasNginx: boolean) {
   check(
     'the frames of an app and a file appear, and a chart names its missing extension',
     async () => {
-      port = await freePort();
+      port = await findFreePort();
       const shown = `from IPython.display import IFrame
 display(IFrame("http://localhost:${port}/", 600, 60), IFrame("map.html", 600, 40))
 for kind in "plotly.v1", "unknown": display({f"application/vnd.{kind}+json": {}}, raw=True)`;

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { parse } from 'csv-parse/sync';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
-import { timeText } from '../../../web/words.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
+import { waitTimeText } from '../../../web/display-text.ts';
 import { inFolder, start, works } from '../../cli/nbos.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
@@ -43,7 +43,7 @@ testWithPart(
       works(['simulate', '--trace', 'trace', ...site, '--out', 'run', '--quiet'], dir);
       const cells: Cell[] = parse(readFileSync(join(dir, 'run/cells.csv')), { columns: true });
       const longest = cells.toSorted((a, b) => waitOf(b) - waitOf(a)).slice(0, 10);
-      const port = await freePort();
+      const port = await findFreePort();
       let viewer = await serve(dir, port);
       const browser = await launchChromium();
       try {
@@ -55,7 +55,7 @@ testWithPart(
         await waits.getByRole('button', { name: 'Show 10' }).click();
         assert.equal(
           await waits.locator('b').allInnerTexts(),
-          longest.map((cell) => timeText(waitOf(cell))),
+          longest.map((cell) => waitTimeText(waitOf(cell))),
         );
         await checkLayouts(page, 'viewer');
         await page.locator('.u-legend').getByText('day 1, ').waitFor();

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { Browser, Locator } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { NO_POOL, System } from '../e2e/system.ts';
@@ -58,7 +58,7 @@ async function inLab(
   const cells = [{ ...cell, source: SOURCE }];
   const notebook = { cells, metadata: { kernelspec }, nbformat: 4, nbformat_minor: 5 };
   writeFileSync(join(folder, `${kernel}.ipynb`), JSON.stringify(notebook));
-  const port = await freePort();
+  const port = await findFreePort();
   const url = `http://127.0.0.1:${port}`;
   const lab = startLab(kernel, [`--ServerApp.port=${port}`, ...words]);
   try {

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { CheckedStore, THREADED_BYTES } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
+import { RetryingStore, THREADED_HASH_MIN_BYTES } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';
 import { ShakyStore } from './shaky-store.ts';
 
@@ -11,9 +11,9 @@ const FAST = { tries: 3, retryMs: 1 };
 
 storeContract(test, { name: 'memory', missing: '', open: async () => new ShakyStore() });
 
-function pair(stallMs = 60_000): { raw: ShakyStore; store: CheckedStore } {
+function pair(stallMs = 60_000): { raw: ShakyStore; store: RetryingStore } {
   const raw = new ShakyStore();
-  return { raw, store: new CheckedStore(raw, { ...FAST, stallMs }) };
+  return { raw, store: new RetryingStore(raw, { ...FAST, stallMs }) };
 }
 
 test('a passing outage is not seen, a lasting one is told', async () => {
@@ -31,7 +31,7 @@ test('a passing outage is not seen, a lasting one is told', async () => {
 
 test('a large object is verified in another thread, also when its read is resumed', async () => {
   const { raw, store } = pair();
-  const data = Buffer.alloc(THREADED_BYTES + 5, randomBytes(1_001));
+  const data = Buffer.alloc(THREADED_HASH_MIN_BYTES + 5, randomBytes(1_001));
   const content = contentOf(data);
   raw.objects.set('k', { data, modifiedAt: 0 });
   Object.assign(raw, { pieceBytes: 3_000_001, trouble: 'short', times: 1 });
@@ -126,7 +126,7 @@ test('where it is taken to may fail: it is told as it is, once', async () => {
 
 test('closing ends what waits', async () => {
   const { raw } = pair();
-  const store = new CheckedStore(raw, { tries: 3, retryMs: 1, stallMs: 60_000 });
+  const store = new RetryingStore(raw, { tries: 3, retryMs: 1, stallMs: 60_000 });
   raw.trouble = 'silence';
   const waiting = rejects(store.head('k'), 'store-unreachable');
   await store.close();

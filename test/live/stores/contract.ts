@@ -1,12 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOf, guarded, PIECE_BYTES } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
-import { Claims } from '../../../live/stores/claims.ts';
+import {
+  contentOf,
+  STORE_CHUNK_BYTES,
+  withChecksumGuard,
+} from '../../../live/stores/checked-content.ts';
+import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
-import { Seal } from '../../../live/stores/seal.ts';
-import type { Content, ObjectStore } from '../../../live/stores/store.ts';
+import { OwnershipClaims } from '../../../live/stores/ownership-claims.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import type { ObjectContent, ObjectStore } from '../../../live/stores/store.ts';
 import { testWithPart } from '../../skip.ts';
 import type { Line } from './line.ts';
 
@@ -31,26 +35,26 @@ export interface Troubled {
 }
 
 /** Content made piece by piece from a byte, so that a large one needs no memory. */
-export function madeContent(bytes: number, fill: number, sha256: string): Content {
+export function madeContent(bytes: number, fill: number, sha256: string): ObjectContent {
   return {
     bytes,
     sha256,
     async *open() {
-      for (let at = 0; at < bytes; at += PIECE_BYTES)
-        yield Buffer.alloc(Math.min(PIECE_BYTES, bytes - at), fill);
+      for (let at = 0; at < bytes; at += STORE_CHUNK_BYTES)
+        yield Buffer.alloc(Math.min(STORE_CHUNK_BYTES, bytes - at), fill);
     },
   };
 }
 
 const never = new AbortController().signal;
 
-async function keysOf(store: CheckedStore, prefix: string): Promise<string[]> {
+async function keysOf(store: RetryingStore, prefix: string): Promise<string[]> {
   return (await store.list(prefix)).map(({ key }) => key);
 }
 
 type WithStore = (
   what: string,
-  body: (store: CheckedStore, raw: ObjectStore) => Promise<void>,
+  body: (store: RetryingStore, raw: ObjectStore) => Promise<void>,
 ) => void;
 
 /** What every store of state must do, whatever is behind it. */
@@ -61,7 +65,7 @@ export function storeContract(
   const withStore: WithStore = (what, body) =>
     testWithPart(test, missing, `${name}: ${what}`, async () => {
       const raw = await open();
-      const store = new CheckedStore(raw, { retryMs: 10, stallMs: 20_000 });
+      const store = new RetryingStore(raw, { retryMs: 10, stallMs: 20_000 });
       try {
         await body(store, raw);
       } finally {
@@ -80,7 +84,7 @@ export function storeContract(
     testWithPart(test, missing, `${name}: ${what}`, async () => {
       const trouble = await troubled();
       const raw = openStore(trouble.url);
-      const store = new CheckedStore(raw, { retryMs: 10, stallMs: 60_000 });
+      const store = new RetryingStore(raw, { retryMs: 10, stallMs: 60_000 });
       try {
         await body(store, trouble, raw);
       } finally {
@@ -93,14 +97,14 @@ export function storeContract(
 
 type WithTrouble = (
   what: string,
-  body: (store: CheckedStore, trouble: Troubled, raw: ObjectStore) => Promise<void>,
+  body: (store: RetryingStore, trouble: Troubled, raw: ObjectStore) => Promise<void>,
 ) => void;
 
 const HELLO = contentOf(Buffer.from('hello'));
 
 /** Claims a kernel, saves an object twice and removes another; each must take effect once. */
-async function lifeOf(kernel: string, store: CheckedStore): Promise<void> {
-  const claims = new Claims(store, new Seal(Buffer.alloc(32)));
+async function lifeOf(kernel: string, store: RetryingStore): Promise<void> {
+  const claims = new OwnershipClaims(store, new StoreCipher(Buffer.alloc(32)));
   const key = `kernels/${kernel}/x`;
   assert.is(await claims.claim(kernel), 1, kernel);
   await store.put(key, contentOf(Buffer.from('before')));
@@ -122,7 +126,7 @@ function repeats(withStore: WithStore): void {
       list: (...all) => raw.list(...all),
       close: () => raw.close(),
     };
-    await lifeOf('k', new CheckedStore(twice));
+    await lifeOf('k', new RetryingStore(twice));
   });
 }
 
@@ -145,7 +149,7 @@ function troubles(withTrouble: WithTrouble): void {
       reportedAt = line.sentBytes;
     };
     line.slowDown();
-    await raw.put('k/slow', guarded('', '', content, moved), 'replace', never, moved);
+    await raw.put('k/slow', withChecksumGuard('', '', content, moved), 'replace', never, moved);
     moved();
     // The rest may lie in the buffers of four sockets.
     assert.ok(longest < content.bytes * 0.95, `${longest} bytes passed without a report`);
@@ -171,7 +175,15 @@ function troubles(withTrouble: WithTrouble): void {
 
 function wholeObjects(withStore: WithStore): void {
   withStore('what was put is read again, of any size', async (store) => {
-    for (const bytes of [0, 1, 1000, PIECE_BYTES, PIECE_BYTES + 1, 9_000_001, 20_000_003]) {
+    for (const bytes of [
+      0,
+      1,
+      1000,
+      STORE_CHUNK_BYTES,
+      STORE_CHUNK_BYTES + 1,
+      9_000_001,
+      20_000_003,
+    ]) {
       const data = randomBytes(bytes);
       const content = contentOf(data);
       assert.is(await store.put(`a/of-${bytes}`, content), true);
@@ -239,7 +251,7 @@ function mistakes(withStore: WithStore): void {
   });
 
   withStore('a source that fails leaves nothing', async (store) => {
-    const content: Content = {
+    const content: ObjectContent = {
       bytes: 20_000_000,
       sha256: '0'.repeat(64),
       async *open() {
@@ -306,9 +318,9 @@ function readings(withStore: WithStore): void {
 
 function generations(withStore: WithStore): void {
   withStore("each generation of a kernel is one claimant's, and is decided once", async (store) => {
-    const seal = new Seal(randomBytes(32));
-    const hosts = Array.from({ length: 4 }, () => new Claims(store, seal));
-    const [one, two, three] = hosts as [Claims, Claims, Claims];
+    const seal = new StoreCipher(randomBytes(32));
+    const hosts = Array.from({ length: 4 }, () => new OwnershipClaims(store, seal));
+    const [one, two, three] = hosts as [OwnershipClaims, OwnershipClaims, OwnershipClaims];
     assert.equal(await one.list('k1'), []);
     assert.is(await one.begun('k1', []), undefined);
     const claimed = await Promise.all(hosts.map((claims) => claims.claim('k1')));
@@ -338,7 +350,7 @@ function generations(withStore: WithStore): void {
       [4],
     );
     assert.is(await one.claim('k1'), 5);
-    const stranger = new Claims(store, new Seal(randomBytes(32)));
+    const stranger = new OwnershipClaims(store, new StoreCipher(randomBytes(32)));
     await rejects(stranger.begun('k1', list), 'store-corrupt');
   });
 }

@@ -13,8 +13,8 @@ import { promisify } from 'node:util';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../skip.ts';
 import { rejects } from './contract.ts';
 import {
@@ -122,7 +122,7 @@ for (const { name, missing, start, url, prepare } of KINDS) {
       await prepare(server.port);
       await large(url(server.port));
       const between = await line(server.port);
-      const store = new CheckedStore(openStore(url(between.port)), LONG_TIMEOUTS);
+      const store = new RetryingStore(openStore(url(between.port)), LONG_TIMEOUTS);
       const data = randomBytes(9_000_000);
       const content = contentOf(data);
       await store.put('k/x', content);
@@ -138,7 +138,7 @@ for (const { name, missing, start, url, prepare } of KINDS) {
       await between.mend();
       const slowly = () => sleep(5);
       assert.ok(await store.read('k/x', content, slowly), 'after an outage, by a slow reader');
-      const hasty = new CheckedStore(openStore(url(between.port)), FAST);
+      const hasty = new RetryingStore(openStore(url(between.port)), FAST);
       server.signal('SIGSTOP');
       await rejects(hasty.head('k/x'), 'store-unreachable');
       server.signal('SIGCONT');
@@ -188,14 +188,14 @@ testWithPart(
     const server = await startRedis(['--maxmemory', '30mb', '--requirepass', 'secret']);
     try {
       const at = `redis://127.0.0.1:${server.port}/0/nbos`;
-      const anonymous = new CheckedStore(openStore(at, {}), LONG_TIMEOUTS);
+      const anonymous = new RetryingStore(openStore(at, {}), LONG_TIMEOUTS);
       await rejects(anonymous.head('k/x'), 'store-denied');
       await anonymous.close();
-      const wrong = new CheckedStore(openStore(at, { REDIS_PASSWORD: 'no' }), LONG_TIMEOUTS);
+      const wrong = new RetryingStore(openStore(at, { REDIS_PASSWORD: 'no' }), LONG_TIMEOUTS);
       await rejects(wrong.head('k/x'), 'store-denied');
       await wrong.close();
       const raw = openStore(at, { REDISCLI_AUTH: 'secret' });
-      const store = new CheckedStore(raw, LONG_TIMEOUTS);
+      const store = new RetryingStore(raw, LONG_TIMEOUTS);
       await rejects(store.put('k/big', contentOf(randomBytes(60_000_000))), 'disk-full');
       const small = contentOf(randomBytes(5_000_000));
       await store.put('k/x', small);
@@ -229,13 +229,13 @@ testWithPart(
       const me = `user.name=${userInfo().username}`;
       await fetch(`${base}/mine?op=MKDIRS&permission=700&${me}`, { method: 'PUT' });
       const at = `127.0.0.1:${server.port}`;
-      const other = new CheckedStore(openStore(`webhdfs://stranger@${at}/mine/x`), LONG_TIMEOUTS);
+      const other = new RetryingStore(openStore(`webhdfs://stranger@${at}/mine/x`), LONG_TIMEOUTS);
       await rejects(other.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
       await fetch(`${base}/small?op=MKDIRS&${me}`, { method: 'PUT' });
       const quota = 'op=SETQUOTA&namespacequota=100&storagespacequota=1000';
       const set = await fetch(`${base}/small?${quota}&${me}`, { method: 'PUT' });
       assert.is(set.status, 200, await set.text());
-      const small = new CheckedStore(openStore(`webhdfs://${at}/small/x`), LONG_TIMEOUTS);
+      const small = new RetryingStore(openStore(`webhdfs://${at}/small/x`), LONG_TIMEOUTS);
       await rejects(small.put('k/x', contentOf(randomBytes(3_000_000))), 'disk-full');
       assert.equal(await small.list(''), []);
     } finally {
@@ -263,7 +263,7 @@ test('s3: expired credentials, a full server, a bucket that is not there', async
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', () => done()));
   const { port } = server.address() as AddressInfo;
   const at = `s3://b-1/p?endpoint=http://127.0.0.1:${port}`;
-  const store = new CheckedStore(openStore(at), LONG_TIMEOUTS);
+  const store = new RetryingStore(openStore(at), LONG_TIMEOUTS);
   for (const [name, [, code]] of Object.entries(errors)) {
     now = name;
     await rejects(store.put('k/x', contentOf(Buffer.from('x'))), code);
@@ -278,7 +278,7 @@ test('s3: no credentials anywhere', async () => {
   const place = { bucket: 'b-1', prefix: '', endpoint: 'http://127.0.0.1:9', region: 'us-east-1' };
   const none = (): Promise<never> =>
     Promise.reject(Object.assign(new Error('none found'), { name: 'CredentialsProviderError' }));
-  const store = new CheckedStore(new S3Store(place, { credentials: none }), LONG_TIMEOUTS);
+  const store = new RetryingStore(new S3Store(place, { credentials: none }), LONG_TIMEOUTS);
   await rejects(store.head('k/x'), 'store-denied');
   await store.close();
 });

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { contentOf, contentOfFile } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';
 
 const root = await mkdtemp(join(tmpdir(), 'nbos-store-'));
@@ -24,7 +24,7 @@ test('a file of the same disk is stored by a second name', async () => {
   const { sha256 } = contentOf(Buffer.from('a blob'));
   await writeFile(path, 'a blob');
   const folder = join(root, 'linked');
-  const store = new CheckedStore(new FileStore(folder));
+  const store = new RetryingStore(new FileStore(folder));
   for (const mode of ['create', 'create', 'replace', 'replace'] as const)
     await store.put('k/blob', contentOfFile(path, 6, sha256), mode);
   assert.is((await stat(join(folder, 'k/blob'))).ino, (await stat(path)).ino);
@@ -41,7 +41,7 @@ test('empty folders go with their last object; old parts of processes that died 
     const at = Date.now() / 1000 - hours * 3600;
     await utimes(join(folder, '.parts', name), at, at);
   }
-  const store = new CheckedStore(new FileStore(folder));
+  const store = new RetryingStore(new FileStore(folder));
   await store.put('a/b/c', contentOf(Buffer.from('x')));
   await store.put('a/d', contentOf(Buffer.from('x')));
   assert.equal(await readdir(join(folder, '.parts')), ['fresh']);
@@ -61,13 +61,13 @@ test('empty folders go with their last object; old parts of processes that died 
 test('a place that is no folder is told of', async () => {
   await writeFile(join(root, 'plain'), 'x');
   const limits = { tries: 1 };
-  const store = new CheckedStore(new FileStore(join(root, 'plain', 'sub')), limits);
+  const store = new RetryingStore(new FileStore(join(root, 'plain', 'sub')), limits);
   await rejects(store.put('k/x', contentOf(Buffer.from('x'))), 'store-unreachable');
 });
 
 test('a folder that may not be written is told of', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'nbos-closed-'));
-  const closed = new CheckedStore(new FileStore(folder), { tries: 1 });
+  const closed = new RetryingStore(new FileStore(folder), { tries: 1 });
   await chmod(folder, 0o555);
   // Root may write anywhere.
   const isRoot = process.getuid?.() === 0;

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { Unit } from '../../../live/log/entries.ts';
-import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
+import type { StateUnit } from '../../../live/log/entries.ts';
+import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { loadStoreCipher, StoreCipher } from '../../../live/stores/encryption.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { Seal, sealOf } from '../../../live/stores/seal.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { metaOf } from '../agent/agent-parts.ts';
 import { rejects } from './contract.ts';
 import { ShakyStore } from './shaky-store.ts';
@@ -17,14 +17,14 @@ const K = 'k1';
 const folder = await mkdtemp(join(tmpdir(), 'nbos-seal-'));
 test.after(() => rm(folder, { recursive: true, force: true }));
 
-function unit(id: string, inline: string): Unit {
+function unit(id: string, inline: string): StateUnit {
   const hash = createHash('sha256').update(inline).digest('hex');
   const skeleton = { hash, bytes: inline.length, mac: '', inline };
   return { id, version: 1, kind: 'names', names: [id], skeleton, buffers: [] };
 }
 
-function logOf(units: readonly Unit[]): KernelLog {
-  const log = new KernelLog();
+function logOf(units: readonly StateUnit[]): KernelLogStateMachine {
+  const log = new KernelLogStateMachine();
   log.apply(1, { v: 1, type: 'create', meta: { ...metaOf(K), stateKey: 'the-key-of-blobs' } });
   const delta = { units, dropped: [], unreplicated: [], pinned: [], stateBytes: 7 };
   log.apply(2, { v: 1, type: 'state', epoch: 0, delta });
@@ -33,7 +33,10 @@ function logOf(units: readonly Unit[]): KernelLog {
 
 function make(key = randomBytes(32)): { raw: ShakyStore; store: KernelStore } {
   const raw = new ShakyStore();
-  return { raw, store: new KernelStore(new CheckedStore(raw, { retryMs: 1 }), new Seal(key)) };
+  return {
+    raw,
+    store: new KernelStore(new RetryingStore(raw, { retryMs: 1 }), new StoreCipher(key)),
+  };
 }
 
 test('a table comes back as the state that it was, of any size', async () => {
@@ -44,7 +47,7 @@ test('a table comes back as the state that it was, of any size', async () => {
     await store.saveTable(K, { index: 2, state }, 0);
     const back = await store.latestTable(K);
     assert.is(back?.index, 2);
-    assert.equal(KernelLog.from(back?.state).state(), state);
+    assert.equal(KernelLogStateMachine.from(back?.state).state(), state);
     const stored = raw.objects.get(raw.keys('tables')[0]!)!.data;
     for (const secret of ['the-key-of-blobs', '"units"', 'kernel'])
       assert.is(stored.includes(secret), false, `${secret} can be read in the store`);
@@ -79,7 +82,10 @@ test('a table of another kernel, another time or another system is not taken', a
   raw.objects.set(key.replace('0003-', '0004-'), moved);
   await rejects(store.latestTable('k2'), 'store-corrupt');
   assert.is((await store.latestTable(K))?.index, 3);
-  const other = new KernelStore(new CheckedStore(raw, { retryMs: 1 }), new Seal(randomBytes(32)));
+  const other = new KernelStore(
+    new RetryingStore(raw, { retryMs: 1 }),
+    new StoreCipher(randomBytes(32)),
+  );
   await rejects(other.latestTable(K), 'store-corrupt');
   assert.is(await other.latestTable('k3'), undefined);
   assert.equal(await store.kernels(), ['k1', 'k2']);
@@ -153,16 +159,16 @@ test('a blob is found under the name of any generation', async () => {
 
 test('the seal of a system is made once, for its user alone', async () => {
   const place = join(folder, 'keys');
-  const seals = await Promise.all([1, 2, 3, 4].map(() => sealOf(place)));
+  const seals = await Promise.all([1, 2, 3, 4].map(() => loadStoreCipher(place)));
   const sealed = Buffer.concat([...seals[0]!.close('n', [Buffer.from('hello')])]);
-  for (const seal of [...seals, await sealOf(place)])
+  for (const seal of [...seals, await loadStoreCipher(place)])
     assert.is(String(seal.open('n', sealed)), 'hello');
   assert.is(seals[0]!.open('m', sealed), undefined);
   assert.is(seals[0]!.open('n', sealed.subarray(0, -1)), undefined);
   assert.is(seals[0]!.open('n', Buffer.alloc(3)), undefined);
   assert.is((await stat(join(place, 'store.json'))).mode & 0o777, 0o600);
   await writeFile(join(place, 'store.json'), '{"v":1,"key":"zz"}');
-  await rejects(sealOf(place), 'key-invalid');
+  await rejects(loadStoreCipher(place), 'key-invalid');
   assert.is(await readFile(join(place, 'store.json'), 'utf8'), '{"v":1,"key":"zz"}');
 });
 

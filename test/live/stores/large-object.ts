@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { madeContent } from './contract.ts';
 
 /**
@@ -11,7 +11,7 @@ async function main(url: string, bytes: number): Promise<void> {
   const hash = createHash('sha256');
   for await (const piece of madeContent(bytes, 7, '').open()) hash.update(piece);
   const content = madeContent(bytes, 7, hash.digest('hex'));
-  const store = new CheckedStore(openStore(url));
+  const store = new RetryingStore(openStore(url));
   await store.put('warm/up', madeContent(1, 7, createHash('sha256').update('\x07').digest('hex')));
   const before = process.resourceUsage().maxRSS;
   let from = performance.now();

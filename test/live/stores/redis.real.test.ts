@@ -1,10 +1,10 @@
 import { Redis } from 'ioredis';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { STORE } from '../../../live/doctor/checks/store.ts';
+import { STORE_CHECK } from '../../../live/doctor/checks/store.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../skip.ts';
 import { rejects } from './contract.ts';
 import { missingRedis, startRedis } from './servers.ts';
@@ -25,7 +25,7 @@ async function redis(...options: string[]) {
 }
 
 function storeAt(port: number, db = 0) {
-  const store = new CheckedStore(openStore(`redis://127.0.0.1:${port}/${db}/a`, {}));
+  const store = new RetryingStore(openStore(`redis://127.0.0.1:${port}/${db}/a`, {}));
   endings.push(() => store.close());
   return store;
 }
@@ -49,7 +49,7 @@ testWithPart(test, missingRedis, 'a listing among 100,000 keys takes few round t
 testWithPart(test, missingRedis, 'doctor tells a cache from a store', async () => {
   const levelsOf = async (...options: string[]) => {
     const store = `redis://127.0.0.1:${(await redis(...options)).port}/0`;
-    const found = await STORE.run({ store, env: {} } as never);
+    const found = await STORE_CHECK.run({ store, env: {} } as never);
     return found.map(({ level }) => level).filter((level) => level !== 'ok');
   };
   assert.equal(await levelsOf('--appendonly', 'yes'), []);

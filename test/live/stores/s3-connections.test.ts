@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
-import { isExempt } from '../../../live/stores/s3-connections.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import { matchesNoProxy } from '../../../live/stores/s3-connections.ts';
 import { testWithPart } from '../../skip.ts';
 
 Object.assign(process.env, { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' });
@@ -38,7 +38,7 @@ const withoutLength: RequestListener = ({ url }, response) =>
 
 /** The object's text, or the error. */
 async function read(endpoint: string, env: Record<string, string>): Promise<string> {
-  const store = new CheckedStore(openStore(`s3://b?endpoint=${endpoint}`, env), { tries: 1 });
+  const store = new RetryingStore(openStore(`s3://b?endpoint=${endpoint}`, env), { tries: 1 });
   const text = await store.readWhole('x', '').then(String, String);
   await store.close();
   return text;
@@ -76,11 +76,11 @@ testWithPart(test, missing, 'the proxy and the authority of the AWS tools are us
 
 test('NO_PROXY names hosts, domains, ports and networks', () => {
   for (const list of ['*', 'a, lab.test', '.LAB.test', '*.lab.test', 's3.lab.test:443'])
-    assert.ok(isExempt(list, 's3.lab.test', 443), list);
+    assert.ok(matchesNoProxy(list, 's3.lab.test', 443), list);
   for (const list of ['', 'ab.test', 's3.lab.test:80', '10.0.0.0/8'])
-    assert.not.ok(isExempt(list, 's3.lab.test', 443), list);
-  assert.ok(isExempt('10.0.0.0/8', '10.1.2.3', 443));
-  assert.not.ok(isExempt('10.0.0.0/16', '10.1.2.3', 443));
+    assert.not.ok(matchesNoProxy(list, 's3.lab.test', 443), list);
+  assert.ok(matchesNoProxy('10.0.0.0/8', '10.1.2.3', 443));
+  assert.not.ok(matchesNoProxy('10.0.0.0/16', '10.1.2.3', 443));
 });
 
 test.run();

@@ -5,7 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { openStore, sharedUrl } from '../../../live/stores/open-store.ts';
+import { openStore, portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { S3Store } from '../../../live/stores/s3-store.ts';
 import { errorOf, eventually } from '../wire/eventually.ts';
 
@@ -109,7 +109,7 @@ test('endpoint and region come from the variables of the AWS tools; a wrong regi
   Object.assign(process.env, { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' });
   const env = { AWS_ENDPOINT_URL_S3: endpoint, AWS_DEFAULT_REGION: 'eu-north-1' };
   assert.is(
-    sharedUrl('s3://bucket/p', env),
+    portableStoreUrl('s3://bucket/p', env),
     `s3://bucket/p?endpoint=${endpoint}&region=eu-north-1`,
   );
   const store = openStore('s3://bucket/p', env);

@@ -4,9 +4,9 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { contentOf } from '../../../live/stores/checked-content.ts';
-import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 
 /** A server that was started for a test, in a folder of its own. */
@@ -167,7 +167,7 @@ main()
 `;
 
 export async function startMoto(): Promise<Server> {
-  const [port, folder] = [await freePort(), await folderFor('moto')];
+  const [port, folder] = [await findFreePort(), await folderFor('moto')];
   const words = ['-H', '127.0.0.1', '-p', String(port)];
   const python = join(dirname(found('moto_server')!), 'python3');
   const daemon = new Daemon(python, ['-c', MOTO, ...words], folder);
@@ -175,7 +175,7 @@ export async function startMoto(): Promise<Server> {
 }
 
 export async function startRedis(options: readonly string[] = []): Promise<Server> {
-  const [port, folder] = [await freePort(), await folderFor('redis')];
+  const [port, folder] = [await findFreePort(), await folderFor('redis')];
   const words = ['--bind', '127.0.0.1', '--port', String(port), '--dir', folder];
   const daemon = new Daemon(found('redis-server')!, [...words, '--save', '', ...options], folder);
   return serve(daemon, port, folder, () => accepts(port));
@@ -196,7 +196,7 @@ const OPENED = ['java.lang', 'java.util', 'java.nio', 'java.net', 'java.io'];
 
 /** A data node counts as live before it has reported its disks: only a write shows readiness. */
 async function takesFiles(port: number): Promise<boolean> {
-  const store = new CheckedStore(openStore(`webhdfs://127.0.0.1:${port}/ready`, {}), { tries: 1 });
+  const store = new RetryingStore(openStore(`webhdfs://127.0.0.1:${port}/ready`, {}), { tries: 1 });
   await store.put('probe', contentOf(Buffer.from('ready'))).finally(() => store.close());
   return true;
 }
@@ -204,13 +204,13 @@ async function takesFiles(port: number): Promise<boolean> {
 /** A name node and a data node of this machine. */
 export async function startHdfs(): Promise<Server> {
   const folder = await folderFor('hdfs');
-  const port = await freePort();
+  const port = await findFreePort();
   await mkdir(join(folder, 'conf'));
   const file = (name: string): string => join(folder, 'conf', name);
   await writeFile(
     file('core-site.xml'),
     configuration({
-      'fs.defaultFS': `hdfs://127.0.0.1:${await freePort()}`,
+      'fs.defaultFS': `hdfs://127.0.0.1:${await findFreePort()}`,
       'hadoop.tmp.dir': join(folder, 'tmp'),
     }),
   );

@@ -1,11 +1,15 @@
 import type {
-  Content,
+  ObjectContent,
   ObjectInfo,
   ObjectStore,
+  OpenedObject,
   PutMode,
-  Reading,
 } from '../../../live/stores/store.ts';
-import { denied, storeFull, unreachable } from '../../../live/stores/store-errors.ts';
+import {
+  storeDeniedError,
+  storeFullError,
+  storeUnreachableError,
+} from '../../../live/stores/store-errors.ts';
 
 export type Trouble = 'outage' | 'silence' | 'denied' | 'full' | 'short' | 'wrong' | '';
 
@@ -22,7 +26,12 @@ export class ShakyStore implements ObjectStore {
   pieceMs = 0;
   pieceBytes = 65_536;
 
-  async put(key: string, content: Content, mode: PutMode, signal: AbortSignal): Promise<boolean> {
+  async put(
+    key: string,
+    content: ObjectContent,
+    mode: PutMode,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     await this.#ask(`put ${key}`, signal);
     if (mode === 'create' && this.objects.has(key)) return false;
     const pieces: Uint8Array[] = [];
@@ -32,7 +41,7 @@ export class ShakyStore implements ObjectStore {
     return true;
   }
 
-  async get(key: string, from: number, signal: AbortSignal): Promise<Reading | undefined> {
+  async get(key: string, from: number, signal: AbortSignal): Promise<OpenedObject | undefined> {
     const trouble = await this.#ask(`get ${key} ${from}`, signal);
     const found = this.objects.get(key);
     if (found === undefined) return undefined;
@@ -78,9 +87,9 @@ export class ShakyStore implements ObjectStore {
   async #ask(what: string, signal: AbortSignal): Promise<Trouble> {
     this.asked.push(what);
     if (this.trouble === '' || this.times-- <= 0) return '';
-    if (this.trouble === 'outage') throw unreachable(this.name, 'connection refused');
-    if (this.trouble === 'denied') throw denied(this.name, 'the token has expired');
-    if (this.trouble === 'full') throw storeFull(this.name, 'no space left');
+    if (this.trouble === 'outage') throw storeUnreachableError(this.name, 'connection refused');
+    if (this.trouble === 'denied') throw storeDeniedError(this.name, 'the token has expired');
+    if (this.trouble === 'full') throw storeFullError(this.name, 'no space left');
     if (this.trouble === 'silence')
       await new Promise((_, reject) =>
         signal.addEventListener('abort', () => reject(new Error('aborted'))),

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PreferenceFiles } from '../../../live/gateway/lab/preferences.ts';
-import { backupOf, writeBackup } from '../../../live/maintenance/backup.ts';
+import { createBackup, writeBackup } from '../../../live/maintenance/backup.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
 const test = suite<{ folder: string }>('backup');
@@ -35,7 +35,7 @@ async function backupIn(folder: string): Promise<{ file: string; data: string }>
   writeFileSync(join(data, 'gateway', 'journal', '1.ndjson'), 'lines');
   await preferencesIn(data).change('ann', ({ settings }) => settings.set('theme', 'dark'));
   const file = join(folder, 'backup');
-  await writeBackup(file, await backupOf(data, { hosts: ['h1'], store: 'none' }));
+  await writeBackup(file, await createBackup(data, { hosts: ['h1'], store: 'none' }));
   return { file, data };
 }
 

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { sharedUrl } from '../../../live/stores/open-store.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { portableStoreUrl } from '../../../live/stores/open-store.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { works as worksHere } from '../commands/run-here.ts';
 import { NO_POOL, System } from '../e2e/system.ts';
 
@@ -18,7 +18,7 @@ test('backup, restore and gc take the store that the agent reports', async () =>
   };
   try {
     await works('keys', '--data', system.data, '--out', folder);
-    const link = `127.0.0.1:${await freePort()}`;
+    const link = `127.0.0.1:${await findFreePort()}`;
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     const store = join(folder, 'elsewhere');
     await system.start(['gateway', '--listen', link, ...place, ...NO_POOL]);
@@ -53,9 +53,9 @@ test('backup, restore and gc take the store that the agent reports', async () =>
 
 test('the URL that an agent reports has no credentials', () => {
   const env = { REDIS_PASSWORD: 'secret' };
-  assert.is(sharedUrl('redis://ann@db/2/a?password=secret', env), 'redis://db:6379/2/a');
+  assert.is(portableStoreUrl('redis://ann@db/2/a?password=secret', env), 'redis://db:6379/2/a');
   const hdfs = 'webhdfs://ann@a/x?delegation=secret&namenode=b:9870';
-  assert.is(sharedUrl(hdfs, env), 'webhdfs://a:9870/x?namenode=b:9870');
+  assert.is(portableStoreUrl(hdfs, env), 'webhdfs://a:9870/x?namenode=b:9870');
 });
 
 test.run();

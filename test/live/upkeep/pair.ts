@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import type { NotebookClient } from '../e2e/notebook-client.ts';
 import { System } from '../e2e/system.ts';
 
@@ -24,7 +24,7 @@ export class Pair {
 
   async start(): Promise<void> {
     for (const name of ['first', 'second']) {
-      const [port, link] = [await freePort(), await freePort()];
+      const [port, link] = [await findFreePort(), await findFreePort()];
       const url = `http://127.0.0.1:${port}`;
       this.gateways.push({ url, link: `127.0.0.1:${link}`, data: join(this.folder, name) });
     }

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { System } from '../e2e/system.ts';
 
@@ -36,8 +36,8 @@ export class Services {
   }
 
   async start(): Promise<void> {
-    this.#link = `127.0.0.1:${await freePort()}`;
-    this.#port = String(await freePort());
+    this.#link = `127.0.0.1:${await findFreePort()}`;
+    this.#port = String(await findFreePort());
     mkdirSync(join(this.folder, 'work'));
     // A gateway that root starts becomes another user.
     chmodSync(join(this.folder, 'work'), 0o777);

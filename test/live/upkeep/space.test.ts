@@ -3,10 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { holdRunning, runningFolder } from '../../../live/client/running.ts';
+import {
+  registerRunningSystem,
+  runningSystemsFolder,
+} from '../../../live/client/running-systems.ts';
 import { DiskForecast } from '../../../live/gateway/hosts/disk-forecast.ts';
-import { strayKernels } from '../../../live/maintenance/garbage.ts';
-import { corrupt } from '../../../live/stores/store-errors.ts';
+import { findOrphanedKernels } from '../../../live/maintenance/garbage.ts';
+import { storeCorruptError } from '../../../live/stores/store-errors.ts';
 import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
 import { refuses, works } from '../commands/run-here.ts';
 
@@ -61,12 +64,17 @@ test('kernels in the store that no notebook has are garbage, unless they are you
       { kernel: 'young', bytes: 5, changedAt: days(2) },
     ],
     latestTable: async (kernel: string) => {
-      if (kernel === 'foreign') throw corrupt('store', kernel, 'sealed by another system');
+      if (kernel === 'foreign')
+        throw storeCorruptError('store', kernel, 'sealed by another system');
       return undefined;
     },
     remove: async (kernel: string) => void removed.push(kernel),
   };
-  const { strays: found, foreign } = await strayKernels(store, new Set(['known']), 30 * 86_400_000);
+  const { strays: found, foreign } = await findOrphanedKernels(
+    store,
+    new Set(['known']),
+    30 * 86_400_000,
+  );
   assert.equal(foreign, ['foreign']);
   assert.equal(
     found.map(({ what, bytes }) => [what, bytes]),
@@ -111,7 +119,10 @@ test('of two systems, gc asks the one whose data it looks at, and nobody else', 
       writeFileSync(join(data, 'cluster.json'), JSON.stringify(CLUSTER));
       // Two processes that live as long as this test.
       const pid = [process.ppid, process.pid][at]!;
-      holdRunning(runningFolder(env), pid)({ v: 1, url, token: TOKEN, pid, data, startedAt: at });
+      registerRunningSystem(
+        runningSystemsFolder(env),
+        pid,
+      )({ v: 1, url, token: TOKEN, pid, data, startedAt: at });
       return data;
     });
     const asked = () => gateways.map((gateway) => gateway.asked.splice(0).length > 0);

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { NO_POOL, System } from '../e2e/system.ts';
 
 test('a host that knows two gateways is refused by one that may not be the only one', async () => {
@@ -12,7 +12,9 @@ test('a host that knows two gateways is refused by one that may not be the only 
   try {
     const made = await system.nbos(['keys', '--data', system.data, '--out', folder]);
     assert.is(made.status, 0, made.stderr);
-    const [link, other] = [await freePort(), await freePort()].map((port) => `127.0.0.1:${port}`);
+    const [link, other] = [await findFreePort(), await findFreePort()].map(
+      (port) => `127.0.0.1:${port}`,
+    );
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     await system.start(['gateway', '--listen', link!, ...place, ...NO_POOL]);
     const keys = ['--keys', join(folder, 'agents.keys'), '--data', join(folder, 'h1')];

@@ -1,14 +1,18 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { encodeZ85 } from '../../../live/keys/z85.ts';
-import { type Head, jupyterOf } from '../../../live/wire/codec.ts';
-import { packGroups, unpackGroups } from '../../../live/wire/raft-frames.ts';
-import { agentWords, gatewayWords, peerWords } from '../../../live/wire/vocabularies.ts';
+import { framesToJupyterMessage, type WireMessageHead } from '../../../live/wire/codec.ts';
+import {
+  agentMessageValidator,
+  gatewayMessageValidator,
+  peerMessageValidator,
+} from '../../../live/wire/message-fields.ts';
+import { decodeRaftGroups, encodeRaftGroups } from '../../../live/wire/raft-frames.ts';
 import { Dice } from '../../random-run.ts';
 import { FIRST_SEED } from '../../seeds.ts';
 
 const ROUNDS = 20_000;
-const WORDS = [gatewayWords, agentWords, peerWords];
+const WORDS = [gatewayMessageValidator, agentMessageValidator, peerMessageValidator];
 
 const SAMPLES = [
   { t: 'hello', v: 1, host: 'h', pid: 1, peer: '', key: '', kernels: [], pooled: [], gpus: 0 },
@@ -61,7 +65,7 @@ test('nothing that comes as a message throws, and what is taken has its fields',
   for (let round = 0; round < ROUNDS; round++) {
     const bytes = mangled(dice);
     for (const words of WORDS) {
-      let head: Head | undefined;
+      let head: WireMessageHead | undefined;
       try {
         head = words.read(bytes);
       } catch (error) {
@@ -82,7 +86,7 @@ test('raft frames in any disorder give members only what is a message', () => {
   const dice = new Dice(FIRST_SEED);
   const entry = { v: 1, term: 1, index: 1, kind: 'data', data: 'x' } as const;
   const envelope = { from: 1, to: 2, term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
-  const { groups, frames } = packGroups([
+  const { groups, frames } = encodeRaftGroups([
     { kernel: 'k', messages: [{ ...envelope, type: 'append', entries: [entry] }] },
   ]);
   const text = JSON.stringify(groups);
@@ -90,7 +94,7 @@ test('raft frames in any disorder give members only what is a message', () => {
     const odd = text.replace(/:("[^"]*"|\d+|null)/g, (whole) =>
       dice.chance(10) ? `:${dice.of(['null', '-1', '"x"', '[]', '7', '0.5'])}` : whole,
     );
-    for (const { kernel, messages } of unpackGroups(JSON.parse(odd), frames)) {
+    for (const { kernel, messages } of decodeRaftGroups(JSON.parse(odd), frames)) {
       assert.type(kernel, 'string', `round ${round} of NBOS_SEED=${FIRST_SEED}`);
       for (const message of messages) assert.ok(message.from >= 1 && message.to >= 1);
     }
@@ -99,9 +103,9 @@ test('raft frames in any disorder give members only what is a message', () => {
 
 test('a Jupyter message needs its four parts; buffers are what follows', () => {
   const part = (text: string): Buffer => Buffer.from(text);
-  assert.is(jupyterOf([]), undefined);
-  assert.is(jupyterOf([part('h'), part('p'), part('m')]), undefined);
-  const message = jupyterOf(['h', 'p', 'm', 'c', 'b1', 'b2'].map(part))!;
+  assert.is(framesToJupyterMessage([]), undefined);
+  assert.is(framesToJupyterMessage([part('h'), part('p'), part('m')]), undefined);
+  const message = framesToJupyterMessage(['h', 'p', 'm', 'c', 'b1', 'b2'].map(part))!;
   assert.equal(message.buffers.map(String), ['b1', 'b2']);
 });
 

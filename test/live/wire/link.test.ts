@@ -10,34 +10,34 @@ import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import {
   AllowList,
-  allow,
+  allowKey,
   type KeyPair,
-  keyPair,
+  loadOrCreateKeyPair,
   newKeyPair,
   publicKeyOf,
-  revoke,
+  revokeKey,
 } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import type { Head } from '../../../live/wire/codec.ts';
+import type { WireMessageHead } from '../../../live/wire/codec.ts';
+import { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
-import type { AgentHello, AgentNotice } from '../../../live/wire/messages.ts';
-import { Nearby } from '../../../live/wire/nearby.ts';
+import { gatewayMessageValidator } from '../../../live/wire/message-fields.ts';
+import type { AgentHello, AgentNotification } from '../../../live/wire/messages.ts';
 import { answerError, answerOk } from '../../../live/wire/requests.ts';
-import { gatewayWords } from '../../../live/wire/vocabularies.ts';
 import { errorOf, eventually } from './eventually.ts';
 
 const log = pino({ level: 'silent' });
 
 let folder = '';
-let nearby: Nearby | undefined;
+let nearby: InProcessTransport | undefined;
 let gatewayKeys: KeyPair;
 let agentKeys: KeyPair;
 
 test.before(async () => {
   folder = await mkdtemp(join(tmpdir(), 'nbos-link-'));
-  gatewayKeys = await keyPair(folder, 'gateway');
-  agentKeys = await keyPair(folder, 'h1');
-  await allow(folder, 'h1', agentKeys.publicKey);
+  gatewayKeys = await loadOrCreateKeyPair(folder, 'gateway');
+  agentKeys = await loadOrCreateKeyPair(folder, 'h1');
+  await allowKey(folder, 'h1', agentKeys.publicKey);
 });
 
 test.after(() => rm(folder, { recursive: true }));
@@ -63,7 +63,7 @@ function hello(host: string, v = 1): AgentHello {
 function bothWays(name: string, body: () => Promise<void>): void {
   test(name, body);
   test(`${name}, within one process`, async () => {
-    nearby = new Nearby();
+    nearby = new InProcessTransport();
     await body().finally(() => {
       nearby = undefined;
     });
@@ -73,7 +73,7 @@ function bothWays(name: string, body: () => Promise<void>): void {
 interface Side {
   links: AgentLinks;
   hellos: string[];
-  notices: { notice: AgentNotice; frames: readonly Buffer[] }[];
+  notices: { notice: AgentNotification; frames: readonly Buffer[] }[];
   lost: string[];
 }
 
@@ -94,18 +94,23 @@ async function gateway(endpoint = 'tcp://127.0.0.1:0'): Promise<Side> {
 
 interface AgentSide {
   client: LinkClient;
-  got: { head: Head; frames: Buffer[] }[];
+  got: { head: WireMessageHead; frames: Buffer[] }[];
   ups: number;
   downs: number;
 }
 
-function agent(endpoint: string, keys = agentKeys, v = 1, onMessage?: (head: Head) => void) {
+function agent(
+  endpoint: string,
+  keys = agentKeys,
+  v = 1,
+  onMessage?: (head: WireMessageHead) => void,
+) {
   const side = { got: [] as AgentSide['got'], ups: 0, downs: 0 } as AgentSide;
   side.client = new LinkClient({
     endpoint,
     serverKey: gatewayKeys.publicKey,
     keys,
-    words: gatewayWords,
+    words: gatewayMessageValidator,
     log,
     nearby,
     hello: () => hello('h1', v),
@@ -120,11 +125,13 @@ function agent(endpoint: string, keys = agentKeys, v = 1, onMessage?: (head: Hea
 }
 
 test('keys are made once, kept to their owner, and read back', async () => {
-  const again = await keyPair(folder, 'gateway');
+  const again = await loadOrCreateKeyPair(folder, 'gateway');
   assert.equal(again, gatewayKeys);
   assert.is(await publicKeyOf(folder, 'gateway'), gatewayKeys.publicKey);
   assert.is((await stat(join(folder, 'gateway.key'))).mode & 0o777, 0o600);
-  const made = await Promise.all(Array.from({ length: 8 }, () => keyPair(folder, 'raced')));
+  const made = await Promise.all(
+    Array.from({ length: 8 }, () => loadOrCreateKeyPair(folder, 'raced')),
+  );
   assert.is(new Set(made.map(({ publicKey }) => publicKey)).size, 1);
   const missing = await publicKeyOf(folder, 'nobody').catch((error) => error);
   assert.is(missing.code, 'key-invalid');
@@ -176,7 +183,7 @@ test('large messages, a hello too, travel in pieces, and each piece is a sign of
     serverKey: gatewayKeys.publicKey,
     keys: agentKeys,
     log,
-    words: gatewayWords,
+    words: gatewayMessageValidator,
     hello: () => large,
     onUp: () => undefined,
     onDown: () => undefined,
@@ -286,15 +293,15 @@ bothWays('a key counts as soon as it is allowed, and no more once it is taken aw
   const keys = newKeyPair();
   const late = agent(links.endpoint, keys);
   await eventually(() => links.counts.refused > 0);
-  await allow(folder, 'late', keys.publicKey);
+  await allowKey(folder, 'late', keys.publicKey);
   await eventually(() => hellos.length === 1);
   late.client.close();
-  await revoke(folder, 'late');
+  await revokeKey(folder, 'late');
   const again = agent(links.endpoint, keys);
   const before = links.counts.refused;
   await eventually(() => links.counts.refused > before);
   assert.is(again.ups, 0);
-  const refused = await allow(folder, 'late', keys.publicKey).catch(({ code }) => code);
+  const refused = await allowKey(folder, 'late', keys.publicKey).catch(({ code }) => code);
   assert.is(refused, 'key-invalid', 'a key that was revoked does not come back');
   again.client.close();
   links.close();
@@ -350,8 +357,8 @@ test('garbage, strangers to the words and messages before hello are dropped and 
 bothWays('words and fields that a newer host adds are passed over, the others count', async () => {
   const { links, notices } = await gateway();
   const { client } = agent(links.endpoint);
-  const added = { t: 'tea-is-ready', cups: 2 } as unknown as AgentNotice;
-  const heartbeat = { t: 'agent-beat', at: 1, positions: [], mood: 'good' } as AgentNotice;
+  const added = { t: 'tea-is-ready', cups: 2 } as unknown as AgentNotification;
+  const heartbeat = { t: 'agent-beat', at: 1, positions: [], mood: 'good' } as AgentNotification;
   await eventually(() => client.send(added) && client.send(heartbeat));
   await eventually(() => notices.length === 1);
   assert.is(notices[0]!.notice.t, 'agent-beat');
@@ -418,7 +425,7 @@ test('a notice that fails does not take those behind it; an answer is a sign of 
   try {
     await eventually(() => links.connected('h1') && client.up);
     const notice = { t: 'pooled-ready', pooled: 'p' };
-    client.send({ t: 'many', notices: [notice, notice] } as Head);
+    client.send({ t: 'many', notices: [notice, notice] } as WireMessageHead);
     client.send(answerOk(1, undefined));
     await eventually(() => seen.join() === 'heard,notice,notice,heard');
   } finally {
@@ -441,7 +448,7 @@ bothWays('an answer takes the notices of its turn along, but not to an older gat
     onHeard: () => seen.push('message'),
     onNotice: () => seen.push('notice'),
   }).open();
-  const respond = async (request: Head): Promise<void> => {
+  const respond = async (request: WireMessageHead): Promise<void> => {
     for (const pooled of ['a', 'b']) link.notify({ t: 'pooled-ready', pooled });
     await Promise.resolve();
     link.answer(answerOk(request.rq!), isOlder ? { t: request.t } : request);

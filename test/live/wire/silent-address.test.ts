@@ -6,9 +6,9 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Router } from 'zeromq';
 import { newKeyPair } from '../../../live/keys/keys.ts';
-import { freePort } from '../../../live/wire/free-port.ts';
+import { findFreePort } from '../../../live/wire/free-port.ts';
 import { LinkClient } from '../../../live/wire/link-client.ts';
-import { agentWords } from '../../../live/wire/vocabularies.ts';
+import { agentMessageValidator } from '../../../live/wire/message-fields.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingPython } from '../e2e/parts.ts';
 
@@ -41,7 +41,7 @@ const NEXT_ATTEMPT_MS = 19_000 - SILENT_MS;
 
 const missing = process.platform === 'linux' ? missingPython : 'only Linux is silent like that';
 testWithPart(test, missing, 'a link is there soon after its address answers again', async () => {
-  const port = await freePort();
+  const port = await findFreePort();
   const endpoint = `tcp://127.0.0.1:${port}`;
   const silent = await silence(port);
   const server = { ...newKeyPair(), socket: new Router() };
@@ -50,7 +50,7 @@ testWithPart(test, missing, 'a link is there soon after its address answers agai
     endpoint,
     serverKey: server.publicKey,
     keys: newKeyPair(),
-    words: agentWords,
+    words: agentMessageValidator,
     log: pino({ level: 'silent' }),
     hello: () => ({ t: 'hello' }),
     onUp: () => (up = performance.now()),

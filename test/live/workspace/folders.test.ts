@@ -4,7 +4,7 @@ import { basename, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { kernelFolder } from '../../../live/gateway/kernels/folders.ts';
-import { firstFolders } from '../../../live/gateway/users/folders.ts';
+import { createInitialFolders } from '../../../live/gateway/users/folders.ts';
 import { Client, create, startKit, stopKit } from '../gateway/control-plane-kit.ts';
 
 const workspace = mkdtempSync(join(tmpdir(), 'nbf-'));
@@ -86,14 +86,14 @@ test('users of a system that had one folder for all get theirs, and it is said o
   const folder = mkdtempSync(join(tmpdir(), 'nbf-'));
   const settings = { folder, reached: folder, isShared: false, isContained: true, hidden: [] };
   const users = [ADMIN, ANN, { id: 'bob', admin: false }];
-  assert.is(await firstFolders({ ...settings, isShared: true }, users), '');
+  assert.is(await createInitialFolders({ ...settings, isShared: true }, users), '');
   assert.equal(readdirSync(folder), []);
-  const told = await firstFolders(settings, users);
+  const told = await createInitialFolders(settings, users);
   assert.match(told, `folders of their own in ${folder} now: ann, bob. What else lies there`);
   assert.equal(readdirSync(folder).sort(), ['ann', 'bob', 'shared']);
-  assert.is(await firstFolders(settings, users), '');
+  assert.is(await createInitialFolders(settings, users), '');
   rmSync(folder, { recursive: true });
-  assert.is(await firstFolders(settings, users), '', 'a workspace on other machines');
+  assert.is(await createInitialFolders(settings, users), '', 'a workspace on other machines');
 });
 
 test('kernels in containers start in the workspace', async () => {

@@ -1,4 +1,4 @@
-import { hash4 } from '../../../core/hash.ts';
+import { hashFourIntegers } from '../../../core/hash.ts';
 
 /** Draws from a seed; the same seed gives the same draws on any machine. */
 export class Chance {
@@ -12,7 +12,8 @@ export class Chance {
   }
 
   /** 0 ≤ x < 1 */
-  readonly next = (): number => hash4(this.#seed, this.#stream, this.#count++, 0) / 2 ** 32;
+  readonly next = (): number =>
+    hashFourIntegers(this.#seed, this.#stream, this.#count++, 0) / 2 ** 32;
 
   /** An integer, least ≤ x ≤ most. */
   between(min: number, max: number): number {

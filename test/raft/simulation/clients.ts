@@ -1,4 +1,4 @@
-import type { Entry, ReadGrant } from '../../../core/raft/index.ts';
+import type { RaftEntry, ReadGrant } from '../../../core/raft/index.ts';
 import type { Chance } from './chance.ts';
 import type { Operation } from './linearizability.ts';
 import type { Plan } from './plan.ts';
@@ -88,7 +88,7 @@ export class Clients {
     if (client.open > 0) client.open--;
   }
 
-  applied(member: SimMember, entry: Entry, position: number): void {
+  applied(member: SimMember, entry: RaftEntry, position: number): void {
     const mine = this.#appends.filter(
       (each) => each.member === member && each.index === entry.index,
     );

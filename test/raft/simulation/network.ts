@@ -1,4 +1,4 @@
-import type { MemberId, Message } from '../../../core/raft/index.ts';
+import type { MemberId, RaftMessage } from '../../../core/raft/index.ts';
 import type { Chance } from './chance.ts';
 
 export interface NetworkFaults {
@@ -10,7 +10,7 @@ export interface NetworkFaults {
 /** Messages on their way: lost, doubled, delayed and so reordered, cut off by partitions. */
 export class Network {
   readonly #chance: Chance;
-  readonly #due = new Map<number, Message[]>();
+  readonly #due = new Map<number, RaftMessage[]>();
   readonly #cut = new Set<string>();
   faults: NetworkFaults;
 
@@ -19,7 +19,7 @@ export class Network {
     this.faults = faults;
   }
 
-  send(now: number, message: Message): void {
+  send(now: number, message: RaftMessage): void {
     const { loss, duplication, maxDelayInstants } = this.faults;
     if (this.#chance.hits(loss)) return;
     const copies = this.#chance.hits(duplication) ? 2 : 1;
@@ -32,7 +32,7 @@ export class Network {
   }
 
   /** What arrives at `now`; a link that is cut meanwhile loses what was on it. */
-  arriving(now: number): readonly Message[] {
+  arriving(now: number): readonly RaftMessage[] {
     const messages = this.#due.get(now) ?? [];
     this.#due.delete(now);
     return messages.filter(({ from, to }) => !this.#cut.has(`${from}>${to}`));

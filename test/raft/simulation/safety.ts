@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import type { Entry, MemberId, Message } from '../../../core/raft/index.ts';
+import type { MemberId, RaftEntry, RaftMessage } from '../../../core/raft/index.ts';
 
 /** What the checkers may see of a member; a RaftNode shows it. */
 export interface Observed {
@@ -13,7 +13,7 @@ export interface Observed {
 }
 
 interface Made {
-  readonly entry: Entry;
+  readonly entry: RaftEntry;
   readonly prevTerm: number;
 }
 
@@ -45,7 +45,7 @@ export class Safety {
   readonly #made = new Map<string, Made>();
   readonly #committed: Committed[] = [];
   readonly #seenCommitted = new Map<MemberId, number>();
-  readonly #applied: Entry[] = [];
+  readonly #applied: RaftEntry[] = [];
   readonly #votes = new Map<string, MemberId>();
 
   /** Leaders that were seen: a run without any says little. */
@@ -102,7 +102,7 @@ export class Safety {
    * An entry in a member's log, after one of term `prevTerm`. If that pair is the same for an entry
    * everywhere, equal entries have equal logs before them: log matching, by induction.
    */
-  holds(entry: Entry, prevTerm: number): void {
+  holds(entry: RaftEntry, prevTerm: number): void {
     const key = `${entry.index}/${entry.term}`;
     const made = this.#made.get(key);
     if (made === undefined) {
@@ -114,7 +114,7 @@ export class Safety {
   }
 
   /** A state machine took an entry. */
-  applies(id: MemberId, entry: Entry): void {
+  applies(id: MemberId, entry: RaftEntry): void {
     const known = this.#applied[entry.index];
     if (known === undefined) this.#applied[entry.index] = entry;
     else
@@ -125,7 +125,7 @@ export class Safety {
   }
 
   /** A member sent a message, after its write: a vote is given once, an answer is durable. */
-  promises(message: Message, disk: Disk): void {
+  promises(message: RaftMessage, disk: Disk): void {
     if (message.type === 'vote' && !message.pre) {
       this.#voted(message.from, message.term, message.from);
     } else if (message.type === 'vote-reply' && message.granted && !message.pre) {
@@ -150,7 +150,7 @@ export class Safety {
   }
 }
 
-function sameEntry(a: Entry, b: Entry): boolean {
+function sameEntry(a: RaftEntry, b: RaftEntry): boolean {
   if (a === b) return true;
   return (
     a.term === b.term &&

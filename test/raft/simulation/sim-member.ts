@@ -1,10 +1,10 @@
 import {
-  type Entry,
   type HardState,
   type MemberId,
   type MemoryStorage,
-  type Message,
   NO_HARD_STATE,
+  type RaftEntry,
+  type RaftMessage,
   RaftNode,
   type ReadGrant,
   type Ready,
@@ -15,8 +15,8 @@ import type { Safety } from './safety.ts';
 
 /** Whom a member tells what it did. */
 export interface Listener {
-  send(message: Message): void;
-  applied(member: SimMember, entry: Entry, position: number): void;
+  send(message: RaftMessage): void;
+  applied(member: SimMember, entry: RaftEntry, position: number): void;
   installed(member: SimMember): void;
   granted(member: SimMember, read: ReadGrant): void;
   lost(member: SimMember, read: number): void;
@@ -41,7 +41,7 @@ export class SimMember {
   ticksPerInstant = 1;
   maxWriteInstants: number;
   #owedTicks = 0;
-  #toApply: Entry[] = [];
+  #toApply: RaftEntry[] = [];
   #writing: Ready | undefined;
   #writtenAt = 0;
   /** what surely is on disk: a write that need not be synced may be lost by a crash */

@@ -1,5 +1,6 @@
 import * as assert from 'uvu/assert';
 import {
+  allMemberIds,
   type ConfigChange,
   type Configuration,
   configurationOf,
@@ -8,7 +9,6 @@ import {
   isVoter,
   type MemberId,
   MemoryStorage,
-  membersOf,
 } from '../../../core/raft/index.ts';
 import { Chance } from './chance.ts';
 import { Clients } from './clients.ts';
@@ -134,7 +134,7 @@ export class Simulation {
     this.#configSeenAt = committed;
     if (config !== this.#config) this.#changes++;
     this.#config = config;
-    for (const id of membersOf(config)) this.#everMember.add(id);
+    for (const id of allMemberIds(config)) this.#everMember.add(id);
   }
 
   #disturb(): void {
@@ -204,7 +204,7 @@ export class Simulation {
 
   #changeMembers({ node }: SimMember): void {
     const { config } = node!;
-    const members = membersOf(config);
+    const members = allMemberIds(config);
     const member = this.#chance.pick(members);
     let change: ConfigChange;
     if (config.learners.length > 0 && this.#chance.hits(0.6))
@@ -266,7 +266,7 @@ export class Simulation {
     if (leaders.length !== 1) return false;
     const { last, config, configPending } = leaders[0]!.node!;
     if (configPending) return false;
-    return membersOf(config).every((id) => this.#members.get(id)?.applied === last);
+    return allMemberIds(config).every((id) => this.#members.get(id)?.applied === last);
   }
 
   #describe(): string {

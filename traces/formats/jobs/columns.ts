@@ -1,7 +1,7 @@
-import { shellWord } from '../../../core/config/shell-word.ts';
+import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { nearestWord } from '../../files/suggest.ts';
-import { columnIn, keyOf } from '../../tables/header.ts';
+import { findColumnIndex, normalizeColumnName } from '../../tables/header.ts';
 
 /** The length in milliseconds of each time unit that a column of a job table may use. */
 export const TIME_UNITS = {
@@ -23,7 +23,7 @@ type Units = Readonly<Record<string, number>>;
  * The job properties that --columns can map to a table's columns. Each lists the units that may
  * follow the column's name, as in `duration=runtime:s`.
  */
-export const FIELDS = {
+export const JOB_FIELDS = {
   submit: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when the job was submitted' },
   start: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it started' },
   end: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it ended' },
@@ -45,27 +45,27 @@ export const FIELDS = {
   deadline: { units: { ...TIME_UNITS, ...DATE_ORDERS }, meaning: 'when it should be done' },
 } as const satisfies Record<string, { units: Units; meaning: string }>;
 
-export type Field = keyof typeof FIELDS;
+export type JobField = keyof typeof JOB_FIELDS;
 /**
  * Maps each job property, such as `duration`, to the table column that holds it. A column is
  * written as `column`, `column:unit`, or `a*b` for the product of two columns.
  */
-export type Columns = { readonly [F in Field]?: string | readonly string[] };
+export type ColumnMapping = { readonly [F in JobField]?: string | readonly string[] };
 
 /**
  * A table column from which a job property is read, with its unit. A property may be the product of
  * several columns, such as GPUs per worker times workers.
  */
-export interface Factor {
+export interface ColumnWithUnit {
   readonly column: string;
   /**
    * The column's unit, such as 's' or 'GB' (see FIELDS); '' if it must be inferred from the values.
    */
   readonly unit: string;
 }
-export type FieldColumns = { readonly [F in Field]?: readonly Factor[] };
+export type FieldColumns = { readonly [F in JobField]?: readonly ColumnWithUnit[] };
 
-const NAMES = Object.keys(FIELDS) as Field[];
+const NAMES = Object.keys(JOB_FIELDS) as JobField[];
 const EXAMPLE = '--columns submit=submit_time,duration=runtime:s,gpus=gpu_num,user=user,id=job_id';
 
 /**
@@ -73,15 +73,15 @@ const EXAMPLE = '--columns submit=submit_time,duration=runtime:s,gpus=gpu_num,us
  * names may contain commas.
  * @throws NbosError usage
  */
-export function parseColumns(text: string): Columns {
-  const columns: Partial<Record<Field, string>> = {};
+export function parseColumns(text: string): ColumnMapping {
+  const columns: Partial<Record<JobField, string>> = {};
   for (const part of text.split(/,(?=\s*\w+\s*=)/)) {
     const at = part.indexOf('=');
     const field = part.slice(0, Math.max(0, at)).trim();
     const column = part.slice(at + 1).trim();
     if (at < 0 || column === '')
       throw new NbosError('usage', `--columns: expected field=column, found "${part}"`, EXAMPLE);
-    if (!NAMES.includes(field as Field)) {
+    if (!NAMES.includes(field as JobField)) {
       const near = nearestWord(field, NAMES);
       throw new NbosError(
         'usage',
@@ -89,9 +89,9 @@ export function parseColumns(text: string): Columns {
         near ? `Did you mean ${near}?` : `There are: ${NAMES.join(', ')}.`,
       );
     }
-    if (columns[field as Field] !== undefined)
+    if (columns[field as JobField] !== undefined)
       throw new NbosError('usage', `--columns: ${field} is given twice`, EXAMPLE);
-    columns[field as Field] = column;
+    columns[field as JobField] = column;
   }
   return columns;
 }
@@ -101,15 +101,15 @@ export function columnsFlag(
   sources: readonly (readonly [field: string, source: string])[],
 ): string {
   const text = sources.map((pair) => pair.join('=')).join(',');
-  return `--columns ${shellWord(text)}`;
+  return `--columns ${shellQuote(text)}`;
 }
 
 /**
  * Looks up the column of each job property in a table's header. Properties whose column is missing
  * are left out of the result.
  */
-export function findColumns(columns: Columns, header: readonly string[]): FieldColumns {
-  const found: Partial<Record<Field, readonly Factor[]>> = {};
+export function findColumns(columns: ColumnMapping, header: readonly string[]): FieldColumns {
+  const found: Partial<Record<JobField, readonly ColumnWithUnit[]>> = {};
   for (const field of NAMES) {
     for (const source of [columns[field] ?? []].flat()) {
       const factors = factorsOf(field, source, header);
@@ -121,20 +121,28 @@ export function findColumns(columns: Columns, header: readonly string[]): FieldC
   return found;
 }
 
-function factorsOf(field: Field, source: string, header: readonly string[]): Factor[] | undefined {
+function factorsOf(
+  field: JobField,
+  source: string,
+  header: readonly string[],
+): ColumnWithUnit[] | undefined {
   const whole = factorOf(field, source, header);
   if (whole !== undefined) return [whole];
   const factors = source.split('*').map((part) => factorOf(field, part.trim(), header));
-  return factors.includes(undefined) ? undefined : (factors as Factor[]);
+  return factors.includes(undefined) ? undefined : (factors as ColumnWithUnit[]);
 }
 
-function factorOf(field: Field, source: string, header: readonly string[]): Factor | undefined {
-  const at = columnIn(header, source);
+function factorOf(
+  field: JobField,
+  source: string,
+  header: readonly string[],
+): ColumnWithUnit | undefined {
+  const at = findColumnIndex(header, source);
   if (at >= 0) return { column: header[at]!, unit: unitInName(field, source) };
   const colon = source.lastIndexOf(':');
-  const name = columnIn(header, source.slice(0, Math.max(0, colon)));
+  const name = findColumnIndex(header, source.slice(0, Math.max(0, colon)));
   const unit = source.slice(colon + 1);
-  return name >= 0 && Object.hasOwn(FIELDS[field].units, unit)
+  return name >= 0 && Object.hasOwn(JOB_FIELDS[field].units, unit)
     ? { column: header[name]!, unit }
     : undefined;
 }
@@ -154,11 +162,11 @@ const UNIT_WORDS: readonly (readonly [string, RegExp])[] = [
 ];
 
 /** The unit at the end of a column's name, as in `runtime_s` or `Duration (min)`; '' if none. */
-function unitInName(field: Field, name: string): string {
+function unitInName(field: JobField, name: string): string {
   const text = name.toLowerCase().replace(/\W+$/, (end) => (end.startsWith('%') ? '%' : ''));
   // A timestamp column named just "s" means "submit" or "start", not the unit seconds.
   if (text === 's' && field !== 'duration') return '';
-  const { units } = FIELDS[field];
+  const { units } = JOB_FIELDS[field];
   return UNIT_WORDS.find(([unit, word]) => unit in units && word.test(text))?.[0] ?? '';
 }
 
@@ -166,39 +174,43 @@ function unitInName(field: Field, name: string): string {
  * Checks that the user's columns are in the header and that they say when jobs ran.
  * @throws NbosError usage, with the columns that are there
  */
-export function checkColumns(columns: Columns, header: readonly string[], where: string): void {
+export function checkColumns(
+  columns: ColumnMapping,
+  header: readonly string[],
+  where: string,
+): void {
   const found = findColumns(columns, header);
-  for (const field of Object.keys(columns) as Field[]) {
+  for (const field of Object.keys(columns) as JobField[]) {
     if (found[field] !== undefined) continue;
     const source = String(columns[field]);
     const colon = source.lastIndexOf(':');
-    if (colon > 0 && columnIn(header, source.slice(0, colon)) >= 0)
+    if (colon > 0 && findColumnIndex(header, source.slice(0, colon)) >= 0)
       throw new NbosError(
         'usage',
         `--columns: unknown unit "${source.slice(colon + 1)}" of ${field}`,
         unitsOf(field),
       );
-    const near = nearestWord(keyOf(source), header.map(keyOf));
-    const name = header.find((each) => keyOf(each) === near);
+    const near = nearestWord(normalizeColumnName(source), header.map(normalizeColumnName));
+    const name = header.find((each) => normalizeColumnName(each) === near);
     throw new NbosError(
       'usage',
       `--columns: ${where} has no column "${source}"`,
       near ? `Did you mean ${name}?` : `It has: ${header.join(', ')}.`,
     );
   }
-  const missing = missingTimes(found);
+  const missing = missingTimeColumnsText(found);
   if (missing !== undefined)
     throw new NbosError('usage', `--columns: ${missing}`, `For example: ${EXAMPLE}`);
 }
 
 /** An error message if the columns do not give jobs' start and length; otherwise undefined. */
-export function missingTimes(found: FieldColumns): string | undefined {
+export function missingTimeColumnsText(found: FieldColumns): string | undefined {
   if (!found.submit && !found.start) return 'expected submit=… or start=…, found neither';
   if (!found.duration && !found.end) return 'expected duration=… or end=…, found neither';
   return undefined;
 }
 
-function unitsOf(field: Field): string {
-  const units = Object.keys(FIELDS[field].units);
+function unitsOf(field: JobField): string {
+  const units = Object.keys(JOB_FIELDS[field].units);
   return units.length === 0 ? `${field} takes no unit.` : `There are: ${units.join(', ')}.`;
 }

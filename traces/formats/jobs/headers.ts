@@ -1,20 +1,20 @@
 import { NbosError } from '../../../core/errors.ts';
 import {
-  columnIn,
+  findColumnIndex,
   type Header,
   headersIn,
-  markIn,
+  inferDecimalMark,
   readHead,
   separatorOf,
 } from '../../tables/header.ts';
 import { type JsonSearch, jsonHeader } from '../../tables/json.ts';
 import { isParquet, parquetColumns } from '../../tables/parquet.ts';
-import { type Columns, type Field, type FieldColumns, findColumns } from './columns.ts';
-import type { JobFormat } from './known.ts';
-import { asSacctPrints } from './slurm.ts';
+import { type ColumnMapping, type FieldColumns, findColumns, type JobField } from './columns.ts';
+import type { JobFormat } from './known-formats.ts';
+import { adaptHeaderForSacct } from './slurm.ts';
 
 /** The start of a file, from which its format is detected: candidate header lines and raw text. */
-export interface Head {
+export interface FileHead {
   readonly headers: readonly Header[];
   /** the first characters of the file; '' for Parquet and JSON tables */
   readonly text: string;
@@ -27,7 +27,7 @@ const CUT_TO_FIT = /^[^\n|,;\t]+\n *-{2,}( +-{2,})+ *\r?\n/;
  * Reads the start of a table file and finds the lines that may be its header.
  * @throws NbosError as `readText`; trace-bad-header for a pretty-printed table
  */
-export async function headOf(path: string, search: JsonSearch = {}): Promise<Head> {
+export async function readFileHead(path: string, search: JsonSearch = {}): Promise<FileHead> {
   if (await isParquet(path)) {
     const names = await parquetColumns(path);
     return { headers: [{ line: 0, separator: ',', names, mark: '.' }], text: '' };
@@ -42,7 +42,9 @@ export async function headOf(path: string, search: JsonSearch = {}): Promise<Hea
   const json = await jsonHeader(path, text, search);
   if (json !== undefined) return { headers: [json], text: '' };
   const lines = text.split('\n');
-  const headers = headersIn(text).map((header) => asSacctPrints(header, lines[header.line - 1]!));
+  const headers = headersIn(text).map((header) =>
+    adaptHeaderForSacct(header, lines[header.line - 1]!),
+  );
   return { headers, text };
 }
 
@@ -50,14 +52,17 @@ export async function headOf(path: string, search: JsonSearch = {}): Promise<Hea
  * Finds the file's header line that has the columns of a known job log format. A headerless format
  * supplies its own column names. Undefined if the file is not in that format.
  */
-export function headerFor(format: JobFormat, { headers, text }: Head): Header | undefined {
+export function findHeaderForFormat(
+  format: JobFormat,
+  { headers, text }: FileHead,
+): Header | undefined {
   const bare = bareHeader(format, text);
   if (bare !== undefined) return bare;
   const { columns, telling = [] } = format;
   return headers.find(
     ({ names }) =>
       missingColumns(format, findColumns(columns, names)).length === 0 &&
-      telling.every((name) => columnIn(names, name) >= 0),
+      telling.every((name) => findColumnIndex(names, name) >= 0),
   );
 }
 
@@ -68,7 +73,7 @@ function bareHeader({ bare }: JobFormat, text: string): Header | undefined {
   const first = lines.find((line) => line.trim() !== '' && !(comment && line.startsWith(comment)));
   if (first === undefined || !row.test(first.trimEnd())) return undefined;
   const separator = separatorOf(first);
-  const mark = markIn(lines, separator);
+  const mark = inferDecimalMark(lines, separator);
   const header = { line: 0, separator, names: names.split(/[ ,]/), mark };
   return comment === undefined ? header : { ...header, comment };
 }
@@ -76,9 +81,9 @@ function bareHeader({ bare }: JobFormat, text: string): Header | undefined {
 /** The columns that a format needs and a file does not have. */
 export function missingColumns({ columns, gpuHours }: JobFormat, found: FieldColumns): string[] {
   const isTimed = found.duration !== undefined || gpuHours !== undefined;
-  const ends: readonly Field[] = columns.end === undefined ? ['duration'] : ['start', 'end'];
+  const ends: readonly JobField[] = columns.end === undefined ? ['duration'] : ['start', 'end'];
   const submit = columns.submit === undefined ? 'start' : 'submit';
-  const needed: readonly Field[] = ['id', submit, ...(isTimed ? [] : ends), 'gpus'];
+  const needed: readonly JobField[] = ['id', submit, ...(isTimed ? [] : ends), 'gpus'];
   return needed.flatMap((field) =>
     columns[field] === undefined || found[field] !== undefined
       ? []
@@ -90,7 +95,10 @@ export function missingColumns({ columns, gpuHours }: JobFormat, found: FieldCol
  * Finds the header line that has the columns named in --columns. For a file without a header, the
  * user gives column numbers, from 1, instead of names.
  */
-export function headerWith(columns: Columns, { headers }: Head): Header | undefined {
+export function findHeaderWithColumns(
+  columns: ColumnMapping,
+  { headers }: FileHead,
+): Header | undefined {
   const sources = Object.values(columns).flat();
   const fits = ({ names }: Header): boolean =>
     Object.keys(findColumns(columns, names)).length === sources.length;
@@ -100,11 +108,11 @@ export function headerWith(columns: Columns, { headers }: Head): Header | undefi
   if (first === undefined || first.json !== undefined) return first;
   const names = first.names.map((_, at) => String(at + 1));
   const counted = { ...first, line: first.line - 1, names };
-  return fits(counted) ? counted : widest(headers);
+  return fits(counted) ? counted : widestHeader(headers);
 }
 
 /** Picks the candidate header line with the most fields, since title lines have fewer. */
-export function widest(headers: readonly Header[]): Header | undefined {
+export function widestHeader(headers: readonly Header[]): Header | undefined {
   return headers.reduce<Header | undefined>(
     (best, each) => (each.names.length > (best?.names.length ?? 0) ? each : best),
     undefined,

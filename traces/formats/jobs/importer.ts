@@ -1,23 +1,34 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { Header } from '../../tables/header.ts';
 import type { TraceFormat } from '../import-options.ts';
-import type { ImportContext, Imported, Importer } from '../importer.ts';
-import { type Columns, checkColumns, findColumns, parseColumns } from './columns.ts';
-import { guessColumns } from './guess.ts';
-import { headerFor, headerWith, headOf, missingColumns, widest } from './headers.ts';
-import type { Jobs } from './jobs.ts';
-import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known.ts';
+import type { ImportContext, Importer, ImportResult } from '../importer.ts';
+import { type ColumnMapping, checkColumns, findColumns, parseColumns } from './columns.ts';
+import { guessColumns } from './guess-columns.ts';
+import {
+  findHeaderForFormat,
+  findHeaderWithColumns,
+  missingColumns,
+  readFileHead,
+  widestHeader,
+} from './headers.ts';
+import type { JobRows } from './jobs.ts';
+import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known-formats.ts';
 import { readJobs } from './read.ts';
-import { buildSessions, isGrouped, RULE_MEANINGS, type SessionRule } from './sessions.ts';
-import { settleUnits } from './units.ts';
+import {
+  buildSessions,
+  isGroupedBySession,
+  SESSION_RULE_DESCRIPTIONS,
+  type SessionRule,
+} from './sessions.ts';
+import { resolveTimeUnits } from './units.ts';
 
 const MINUTE_MS = 60_000;
 
 /** Creates the importer for a known format of job table. */
 export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat): Importer<F> {
-  const read = async (context: ImportContext): Promise<Imported> => {
-    const head = await headOf(context.path, { list: context.options.jsonList });
-    const header = headerFor(known, head) ?? widest(head.headers);
+  const read = async (context: ImportContext): Promise<ImportResult> => {
+    const head = await readFileHead(context.path, { list: context.options.jsonList });
+    const header = findHeaderForFormat(known, head) ?? widestHeader(head.headers);
     if (context.options.columns === '') return importJobs(context, known, header);
     const added = parseColumns(context.options.columns);
     const found = Object.keys(findColumns(added, header?.names ?? []));
@@ -28,7 +39,7 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
   return {
     format,
     title: known.title,
-    recognizes: (head) => headerFor(known, head) !== undefined,
+    recognizes: (head) => findHeaderForFormat(known, head) !== undefined,
     read,
   };
 }
@@ -42,7 +53,7 @@ export const JOB_IMPORTERS = Object.fromEntries(
 ) as Record<JobFormatName, Importer>;
 
 /** The importer for any job table, with the columns that the user names in --columns. */
-export const columns: Importer<'columns'> = {
+export const columnsImporter: Importer<'columns'> = {
   format: 'columns',
   title: 'any table of jobs, with --columns',
   async read(context) {
@@ -52,13 +63,16 @@ export const columns: Importer<'columns'> = {
     const isOneEach = gpus === '1' && !/^\d+(:|$)/.test(String(named.submit ?? named.start));
     const given = isOneEach ? others : named;
     const search = { list: context.options.jsonList };
-    let header = headerWith(given, await headOf(context.path, search));
+    let header = findHeaderWithColumns(given, await readFileHead(context.path, search));
     const lacks = (found: Header): boolean =>
       Object.keys(findColumns(given, found.names)).length < Object.keys(given).length;
     // Only the first JSON objects were sampled for column names. If a requested column is missing
     // from them, search all objects.
     if (header?.json !== undefined && lacks(header))
-      header = headerWith(given, await headOf(context.path, { ...search, isThorough: true }));
+      header = findHeaderWithColumns(
+        given,
+        await readFileHead(context.path, { ...search, isThorough: true }),
+      );
     const where = `${context.path}:${header?.line}`;
     if (header !== undefined) checkColumns(given, header.names, where);
     if (header !== undefined && gpus === undefined) refuseUnusedGpuColumn(header, given, where);
@@ -73,7 +87,7 @@ export const columns: Importer<'columns'> = {
 };
 
 /** Without gpus= each job gets one GPU, which is wrong if the table has a column for them. */
-function refuseUnusedGpuColumn(header: Header, given: Columns, where: string): void {
+function refuseUnusedGpuColumn(header: Header, given: ColumnMapping, where: string): void {
   const used = Object.values(findColumns(given, header.names)).flat();
   const names = header.names.filter((name) => !used.some(({ column }) => column === name));
   const column = guessColumns({ ...header, names }).gpus;
@@ -100,7 +114,7 @@ export async function importJobs(
   context: ImportContext,
   format: JobFormat,
   header: Header | undefined,
-): Promise<Imported> {
+): Promise<ImportResult> {
   const { path, notes, options } = context;
   if (header === undefined)
     throw new NbosError('trace-empty', `${path} is empty`, 'Get the file again.');
@@ -130,21 +144,21 @@ export async function importJobs(
     notes.assume('durations-assumed', 'run times are not given: estimated from the application');
   for (const code of ['waiting-included', 'gpus-assumed', 'durations-assumed', 'format-assumed'])
     notes.concerns(code, 'estimated', 'all');
-  const reading = await settleUnits(context, format, { ...table, header, found });
+  const reading = await resolveTimeUnits(context, format, { ...table, header, found });
   table.openEnds.report(notes, table.jobs, reading);
   const inMinutes = table.submit.isOpen && reading.submitMs === MINUTE_MS;
   const rule = ruleFor(context, format, table.jobs);
   const builder = buildSessions(table.jobs, rule, options, inMinutes);
-  notes.assume('sessions', RULE_MEANINGS[rule]);
+  notes.assume('sessions', SESSION_RULE_DESCRIPTIONS[rule]);
   const { name, source, licence } = context;
   return { trace: builder.build({ name, source, licence, rebase: true }) };
 }
 
-function ruleFor({ options }: ImportContext, format: JobFormat, jobs: Jobs): SessionRule {
+function ruleFor({ options }: ImportContext, format: JobFormat, jobs: JobRows): SessionRule {
   const { sessions: asked } = options;
   if (asked === 'users' && jobs.users.of.length === 0)
     throw new NbosError('usage', '--sessions users: no column says whose the jobs are');
   if (asked !== 'auto') return asked;
   if (jobs.sessions.of.length > 0) return 'given';
-  return format.mayBeGrouped && isGrouped(jobs) ? 'gaps' : 'jobs';
+  return format.mayBeGrouped && isGroupedBySession(jobs) ? 'gaps' : 'jobs';
 }

@@ -1,17 +1,17 @@
-import { floats, words } from '../../files/growable.ts';
-import type { NumberedColumn } from '../../native/build.ts';
-import { NameList, ShapeList } from '../../native/interning.ts';
+import { growableFloat64, growableUint32 } from '../../files/growable-array.ts';
+import type { DictionaryColumn } from '../../native/build.ts';
+import { NameInterner, ResourceInterner } from '../../native/interning.ts';
 
 /**
  * A text column of a job table, such as user names. Stores each distinct name once, and for each
  * job the index of its name. Index 0 means that the job has no name in this column.
  */
-export class Names {
-  readonly list: NameList;
-  readonly of = words();
+export class InternedTextColumn {
+  readonly list: NameInterner;
+  readonly of = growableUint32();
 
   constructor(what: string, max: number) {
-    this.list = new NameList(what, max);
+    this.list = new NameInterner(what, max);
   }
 
   name(job: number): string {
@@ -33,30 +33,30 @@ export class Names {
     return count;
   }
 
-  column(): NumberedColumn<string> {
+  column(): DictionaryColumn<string> {
     return { values: this.list.names, numbers: this.of.data };
   }
 }
 
 /** The jobs of a table as columns, in the order of its rows. */
-export class Jobs {
+export class JobRows {
   /** job ids from the table; empty if it has no id column */
   readonly ids: string[] = [];
-  /** each job's submit time: in the table's own unit until `settleUnits` converts it to ms */
-  readonly submit = floats();
-  readonly duration = floats();
+  /** each job's submit time: in the table's own unit until `resolveTimeUnits` converts it to ms */
+  readonly submit = growableFloat64();
+  readonly duration = growableFloat64();
   /**
    * Indexes of the jobs whose run time was missing and was computed as end minus start. Such a run
    * time has the unit of the timestamps, not the unit of the run time column.
    */
   readonly timedByEnds = new Set<number>();
-  readonly users = new Names('users', 0xffffffff);
+  readonly users = new InternedTextColumn('users', 0xffffffff);
   /** each job's notebook session, if the table has a session column */
-  readonly sessions = new Names('sessions', 0xffffffff);
-  readonly gpuTypes = new Names('GPU types', 0xffff);
-  readonly models = new Names('models', 0xffff);
-  readonly shapes = new ShapeList();
-  readonly shape = words();
+  readonly sessions = new InternedTextColumn('sessions', 0xffffffff);
+  readonly gpuTypes = new InternedTextColumn('GPU types', 0xffff);
+  readonly models = new InternedTextColumn('models', 0xffff);
+  readonly shapes = new ResourceInterner();
+  readonly shape = growableUint32();
   /** each job's priority; empty if the table has no priority column */
   readonly priority: number[] = [];
   /** each job's time from submission to deadline, in the unit of `submit`; -1 for no deadline */

@@ -1,19 +1,19 @@
 import { vectorForGpus } from '../../../core/state/resources.ts';
-import { SeenOnce } from '../../native/interning.ts';
-import { NoteList } from '../../native/notes.ts';
-import { FaultList, RowFault } from '../../tables/faults.ts';
-import { columnIn, type Header } from '../../tables/header.ts';
+import { ImportNoteList } from '../../native/import-notes.ts';
+import { DuplicateIdDetector } from '../../native/interning.ts';
+import { findColumnIndex, type Header } from '../../tables/header.ts';
+import { RowError, RowErrorList } from '../../tables/row-errors.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
-import { type DateOrder, mayBeRepeatedHour, unorderedDate } from '../../tables/times.ts';
-import { gpuMillisOf, MAX_GPUS, MS_PER_S, noteEncoding } from '../fields.ts';
+import { ambiguousDateParts, type DateOrder, mayBeRepeatedHour } from '../../tables/times.ts';
+import { gpuMillisOf, MAX_GPUS, MS_PER_S, warnOfGuessedEncoding } from '../fields.ts';
 import { GpuResources } from '../gpu-resources.ts';
 import type { ImportContext } from '../importer.ts';
-import type { Field, FieldColumns } from './columns.ts';
-import { Jobs, type Names } from './jobs.ts';
-import type { JobFormat } from './known.ts';
-import { OpenEnds } from './open-ends.ts';
-import { epochUnit } from './readings.ts';
+import type { FieldColumns, JobField } from './columns.ts';
+import { type InternedTextColumn, JobRows } from './jobs.ts';
+import type { JobFormat } from './known-formats.ts';
+import { OpenEndedJobs } from './open-ended-jobs.ts';
 import { SlurmUsage } from './slurm-usage.ts';
+import { epochUnit } from './time-unit-guesses.ts';
 import { isMissing, TimeColumn } from './times.ts';
 import { ColumnSums, hasTotalLabel } from './totals.ts';
 import { AmountColumns, ColumnList, TextColumns } from './values.ts';
@@ -31,7 +31,7 @@ const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
 /** The jobs read from a table, with the facts needed to infer the units of their times. */
 export interface TableOfJobs {
-  readonly jobs: Jobs;
+  readonly jobs: JobRows;
   readonly submit: TimeColumn;
   /**
    * The run time column; undefined if run times are end minus start, or estimated from `gpuHours`.
@@ -42,7 +42,7 @@ export interface TableOfJobs {
    * the table's times are in minutes.
    */
   readonly allZero: boolean;
-  readonly openEnds: OpenEnds;
+  readonly openEnds: OpenEndedJobs;
 }
 
 /** Reads a table whose rows are jobs. @throws NbosError as `readTable` */
@@ -54,15 +54,18 @@ export async function readJobs(
 ): Promise<TableOfJobs> {
   const { path, notes, onProgress } = context;
   const order = await dateOrderOf(path, (found.submit ?? found.start)![0]!.column, header);
-  const pass = async (faults: FaultList, isDated: boolean): Promise<[TableOfJobs, NoteList]> => {
-    const own = new NoteList();
+  const pass = async (
+    faults: RowErrorList,
+    isDated: boolean,
+  ): Promise<[TableOfJobs, ImportNoteList]> => {
+    const own = new ImportNoteList();
     const reader = new JobReader({ ...context, notes: own }, format, found, header, {
       order,
       isDated,
     });
     const columns = { required: reader.columns.names, header };
     const table = await readTable(path, columns, (row) => reader.read(row), { onProgress, faults });
-    noteEncoding(table, own);
+    warnOfGuessedEncoding(table, own);
     const read = reader.table();
     reader.usage?.fill(read.jobs, found, own, path);
     return [read, own];
@@ -70,7 +73,7 @@ export async function readJobs(
   let [read, noted] = await pass(context.faults, false);
   // If submit times of 0 appear among real dates, 0 means "missing": read the table again with that
   // rule. Use a throwaway fault list, because the first pass has already counted the bad rows.
-  if (hasZeroAmongDates(read, format)) [read, noted] = await pass(new FaultList(true), true);
+  if (hasZeroAmongDates(read, format)) [read, noted] = await pass(new RowErrorList(true), true);
   notes.addAll(noted);
   const free = read.jobs.gpuTypes.clear((name) => name.includes('|'));
   const message = 'placed on any type of GPU: jobs that name several types to choose from';
@@ -119,7 +122,7 @@ async function dateOrderOf(
   let order: DateOrder | undefined;
   const enough = new Error('seen enough');
   const sample = (row: TableRow): void => {
-    const date = unorderedDate(row.text(0).trim());
+    const date = ambiguousDateParts(row.text(0).trim());
     if (date !== undefined) order = date[0] > 12 ? 'dmy' : date[1] > 12 ? 'mdy' : undefined;
     if (date === undefined || order !== undefined) throw enough;
   };
@@ -131,11 +134,11 @@ async function dateOrderOf(
   return order;
 }
 
-/** Converts the rows of a job table into the columns of `Jobs`. */
+/** Converts the rows of a job table into the columns of `JobRows`. */
 class JobReader {
   readonly columns = new ColumnList();
   readonly usage: SlurmUsage | undefined;
-  readonly #jobs = new Jobs();
+  readonly #jobs = new JobRows();
   readonly #context: ImportContext;
   readonly #format: JobFormat;
   readonly #submit: TimeColumn | undefined;
@@ -164,20 +167,20 @@ class JobReader {
   readonly #gpuLoad: AmountColumns | undefined;
   readonly #id: TextColumns | undefined;
   readonly #model: TextColumns | undefined;
-  readonly #texts: readonly (readonly [Names, TextColumns])[];
+  readonly #texts: readonly (readonly [InternedTextColumn, TextColumns])[];
   readonly #zeroes: readonly number[];
   #allZero: boolean;
-  readonly #seen = new SeenOnce();
-  readonly #seenStarts = new SeenOnce();
+  readonly #seen = new DuplicateIdDetector();
+  readonly #seenStarts = new DuplicateIdDetector();
   /** how often each requeued job has appeared in the table so far, by job id */
   readonly #attempts = new Map<string, number>();
-  readonly #openEnds = new OpenEnds();
+  readonly #openEnds = new OpenEndedJobs();
   readonly #sums = new ColumnSums();
   #lastId = '';
   #gpuMillis = -1;
   /**
    * Caches the default resource request (CPU, memory, GPUs) for each GPU count. The key is the
-   * count in thousandths of a GPU; the value is the request's index in `Jobs.shapes`.
+   * count in thousandths of a GPU; the value is the request's index in `JobRows.shapes`.
    */
   readonly #usualShapes = new Map<number, number>();
 
@@ -206,7 +209,7 @@ class JobReader {
       return new TimeColumn(columns.positionOf(factor), { ...factor, unit }, kind);
     };
     const tres = { resources: new GpuResources(context.options.gpuTres), notes: context.notes };
-    const amount = (field: Field, mayLack: boolean): AmountColumns | undefined =>
+    const amount = (field: JobField, mayLack: boolean): AmountColumns | undefined =>
       found[field] && new AmountColumns(columns, field, found[field], mayLack, tres);
     this.#submit = time('submit');
     this.#start = time('start');
@@ -216,7 +219,7 @@ class JobReader {
     if (this.#duration !== undefined && format.mayLack === true && end !== undefined)
       this.#endGiven = columns.positionOf(end);
     this.#spareEnd = this.#duration && this.#start && time('end');
-    if (format.timeLimit !== undefined && columnIn(header.names, format.timeLimit) >= 0)
+    if (format.timeLimit !== undefined && findColumnIndex(header.names, format.timeLimit) >= 0)
       this.#timeLimit = columns.positionOf({ column: format.timeLimit });
     this.#deadline = time('deadline');
     this.#priority = found.priority && columns.positionOf(found.priority[0]!);
@@ -236,7 +239,7 @@ class JobReader {
       found[field] ? [[texts[field], new TextColumns(columns, found[field])] as const] : [],
     );
     const telling = format.minutesWhenZero ?? [];
-    const there = telling.filter((name) => columnIn(header.names, name) >= 0);
+    const there = telling.filter((name) => findColumnIndex(header.names, name) >= 0);
     this.#allZero = telling.length > 0 && there.length === telling.length;
     this.#zeroes = there.map((column) => columns.positionOf({ column }));
   }
@@ -245,7 +248,7 @@ class JobReader {
     try {
       this.#readJob(row);
     } catch (error) {
-      if (!(error instanceof RowFault && hasTotalLabel(row))) throw error;
+      if (!(error instanceof RowError && hasTotalLabel(row))) throw error;
       this.#noteTotal(row);
     }
   }
@@ -450,7 +453,7 @@ class JobReader {
   }
 
   /**
-   * The index in `Jobs.shapes` of the job's resource request. If the row has no CPU or memory
+   * The index in `JobRows.shapes` of the job's resource request. If the row has no CPU or memory
    * value, the default for the job's GPU count is used.
    */
   #shapeOf(row: TableRow): number {

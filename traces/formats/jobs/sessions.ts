@@ -1,9 +1,9 @@
-import { hash4 } from '../../../core/hash.ts';
+import { hashFourIntegers } from '../../../core/hash.ts';
 import { TraceBuilder } from '../../native/build.ts';
 import type { ImportOptions } from '../import-options.ts';
-import type { Jobs } from './jobs.ts';
+import type { JobRows } from './jobs.ts';
 
-/** How the jobs of a table are grouped into notebook sessions; RULE_MEANINGS explains each rule. */
+/** How the jobs of a table are grouped into notebook sessions; SESSION_RULE_DESCRIPTIONS explains each rule. */
 export type SessionRule = 'jobs' | 'users' | 'gaps' | 'given';
 
 const MINUTE_MS = 60_000;
@@ -20,14 +20,14 @@ const GROUPED_ROWS = 4;
  * then decreases only occasionally, at the start of a session. In a shuffled table it decreases at
  * about every second row, and in a chronological log never.
  */
-export function isGrouped({ submit, count }: Jobs): boolean {
+export function isGroupedBySession({ submit, count }: JobRows): boolean {
   let groups = 1;
   for (let job = 1; job < count; job++) if (submit.data[job]! < submit.data[job - 1]!) groups++;
   return groups > 1 && count >= GROUPED_ROWS * groups;
 }
 
 /** Describes each rule for grouping jobs into sessions. An import prints the rule that it used. */
-export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
+export const SESSION_RULE_DESCRIPTIONS: Readonly<Record<SessionRule, string>> = {
   jobs: 'each job is a session of its own (--sessions users or gaps joins them)',
   users:
     'all jobs of a user are one session, so overlapping ones run one after another (--sessions jobs keeps each alone)',
@@ -37,7 +37,7 @@ export const RULE_MEANINGS: Readonly<Record<SessionRule, string>> = {
 
 /** Groups jobs into notebook sessions by `rule`, one cell per job. Job times must be in ms. */
 export function buildSessions(
-  jobs: Jobs,
+  jobs: JobRows,
   rule: SessionRule,
   options: ImportOptions,
   inMinutes: boolean,
@@ -46,7 +46,7 @@ export function buildSessions(
   // If the table's times are whole minutes, shift each session by a random part of a minute, so
   // that the submissions of one minute do not all coincide.
   const offsetOf = (session: number): number =>
-    inMinutes ? hash4(options.seed, OFFSET_STREAM, session, 0) % MINUTE_MS : 0;
+    inMinutes ? hashFourIntegers(options.seed, OFFSET_STREAM, session, 0) % MINUTE_MS : 0;
   if (rule === 'jobs') addAlone(builder, jobs, offsetOf);
   else addJoined(builder, jobs, rule, options, offsetOf);
   return builder;
@@ -54,7 +54,7 @@ export function buildSessions(
 
 type Offset = (session: number) => number;
 
-function addAlone(builder: TraceBuilder, jobs: Jobs, offsetOf: Offset): void {
+function addAlone(builder: TraceBuilder, jobs: JobRows, offsetOf: Offset): void {
   const { count, ids, submit, duration, shapes, shape, users, gpuTypes, models } = jobs;
   const isNamed = ids.length > 0;
   for (let job = 0; job < count; job++) {
@@ -79,7 +79,7 @@ function addAlone(builder: TraceBuilder, jobs: Jobs, offsetOf: Offset): void {
 
 function addJoined(
   builder: TraceBuilder,
-  jobs: Jobs,
+  jobs: JobRows,
   rule: Exclude<SessionRule, 'jobs'>,
   { startPadMs, endPadMs }: ImportOptions,
   offsetOf: Offset,
@@ -131,7 +131,7 @@ function addJoined(
  * Job indexes by submit time if `byTime`, else in file order. In a table that names no users or
  * sessions, the file order may show which jobs form a session.
  */
-function orderOf({ count, submit }: Jobs, byTime: boolean): Uint32Array {
+function orderOf({ count, submit }: JobRows, byTime: boolean): Uint32Array {
   const order = Uint32Array.from({ length: count }, (_, job) => job);
   return byTime ? order.sort((a, b) => submit.data[a]! - submit.data[b]! || a - b) : order;
 }

@@ -1,9 +1,9 @@
 import { MAX_GPU_MEMORY_MB } from '../../native/gpu-memory.ts';
-import type { NoteList } from '../../native/notes.ts';
-import { columnIn, type Header } from '../../tables/header.ts';
+import type { ImportNoteList } from '../../native/import-notes.ts';
+import { findColumnIndex, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import type { FieldColumns } from './columns.ts';
-import type { Jobs } from './jobs.ts';
+import type { JobRows } from './jobs.ts';
 import { tresAmount } from './slurm.ts';
 import type { ColumnList } from './values.ts';
 
@@ -34,9 +34,9 @@ export class SlurmUsage {
 
   /** Undefined if the table has none of sacct's columns of usage. */
   static of({ names }: Header, columns: ColumnList): SlurmUsage | undefined {
-    const name = COLUMNS.find((each) => columnIn(names, each) >= 0);
+    const name = COLUMNS.find((each) => findColumnIndex(names, each) >= 0);
     if (name === undefined) return undefined;
-    const column = names[columnIn(names, name)]!;
+    const column = names[findColumnIndex(names, name)]!;
     return new SlurmUsage(columns.positionOf({ column }), name === TOTAL);
   }
 
@@ -69,7 +69,7 @@ export class SlurmUsage {
   }
 
   /** Gives the jobs their measurements, except for a field that --columns has mapped. */
-  fill(jobs: Jobs, found: FieldColumns, notes: NoteList, path: string): void {
+  fill(jobs: JobRows, found: FieldColumns, notes: ImportNoteList, path: string): void {
     const measured = this.#usages.filter(({ memoryMb, absurdAt }) => memoryMb > 0 || absurdAt);
     if (measured.length > 0)
       for (const column of [jobs.gpuMemoryMb, jobs.utilizationPct])

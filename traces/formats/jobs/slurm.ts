@@ -1,9 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { NoteList } from '../../native/notes.ts';
-import { columnIn, type Header } from '../../tables/header.ts';
+import type { ImportNoteList } from '../../native/import-notes.ts';
+import { findColumnIndex, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
-import { migShare, noteGpuName } from '../gpu-names.ts';
-import { type GpuResources, inThousandths, mayBeGpu, unknownResource } from '../gpu-resources.ts';
+import { migShare, warnOfGpuName } from '../gpu-names.ts';
+import {
+  type GpuResources,
+  mayBeGpu,
+  roundToThousandths,
+  unknownResourceError,
+} from '../gpu-resources.ts';
 import { isMissing } from './times.ts';
 
 /** Quirks of Slurm's accounting data: unquoted fields, job steps and resource (TRES) lists. */
@@ -25,9 +30,9 @@ const FORMS: readonly (readonly [column: RegExp, field: RegExp])[] = [
  * Adapts a header to sacct's output, which never quotes a field, even one that contains a quote or
  * the separator. Other headers, and files that a program has rewritten with quotes, are unchanged.
  */
-export function asSacctPrints(header: Header, line: string): Header {
+export function adaptHeaderForSacct(header: Header, line: string): Header {
   const { names, separator } = header;
-  const hasIds = columnIn(names, 'JobID') >= 0 || columnIn(names, 'JobIDRaw') >= 0;
+  const hasIds = findColumnIndex(names, 'JobID') >= 0 || findColumnIndex(names, 'JobIDRaw') >= 0;
   if (separator !== '|' || !hasIds || line.includes('"')) return header;
   const forms = names.map((name) => FORMS.find(([column]) => column.test(name))?.[1]);
   const free = names.flatMap((name, at) => (FREE_TEXT.test(name) ? [at] : []));
@@ -72,7 +77,7 @@ const OTHER_ENTRY =
 
 export interface TresContext {
   readonly resources: GpuResources;
-  readonly notes: NoteList;
+  readonly notes: ImportNoteList;
 }
 
 /** The GPUs in a resource list, with the names that need a warning or an error. */
@@ -131,7 +136,7 @@ function tresGpus(text: string, resources: GpuResources): ListedGpus {
   let gpus = 0;
   for (const { gpusPerUnit, total, typedUnits, typedGpus } of tallies.values())
     gpus += typedGpus + Math.max(0, total - typedUnits) * gpusPerUnit;
-  return { gpus: inThousandths(gpus), migSlices, unknown };
+  return { gpus: roundToThousandths(gpus), migSlices, unknown };
 }
 
 /**
@@ -146,8 +151,8 @@ const AMOUNT_ENTRIES = {
 };
 
 /**
- * Reads the CPU cores, a memory in MB or the GPUs' load from a Slurm resource list such as `cpu=8,mem=16G`.
- * Undefined if the list has no such entry; NaN if the entry is malformed.
+ * Reads the CPU cores, a memory in MB or the GPUs' load from a Slurm resource list such as
+ * `cpu=8,mem=16G`. Undefined if the list has no such entry; NaN if the entry is malformed.
  */
 export function tresAmount(text: string, field: keyof typeof AMOUNT_ENTRIES): number | undefined {
   const list = text.startsWith('[') ? entriesOfJson(text).join() : text;
@@ -171,7 +176,7 @@ function entriesOfJson(text: string): string[] {
 
 /**
  * Finds the first of the row's `columns` whose resource list has GPUs, and counts them.
- * @throws NbosError usage if the GPU's numeric resource id is unknown; RowFault for a resource of
+ * @throws NbosError usage if the GPU's numeric resource id is unknown; RowError for a resource of
  * unknown size
  */
 export function rowTresGpus(
@@ -185,14 +190,14 @@ export function rowTresGpus(
     const listed = tresGpus(row.text(c), resources);
     if (Number.isNaN(listed.gpus)) throw unnamedIds(row, c);
     for (const name of listed.unknown) if (!unknown.has(name)) unknown.set(name, c);
-    for (const name of listed.migSlices) noteGpuName(notes, 'gpu-mig', name, row.where(c));
+    for (const name of listed.migSlices) warnOfGpuName(notes, 'gpu-mig', name, row.where(c));
     if (listed.gpus === 0) continue;
     found = { gpus: listed.gpus, c };
     break;
   }
   for (const [name, c] of unknown) {
-    if (mayBeGpu(name, found.gpus)) throw unknownResource(name, row.where(c));
-    noteGpuName(notes, 'resource-ignored', name, row.where(c));
+    if (mayBeGpu(name, found.gpus)) throw unknownResourceError(name, row.where(c));
+    warnOfGpuName(notes, 'resource-ignored', name, row.where(c));
   }
   return found;
 }
@@ -220,7 +225,7 @@ export function sacctGpus(
   context: TresContext,
 ): (row: TableRow) => number {
   const there = (...wanted: readonly string[]): string[] =>
-    wanted.flatMap((name) => names[columnIn(names, name)] ?? []);
+    wanted.flatMap((name) => names[findColumnIndex(names, name)] ?? []);
   const sources = there(...SACCT_GPU_COLUMNS).map(positionOf);
   const [perNode] = there('ReqGRES').map(positionOf);
   const [nodes] =

@@ -1,6 +1,11 @@
 import type { TableRow } from '../../tables/table-row.ts';
-import { type DateOrder, namesZone, parseClock, unorderedDate } from '../../tables/times.ts';
-import { type Factor, FIELDS } from './columns.ts';
+import {
+  ambiguousDateParts,
+  type DateOrder,
+  hasTimeZone,
+  parseClockDuration,
+} from '../../tables/times.ts';
+import { type ColumnWithUnit, JOB_FIELDS } from './columns.ts';
 
 const MISSING = new Set([
   '',
@@ -56,7 +61,7 @@ export class TimeColumn {
 
   constructor(
     c: number,
-    { column, unit }: Factor,
+    { column, unit }: ColumnWithUnit,
     { isLength, mayLack }: { readonly isLength: boolean; readonly mayLack: boolean },
   ) {
     this.name = column;
@@ -65,7 +70,7 @@ export class TimeColumn {
     this.#mayLack = mayLack;
     const isOrder = unit === 'dmy' || unit === 'mdy';
     this.#order = isOrder ? unit : undefined;
-    const units: Readonly<Record<string, number>> = FIELDS.duration.units;
+    const units: Readonly<Record<string, number>> = JOB_FIELDS.duration.units;
     this.#unitMs = isOrder ? undefined : units[unit];
   }
 
@@ -97,7 +102,7 @@ export class TimeColumn {
   /**
    * Reads this column's time from `row`, in ms. A number of unknown unit is returned unconverted.
    * Returns NaN if the value is missing and the column allows that.
-   * @throws RowFault trace-bad-value
+   * @throws RowError trace-bad-value
    */
   read(row: TableRow): number {
     const { c } = this;
@@ -109,10 +114,12 @@ export class TimeColumn {
       }
     }
     if (this.#isText !== false) {
-      const ms = this.#isLength ? parseClock(row.text(c).trim()) : row.instant(c, this.#order);
+      const ms = this.#isLength
+        ? parseClockDuration(row.text(c).trim())
+        : row.instant(c, this.#order);
       if (!Number.isNaN(ms)) {
         if (this.#isText === undefined && !this.#isLength)
-          this.#isZoneless = !namesZone(row.text(c).trim());
+          this.#isZoneless = !hasTimeZone(row.text(c).trim());
         this.#isText = true;
         return ms;
       }
@@ -124,7 +131,7 @@ export class TimeColumn {
   #expected(text: string): string {
     if (this.#isText === false) return 'a number of at least 0';
     if (this.#isLength) return 'a number of at least 0, or a time such as 01:30:00';
-    if (unorderedDate(text.trim()))
+    if (ambiguousDateParts(text.trim()))
       return `an unambiguous date: add :dmy or :mdy to ${this.name} in --columns`;
     return 'a time such as 2017-10-09 07:01:55, or a number of at least 0';
   }

@@ -3,20 +3,20 @@ import type { Header } from '../../tables/header.ts';
 import { readTable } from '../../tables/table.ts';
 import type { ImportContext } from '../importer.ts';
 import { columnsFlag, type FieldColumns, TIME_UNITS } from './columns.ts';
-import { guessColumns } from './guess.ts';
-import type { Jobs } from './jobs.ts';
-import type { JobFormat } from './known.ts';
+import { guessColumns } from './guess-columns.ts';
+import type { JobRows } from './jobs.ts';
+import type { JobFormat } from './known-formats.ts';
 import type { TableOfJobs } from './read.ts';
 import {
-  areSerialDates,
+  areSpreadsheetDates,
   DAY_MS,
   epochUnit,
-  type Figures,
   LONGEST_MEDIAN_MS,
   LONGEST_SPAN_MS,
-  plausibleReadings,
-  type Reading,
-} from './readings.ts';
+  plausibleTimeUnits,
+  type RawTimeStatistics,
+  type TimeUnitChoice,
+} from './time-unit-guesses.ts';
 import { TimeColumn } from './times.ts';
 
 const SECOND_MS = 1_000;
@@ -36,7 +36,7 @@ const TOLD_UNITS: Readonly<Record<string, number>> = {
   minutes: MINUTE_MS,
 };
 
-export interface Table extends TableOfJobs {
+export interface JobTableLayout extends TableOfJobs {
   readonly header: Header;
   readonly found: FieldColumns;
 }
@@ -46,11 +46,11 @@ export interface Table extends TableOfJobs {
  * values, and a note says how each column was read.
  * @throws NbosError usage if several units are plausible, with the flag for each
  */
-export async function settleUnits(
+export async function resolveTimeUnits(
   context: ImportContext,
   format: JobFormat,
-  table: Table,
-): Promise<Reading> {
+  table: JobTableLayout,
+): Promise<TimeUnitChoice> {
   const { jobs, submit, duration, allZero } = table;
   const told = TOLD_UNITS[context.options.timeUnit];
   const isOurs = told === undefined && allZero;
@@ -58,7 +58,7 @@ export async function settleUnits(
   const preferred =
     format.prefersSeconds && epochUnit(figures.first) === undefined ? SECOND_MS : undefined;
   const common = told ?? (isOurs ? MINUTE_MS : preferred);
-  const isSerial = submit.isOpen && common === undefined && areSerialDates(figures);
+  const isSerial = submit.isOpen && common === undefined && areSpreadsheetDates(figures);
   const reading = await readingOf(context, table, figures, common, isSerial);
   scale(jobs, reading, isSerial ? SERIAL_1970 : 0);
   const columns = duration === undefined ? [submit] : [submit, duration];
@@ -104,11 +104,11 @@ export async function settleUnits(
 
 async function readingOf(
   { path }: ImportContext,
-  table: Table,
-  figures: Figures,
+  table: JobTableLayout,
+  figures: RawTimeStatistics,
   common: number | undefined,
   isSerial: boolean,
-): Promise<Reading> {
+): Promise<TimeUnitChoice> {
   const { submit, duration, header } = table;
   const since1970 = submit.isOpen ? epochUnit(figures.first) : undefined;
   const submitMs = submit.isOpen ? (common ?? since1970 ?? (isSerial ? DAY_MS : undefined)) : 1;
@@ -116,7 +116,7 @@ async function readingOf(
   if (duration?.isOpen) durationMs = common ?? (await unitByEnds(path, header, duration.name));
   const isFine = since1970 !== undefined && since1970 < SECOND_MS;
   const stampMs = since1970 ?? submit.namedUnitMs;
-  const readings = plausibleReadings(figures, { submitMs, durationMs, isFine, stampMs });
+  const readings = plausibleTimeUnits(figures, { submitMs, durationMs, isFine, stampMs });
   if (readings.length === 1) return readings[0]!;
   const open = [
     submitMs === undefined ? submit : undefined,
@@ -133,7 +133,7 @@ async function readingOf(
   );
 }
 
-function figuresOf({ submit, duration, count, timedByEnds }: Jobs): Figures {
+function figuresOf({ submit, duration, count, timedByEnds }: JobRows): RawTimeStatistics {
   let [first, last, sum] = [Number.POSITIVE_INFINITY, 0, 0];
   let hasFractions = false;
   for (let job = 0; job < count; job++) {
@@ -152,7 +152,10 @@ function figuresOf({ submit, duration, count, timedByEnds }: Jobs): Figures {
   return { count, first, span: Math.max(0, last - first), median, sum, hasFractions };
 }
 
-function flagOf({ submit, duration, found }: Table, { submitMs, durationMs }: Reading): string {
+function flagOf(
+  { submit, duration, found }: JobTableLayout,
+  { submitMs, durationMs }: TimeUnitChoice,
+): string {
   const nameOf = (ms: number): string => Object.entries(TIME_UNITS).find(([, of]) => of === ms)![0];
   if (!duration?.isOpen) return `--time-unit ${nameOf(submitMs)}`;
   if (!submit.isOpen || submitMs === durationMs) return `--time-unit ${nameOf(durationMs)}`;
@@ -166,7 +169,10 @@ function flagOf({ submit, duration, found }: Table, { submitMs, durationMs }: Re
   return columnsFlag(sources);
 }
 
-function inWords({ span, median }: Figures, { submitMs, durationMs }: Reading): string {
+function inWords(
+  { span, median }: RawTimeStatistics,
+  { submitMs, durationMs }: TimeUnitChoice,
+): string {
   const [over, run] = [timeText(span * submitMs), timeText(median * durationMs)];
   return `jobs are submitted over ${over}, and half of them run for ${run} or longer`;
 }
@@ -194,7 +200,7 @@ function sentence(readings: readonly (readonly [name: string, meaning: string])[
     .join('; ');
 }
 
-function scale(jobs: Jobs, { submitMs, durationMs }: Reading, origin: number): void {
+function scale(jobs: JobRows, { submitMs, durationMs }: TimeUnitChoice, origin: number): void {
   const { submit, duration, dueIn, count, timedByEnds } = jobs;
   for (let job = 0; job < count; job++) {
     submit.data[job] = Math.round((submit.data[job]! - origin) * submitMs);

@@ -1,13 +1,13 @@
 import { MAX_GPU_MEMORY_MB } from '../../native/gpu-memory.ts';
-import type { NameList } from '../../native/interning.ts';
+import type { NameInterner } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { MAX_GPUS } from '../fields.ts';
-import { type Factor, FIELDS, type Field } from './columns.ts';
+import { type ColumnWithUnit, JOB_FIELDS, type JobField } from './columns.ts';
 import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './times.ts';
 
 const MAX_AMOUNT = 1e12;
-const MAX_AMOUNTS: Partial<Record<Field, number>> = {
+const MAX_AMOUNTS: Partial<Record<JobField, number>> = {
   gpus: MAX_GPUS,
   gpu_memory: MAX_GPU_MEMORY_MB,
   gpu_load: 100,
@@ -23,7 +23,7 @@ function isUnmeasured(text: string): boolean {
 export class ColumnList {
   readonly names: string[] = [];
 
-  positionOf({ column }: Pick<Factor, 'column'>): number {
+  positionOf({ column }: Pick<ColumnWithUnit, 'column'>): number {
     const known = this.names.indexOf(column);
     return known >= 0 ? known : this.names.push(column) - 1;
   }
@@ -33,18 +33,18 @@ export class ColumnList {
 export class AmountColumns {
   readonly #factors: readonly { readonly c: number; readonly scale: number }[];
   readonly #mayLack: boolean;
-  readonly #field: Field;
+  readonly #field: JobField;
   readonly #max: number;
   readonly #tres: TresContext;
 
   constructor(
     columns: ColumnList,
-    field: Field,
-    factors: readonly Factor[],
+    field: JobField,
+    factors: readonly ColumnWithUnit[],
     mayLack: boolean,
     tres: TresContext,
   ) {
-    const units: Readonly<Record<string, number>> = FIELDS[field].units;
+    const units: Readonly<Record<string, number>> = JOB_FIELDS[field].units;
     this.#factors = factors.map((factor) => ({
       c: columns.positionOf(factor),
       scale: factor.unit === TRES ? 0 : (units[factor.unit] ?? 1),
@@ -57,7 +57,7 @@ export class AmountColumns {
 
   /**
    * The row's amount of the resource; NaN if the field is empty and empty fields are allowed.
-   * @throws RowFault trace-bad-value
+   * @throws RowError trace-bad-value
    */
   read(row: TableRow): number {
     let product = 1;
@@ -94,12 +94,16 @@ export class AmountColumns {
   #withSuffix(text: string): number {
     if (this.#field === 'gpu_load')
       // A percentage has no thousands, so its comma is a decimal one.
-      return text.endsWith('%') ? quantityOf(text.slice(0, -1).replace(',', '.')) : Number.NaN;
+      return text.endsWith('%')
+        ? parseKubernetesQuantity(text.slice(0, -1).replace(',', '.'))
+        : Number.NaN;
     if (this.#field === 'memory' || this.#field === 'gpu_memory') {
       const match = /^([\d.e]+)\s*(?:([kKMGTP]i?)B?|B)$/.exec(text);
-      return match === null ? Number.NaN : quantityOf(match[1]! + (match[2] ?? '')) / 1e6;
+      return match === null
+        ? Number.NaN
+        : parseKubernetesQuantity(match[1]! + (match[2] ?? '')) / 1e6;
     }
-    return text.endsWith('m') ? quantityOf(text) : Number.NaN;
+    return text.endsWith('m') ? parseKubernetesQuantity(text) : Number.NaN;
   }
 
   where(row: TableRow): string {
@@ -112,7 +116,7 @@ export class TextColumns {
   readonly c: number;
   readonly #others: readonly number[];
 
-  constructor(columns: ColumnList, factors: readonly Factor[]) {
+  constructor(columns: ColumnList, factors: readonly ColumnWithUnit[]) {
     const [first, ...others] = factors.map((factor) => columns.positionOf(factor));
     this.c = first!;
     this.#others = others;
@@ -125,7 +129,7 @@ export class TextColumns {
   }
 
   /** Returns the index of this row's text in the name list `list`, adding the text if it is new. */
-  numberIn(row: TableRow, list: NameList): number {
+  numberIn(row: TableRow, list: NameInterner): number {
     return this.#others.length === 0 ? row.numberIn(this.c, list) : list.numberOf(this.read(row));
   }
 }
@@ -133,7 +137,7 @@ export class TextColumns {
 const SUFFIXES = ['m', '', 'k', 'M', 'G', 'T', 'P'];
 
 /** An amount as Kubernetes writes it: `500m`, `16Gi`, `2`. NaN for anything else. */
-export function quantityOf(text: string): number {
+export function parseKubernetesQuantity(text: string): number {
   const match = /^(\d+(?:\.\d+)?(?:e\d+)?)(?:([mkKMGTP])(i)?)?$/.exec(text.trim());
   if (match === null) return Number.NaN;
   const power = SUFFIXES.indexOf((match[2] ?? '').replace('K', 'k')) - 1;

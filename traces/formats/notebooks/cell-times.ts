@@ -1,8 +1,8 @@
-import { type Json, memberAt } from '../../tables/json.ts';
+import { type JsonObject, memberAt } from '../../tables/json.ts';
 import { parseInstant } from '../../tables/times.ts';
 
 /** The last run of a code cell, as its metadata records it. Times are ms since 1970. */
-export interface CellRun {
+export interface CellRunTimes {
   /** when the run began; Colab may give the earlier time at which the cell was queued */
   readonly startMs: number;
   readonly endMs: number;
@@ -17,7 +17,7 @@ const LATEST_MS = Date.UTC(2200, 0);
 type Member = (name: string) => unknown;
 
 /** One tool's way to record a run: the member of the cell's metadata, and how to read it. */
-type Timing = readonly [key: string, read: (member: Member) => CellRun | undefined];
+type Timing = readonly [key: string, read: (member: Member) => CellRunTimes | undefined];
 
 /** The most exact first. Papermill's times include saving the notebook, and Colab's the network. */
 const TIMINGS: readonly Timing[] = [
@@ -38,12 +38,12 @@ const TIMINGS: readonly Timing[] = [
   ['ExecuteTime', (member) => between(member('start_time'), member('end_time'))],
 ];
 
-function between(start: unknown, end: unknown): CellRun | undefined {
+function between(start: unknown, end: unknown): CellRunTimes | undefined {
   if (!start) return undefined;
   return { startMs: parseInstant(String(start)), endMs: parseInstant(String(end)), account: '' };
 }
 
-function colabRun(member: Member): CellRun | undefined {
+function colabRun(member: Member): CellRunTimes | undefined {
   // Colab marks the cells that were queued behind a failed one as aborted. They never ran.
   if (member('status') === 'aborted' || !member('timestamp')) return undefined;
   const endMs = Math.round(Number(member('timestamp')));
@@ -52,7 +52,7 @@ function colabRun(member: Member): CellRun | undefined {
   return { startMs: endMs - elapsedMs, endMs, account };
 }
 
-function isWhole({ startMs, endMs }: CellRun): boolean {
+function isWhole({ startMs, endMs }: CellRunTimes): boolean {
   return EARLIEST_MS <= startMs && startMs <= endMs && endMs < LATEST_MS;
 }
 
@@ -61,7 +61,7 @@ function isWhole({ startMs, endMs }: CellRun): boolean {
  * undefined if none is recorded. Tools keep each other's metadata, so a cell may record several
  * runs, or one run several times.
  */
-export function lastRunOf(cell: Json): CellRun | 'incomplete' | undefined {
+export function lastCellRunOf(cell: JsonObject): CellRunTimes | 'incomplete' | undefined {
   const recorded = TIMINGS.flatMap(
     ([key, read]) => read((name) => memberAt(cell, ['metadata', key, name])) ?? [],
   );

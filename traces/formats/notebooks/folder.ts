@@ -1,7 +1,7 @@
 import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { kindOf } from '../../files/input.ts';
+import { pathKindOf } from '../../files/input.ts';
 
 const NOTEBOOK_NAME = /\.ipynb(\.gz)?$/i;
 /** Folders that hold other people's example notebooks, or an archiver's own data. */
@@ -26,7 +26,7 @@ export function isNotebookName(name: string): boolean {
  * @throws NbosError file-not-found; usage for a tree of more than MAX_FOLDERS folders
  */
 export function findNotebooks(root: string): NotebookFiles {
-  if (kindOf(root) === 'file') return { paths: [root], unlisted: [] };
+  if (pathKindOf(root) === 'file') return { paths: [root], unlisted: [] };
   const paths: string[] = [];
   const unlisted: string[] = [];
   const folders = [root];

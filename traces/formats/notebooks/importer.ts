@@ -1,13 +1,13 @@
 import { statSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
 import { vectorForGpus } from '../../../core/state/resources.ts';
-import { counted } from '../../../core/text.ts';
+import { pluralize } from '../../../core/text.ts';
 import { TraceBuilder } from '../../native/build.ts';
-import { RowFault } from '../../tables/faults.ts';
-import type { ImportContext, Imported, Importer } from '../importer.ts';
+import { RowError } from '../../tables/row-errors.ts';
+import type { ImportContext, Importer, ImportResult } from '../importer.ts';
 import { findNotebooks } from './folder.ts';
-import { type Notebook, readNotebook } from './notebook.ts';
-import { provenRuns, type Sitting, sittingsOf } from './sittings.ts';
+import { type NotebookRuns, readNotebook } from './notebook.ts';
+import { runCountFromCounters, splitIntoWorkSessions, type WorkSession } from './work-sessions.ts';
 
 /**
  * Reads the times that notebook files record for their cells. Neither the trace nor its notes name
@@ -18,7 +18,7 @@ const HOUR_MS = 3_600_000;
 /** Without --split-gap, a longer pause ends a session. */
 const DEFAULT_GAP_HOURS = 8;
 
-interface NotebookFile extends Notebook {
+interface NotebookFile extends NotebookRuns {
   /** the Unix account that owns the file */
   readonly uid: number;
 }
@@ -29,12 +29,12 @@ async function readFiles(context: ImportContext): Promise<NotebookFile[]> {
   const { paths, unlisted } = findNotebooks(context.path);
   let unread = 0;
   const take = (error: unknown): void => {
-    if (options.badRows === 'drop' && error instanceof RowFault) unread++;
+    if (options.badRows === 'drop' && error instanceof RowError) unread++;
     else faults.take(error);
   };
   const hint = 'Read it as its owner, or leave such folders out with --bad-rows drop.';
   for (const path of unlisted)
-    take(new RowFault('file-not-found', path, 'this folder cannot be listed', 'unlisted', hint));
+    take(new RowError('file-not-found', path, 'this folder cannot be listed', 'unlisted', hint));
   const stats = paths.map((path) => statSync(path));
   const totalBytes = stats.reduce((sum, { size }) => sum + size, 0);
   let doneBytes = 0;
@@ -60,7 +60,7 @@ async function readFiles(context: ImportContext): Promise<NotebookFile[]> {
  */
 function withoutCopiedRuns(files: readonly NotebookFile[]): NotebookFile[] {
   const seen = new Set<string>();
-  const keyOf = ({ startMs, endMs, account }: Notebook['runs'][number]): string =>
+  const keyOf = ({ startMs, endMs, account }: NotebookRuns['runs'][number]): string =>
     `${startMs} ${endMs} ${account}`;
   return files
     .toSorted((a, b) => b.runs.length - a.runs.length)
@@ -74,25 +74,25 @@ function withoutCopiedRuns(files: readonly NotebookFile[]): NotebookFile[] {
 /** The notebooks whose runs become the trace. Notes say what is left out. */
 function selectFiles({ path, notes, options }: ImportContext, files: readonly NotebookFile[]) {
   const leaveOut = (code: string, count: number, noun: string, why: string): void => {
-    if (count > 0) notes.assume(code, `left out: ${counted(count, noun)} ${why}`);
+    if (count > 0) notes.assume(code, `left out: ${pluralize(count, noun)} ${why}`);
   };
   const timed = files.filter(({ runs }) => runs.length > 0);
   const which = files.some(({ incomplete }) => incomplete > 0) ? 'complete, possible' : 'recorded';
   if (timed.length === 0)
     throw new NbosError(
       'trace-empty',
-      `${path}: no cell has ${which} times, in ${counted(files.length, 'notebook')}`,
+      `${path}: no cell has ${which} times, in ${pluralize(files.length, 'notebook')}`,
       'Colab and papermill record them, and JupyterLab does with its setting recordTiming. Or use nbos trace recorder.',
     );
   const wanted = timed.filter(({ showsGpu }) => showsGpu || options.gpuNotebooks === 'all');
   if (wanted.length === 0)
     throw new NbosError(
       'trace-empty',
-      `${path}: there is no sign of a GPU in ${counted(timed.length, 'notebook')} with recorded times`,
+      `${path}: there is no sign of a GPU in ${pluralize(timed.length, 'notebook')} with recorded times`,
       'If they do use one, add --gpu-notebooks all.',
     );
   const distinct = withoutCopiedRuns(wanted);
-  const runsIn = (list: readonly Notebook[]): number =>
+  const runsIn = (list: readonly NotebookRuns[]): number =>
     list.reduce((sum, { runs }) => sum + runs.length, 0);
   const incomplete = wanted.reduce((sum, file) => sum + file.incomplete, 0);
   const noSign = 'with no sign of a GPU; --gpu-notebooks all keeps them';
@@ -105,7 +105,7 @@ function selectFiles({ path, notes, options }: ImportContext, files: readonly No
 
 /** A sitting, with a key that is the same for all sittings of its user. */
 interface Attributed {
-  readonly sitting: Sitting;
+  readonly sitting: WorkSession;
   readonly userKey: string;
   /** when the previous sitting in the same notebook ended; 0 for the first */
   readonly notBeforeMs: number;
@@ -122,10 +122,10 @@ function attributedSittings({ notes, options }: ImportContext, files: readonly N
   if (unsigned.length > 1)
     notes.assume(
       'users-assumed',
-      `${counted(unsigned.length, 'notebook')} do not say who ran them, so each ${hasOwners ? "file's owner" : 'notebook'} counts as a user`,
+      `${pluralize(unsigned.length, 'notebook')} do not say who ran them, so each ${hasOwners ? "file's owner" : 'notebook'} counts as a user`,
     );
   const all = files.flatMap(({ runs, uid }, file) =>
-    sittingsOf(runs, gapMs).map((sitting, at, sittings): Attributed => {
+    splitIntoWorkSessions(runs, gapMs).map((sitting, at, sittings): Attributed => {
       const { account } = sitting[0]!;
       const fallback = hasOwners ? `owner ${uid}` : `file ${file}`;
       const notBeforeMs = sittings[at - 1]?.at(-1)?.endMs ?? 0;
@@ -136,7 +136,7 @@ function attributedSittings({ notes, options }: ImportContext, files: readonly N
 }
 
 /** Each sitting is a session with one GPU. Sessions and users are numbered in the order of time. */
-async function read(context: ImportContext): Promise<Imported> {
+async function read(context: ImportContext): Promise<ImportResult> {
   const { notes, options, name, source, licence } = context;
   const sittings = attributedSittings(context, selectFiles(context, await readFiles(context)));
   const builder = new TraceBuilder();
@@ -153,9 +153,10 @@ async function read(context: ImportContext): Promise<Imported> {
     for (const { startMs, endMs } of sitting)
       builder.addCell({ session, submitMs: startMs, durationMs: endMs - startMs, shape });
   }
-  const proven = sittings.reduce((sum, { sitting }) => sum + provenRuns(sitting), 0);
+  const proven = sittings.reduce((sum, { sitting }) => sum + runCountFromCounters(sitting), 0);
   const lost = proven - builder.cellCount;
-  const evidence = lost > 0 ? ` (execution counts show at least ${counted(lost, 'more run')})` : '';
+  const evidence =
+    lost > 0 ? ` (execution counts show at least ${pluralize(lost, 'more run')})` : '';
   notes.assume(
     'last-runs-only',
     `only each cell's last run is known${evidence}, so more cells ran, with shorter pauses. ` +
@@ -166,7 +167,7 @@ async function read(context: ImportContext): Promise<Imported> {
 }
 
 /** The importer for a notebook, or a folder of them, with times from Colab, Jupyter or papermill. */
-export const notebooks: Importer = {
+export const notebooksImporter: Importer = {
   format: 'notebooks',
   title: 'a folder of notebooks whose cells have recorded times',
   isAnonymous: true,

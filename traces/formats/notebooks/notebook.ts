@@ -1,9 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { OnProgress } from '../../files/input.ts';
-import { RowFault } from '../../tables/faults.ts';
-import { type Json, memberAt } from '../../tables/json.ts';
+import { type JsonObject, memberAt } from '../../tables/json.ts';
+import { RowError } from '../../tables/row-errors.ts';
 import { readText } from '../../tables/text.ts';
-import { type CellRun, lastRunOf } from './cell-times.ts';
+import { type CellRunTimes, lastCellRunOf } from './cell-times.ts';
 
 /** Node cannot hold a string of much more than twice this length. */
 const MAX_NOTEBOOK_BYTES = 256 << 20;
@@ -19,13 +19,13 @@ const GPU_SIGN = new RegExp(
   'im',
 );
 
-export interface NumberedRun extends CellRun {
+export interface NumberedRun extends CellRunTimes {
   /** the kernel's count of executions at this run; undefined if the notebook does not keep it */
   readonly count: number | undefined;
 }
 
 /** What the trace importer extracts from an `.ipynb` file, such as when its cells ran. */
-export interface Notebook {
+export interface NotebookRuns {
   /** in the order of the cells */
   readonly runs: readonly NumberedRun[];
   /** number of cells whose run has no end, or impossible times */
@@ -36,15 +36,15 @@ export interface Notebook {
 
 /**
  * Reads the times of a notebook's cells. An empty file, as `touch` leaves it, has no cells.
- * @throws RowFault file-corrupt, whose message quotes nothing from the file
+ * @throws RowError file-corrupt, whose message quotes nothing from the file
  */
-export async function readNotebook(path: string, onProgress?: OnProgress): Promise<Notebook> {
+export async function readNotebook(path: string, onProgress?: OnProgress): Promise<NotebookRuns> {
   const notebook = parse(path, await textOf(path, onProgress));
   const cells = cellsOf(path, notebook).filter((cell) => cell['cell_type'] === 'code');
   const runs: NumberedRun[] = [];
   let incomplete = 0;
   for (const cell of cells) {
-    const run = lastRunOf(cell);
+    const run = lastCellRunOf(cell);
     const count = cell['execution_count'];
     if (run === 'incomplete') incomplete++;
     else if (run) runs.push({ ...run, count: typeof count === 'number' ? count : undefined });
@@ -90,7 +90,7 @@ function jsonIn(text: string): unknown {
 }
 
 /** Before version 4 of the notebook format, cells were grouped in worksheets. */
-function cellsOf(path: string, notebook: unknown): Json[] {
+function cellsOf(path: string, notebook: unknown): JsonObject[] {
   const cells = memberAt(notebook, ['cells']) ?? memberAt(notebook, ['worksheets', '0', 'cells']);
   if (!Array.isArray(cells)) throw unreadable(path, 'it has no list of cells');
   const odd = cells.findIndex((cell) => !CELL_TYPES.includes(memberAt(cell, ['cell_type'])));
@@ -99,7 +99,7 @@ function cellsOf(path: string, notebook: unknown): Json[] {
   return cells;
 }
 
-function codeOf(cell: Json): string {
+function codeOf(cell: JsonObject): string {
   const lines = [cell['source'] ?? cell['input']].flat();
   return lines.filter((line) => typeof line === 'string').join('');
 }
@@ -110,7 +110,7 @@ function asksForGpu(notebook: unknown): boolean {
   return setting('accelerator') === 'GPU' || setting('kaggle', 'isGpuEnabled') === true;
 }
 
-function unreadable(path: string, why: string): RowFault {
+function unreadable(path: string, why: string): RowError {
   const hint = 'Repair it, or leave such files out with --bad-rows drop.';
-  return new RowFault('file-corrupt', path, `expected a notebook: ${why}`, why, hint);
+  return new RowError('file-corrupt', path, `expected a notebook: ${why}`, why, hint);
 }

@@ -1,8 +1,8 @@
 import { render } from 'preact';
 import { appPath, type OpenPort } from '../../../live/api/apps.ts';
-import { ask } from '../../ask.ts';
-import { dialog } from '../dialog.ts';
-import type { Application, Lab, NotebookPanel } from '../jupyterlab.ts';
+import { requestGateway } from '../../gateway-request.ts';
+import { showLabDialog } from '../dialog.ts';
+import type { Application, LabModules, NotebookPanel } from '../jupyterlab.ts';
 
 const LOCAL = /^(localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])$/;
 const IN_OUTPUTS = '.jp-OutputArea iframe[src], .jp-OutputArea a[href]';
@@ -14,7 +14,7 @@ const REACH = {
 };
 
 /** Adds the button "Apps", and leads the frames and links of outputs to the user's web apps. */
-export function addApps(lab: Lab, app: Application, base: string): void {
+export function addAppsButton(lab: LabModules, app: Application, base: string): void {
   const widget = new lab.Widget();
   widget.id = 'nbos-apps';
   const show = () =>
@@ -31,8 +31,8 @@ export function addApps(lab: Lab, app: Application, base: string): void {
   });
 }
 
-async function showApps(lab: Lab, base: string): Promise<void> {
-  const ports = await ask<OpenPort[]>(`${base}nbos/apps`);
+async function showApps(lab: LabModules, base: string): Promise<void> {
+  const ports = await requestGateway<OpenPort[]>(`${base}nbos/apps`);
   const rows = ports.map(({ port, program, kernel, title, reach }) => (
     <div key={appPath(port, kernel)}>
       <p class="nbos-Row">
@@ -55,7 +55,7 @@ async function showApps(lab: Lab, base: string): Promise<void> {
       : 'Start a web app in a notebook, a terminal or a job, and it appears here.',
     body,
   );
-  await dialog(lab, 'Your apps', body);
+  await showLabDialog(lab, 'Your apps', body);
 }
 
 /**

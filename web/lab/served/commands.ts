@@ -1,24 +1,24 @@
 import { NbosError } from '../../../core/errors.ts';
-import { ask } from '../../ask.ts';
+import { requestGateway } from '../../gateway-request.ts';
 import type {
   Application,
   FileBrowser,
-  Lab,
+  LabModules,
   Launcher,
   MainMenu,
   NotebookPanel,
 } from '../jupyterlab.ts';
-import { addApps } from './apps.tsx';
+import { addAppsButton } from './apps.tsx';
 import { watchConnection } from './connection-watch.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
-import { submit } from './submit-job.ts';
+import { submitJobWithDialog } from './submit-job.ts';
 import { showTrash } from './trash.tsx';
 
 const RUNNABLE = /\.(ipynb|py|sh)$/;
 
 /** Adds what only works where the gateway itself serves JupyterLab: jobs, GPU terminals, the trash. */
-export function addServedCommands(
-  lab: Lab,
+export function addGatewayCommands(
+  lab: LabModules,
   app: Application,
   browser: FileBrowser,
   launcher: Launcher,
@@ -27,7 +27,7 @@ export function addServedCommands(
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
   watchConnection(lab, app, base);
-  addApps(lab, app, base);
+  addAppsButton(lab, app, base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {
     const execute = () => act().catch(({ message }) => lab.showErrorMessage(label, message));
@@ -36,12 +36,12 @@ export function addServedCommands(
   };
   const selected = (): string => [...browser.selectedItems()][0]?.path ?? '';
   const runJob = async (): Promise<void> => {
-    const job = await submit(lab, app, base, selected());
+    const job = await submitJobWithDialog(lab, app, base, selected());
     if (job !== undefined) showJob(job.id);
   };
   const openTerminal = async () => {
     const wanted = { cwd: browser.model.path, gpus: 1 };
-    const { name } = await ask<{ name: string }>(`${base}api/terminals`, 'POST', wanted);
+    const { name } = await requestGateway<{ name: string }>(`${base}api/terminals`, 'POST', wanted);
     return app.commands.execute('terminal:open', { name });
   };
   app.contextMenu.addItem({
@@ -83,7 +83,7 @@ export function addServedCommands(
  * `preferredPath` would not do: version 4.6 restores the last folder by a relative path, and a
  * refresh at that moment returns to the preferred folder, below which that path does not exist.
  */
-async function startAtHome({ PageConfig }: Lab, { model }: FileBrowser): Promise<void> {
+async function startAtHome({ PageConfig }: LabModules, { model }: FileBrowser): Promise<void> {
   if (PageConfig.getOption('treePath') !== '') return;
   await model.restored;
   if (model.path === '') await model.cd(`/${PageConfig.getOption('nbosHome')}`);
@@ -102,11 +102,13 @@ async function downloadFolder(base: string, path: string): Promise<void> {
  * Has the gateway look for a `.venv` near a notebook. If the notebook names a missing kernel, which
  * JupyterLab would silently replace, its user chooses another.
  */
-async function findKernel(lab: Lab, app: Application, base: string, panel: NotebookPanel) {
+async function findKernel(lab: LabModules, app: Application, base: string, panel: NotebookPanel) {
   const { context, sessionContext } = panel;
   const { kernelspecs } = app.serviceManager;
   const near = encodeURIComponent(context.path.replace(/[^/]*$/, ''));
-  const listed = ask(`${base}api/kernelspecs?near=${near}`).then(() => kernelspecs.refreshSpecs());
+  const listed = requestGateway(`${base}api/kernelspecs?near=${near}`).then(() =>
+    kernelspecs.refreshSpecs(),
+  );
   await context.ready;
   const name = context.model.defaultKernelName;
   const isMissing = (): boolean => kernelspecs.specs?.kernelspecs[name] === undefined;

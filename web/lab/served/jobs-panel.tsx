@@ -1,17 +1,21 @@
 import { signal } from '@preact/signals';
 import { render } from 'preact';
-import { Jobs } from '../../jobs.tsx';
-import type { Application, Lab } from '../jupyterlab.ts';
+import { JobList } from '../../jobs.tsx';
+import type { Application, LabModules } from '../jupyterlab.ts';
 
 /** Adds the user's jobs to the right side bar. Returns a function that shows one job's log there. */
-export function addJobsPanel(lab: Lab, app: Application, base: string): (id: string) => void {
+export function addJobsPanel(
+  lab: LabModules,
+  app: Application,
+  base: string,
+): (id: string) => void {
   const panel = new lab.Widget();
   const opened = signal('');
   panel.id = 'nbos-jobs';
   panel.title.label = panel.title.caption = 'Jobs';
   const user = lab.PageConfig.getOption('nbosUser');
   render(
-    <Jobs base={base} user={user} opened={opened} isShown={() => panel.isVisible} />,
+    <JobList base={base} user={user} opened={opened} isShown={() => panel.isVisible} />,
     panel.node,
   );
   app.shell.add(panel, 'right');

@@ -1,4 +1,4 @@
-import type { Lab } from '../jupyterlab.ts';
+import type { LabModules } from '../jupyterlab.ts';
 
 /** Types whose text form is no substitute, with the packages that bring their extensions. */
 const PACKAGES: Readonly<Record<string, string>> = {
@@ -18,7 +18,7 @@ function noteOn(type: string): string {
 }
 
 /** JupyterLab leaves an output blank if it has no renderer for it. This shows a note instead. */
-export function explainMissingRenderers({ RenderMimeRegistry, Widget }: Lab): void {
+export function explainMissingRenderers({ RenderMimeRegistry, Widget }: LabModules): void {
   const createRenderer = ({ mimeType }: { mimeType: string }) => {
     const widget = new Widget();
     widget.addClass('nbos-Missing');

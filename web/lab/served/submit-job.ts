@@ -1,6 +1,6 @@
 import type { JobStatus } from '../../../live/api/job-types.ts';
-import { ask } from '../../ask.ts';
-import type { Application, Lab } from '../jupyterlab.ts';
+import { requestGateway } from '../../gateway-request.ts';
+import type { Application, LabModules } from '../jupyterlab.ts';
 
 const PROGRAMS: Readonly<Record<string, string>> = { py: 'python', sh: 'bash' };
 
@@ -16,7 +16,12 @@ interface Offered {
 }
 
 /** Asks for the GPUs, and submits a script or a notebook. Undefined if the user cancels. */
-export async function submit(lab: Lab, app: Application, base: string, path: string) {
+export async function submitJobWithDialog(
+  lab: LabModules,
+  app: Application,
+  base: string,
+  path: string,
+) {
   const [, cwd, name, stem, extension] = /^(.*?)\/?(([^/]*)\.(\w+))$/s.exec(path)!;
   const program = PROGRAMS[extension!];
   for (const { context } of app.shell.widgets('main'))
@@ -39,7 +44,7 @@ export async function submit(lab: Lab, app: Application, base: string, path: str
   const work = program
     ? { command: [program, `./${name}`] }
     : { kind: 'notebook', command: [name, output] };
-  return ask<JobStatus>(`${base}nbos/jobs`, 'POST', { ...work, environment, cwd, gpus });
+  return requestGateway<JobStatus>(`${base}nbos/jobs`, 'POST', { ...work, environment, cwd, gpus });
 }
 
 /** The kernelspec that a notebook names. "nbos" is a laptop's name for the site's default. */
@@ -52,8 +57,15 @@ async function kernelOf({ serviceManager }: Application, path: string) {
  * The kernelspec for a job: the one that its notebook names, or else the user's choice, for which
  * the nearest `.venv` is proposed. Undefined if the user cancels.
  */
-async function chooseEnvironment(lab: Lab, base: string, cwd: string, named: string | undefined) {
-  const offered = await ask<Offered>(`${base}api/kernelspecs?near=${encodeURIComponent(cwd)}`);
+async function chooseEnvironment(
+  lab: LabModules,
+  base: string,
+  cwd: string,
+  named: string | undefined,
+) {
+  const offered = await requestGateway<Offered>(
+    `${base}api/kernelspecs?near=${encodeURIComponent(cwd)}`,
+  );
   const specs = Object.values(offered.kernelspecs).filter(({ spec }) => spec.language === 'python');
   const names = specs.map(({ name }) => name);
   if (named ? names.includes(named) : specs.length <= 1) return named ?? offered.default;

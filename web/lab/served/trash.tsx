@@ -1,16 +1,20 @@
 import { render } from 'preact';
 import { useState } from 'preact/hooks';
 import type { TrashEntry } from '../../../live/api/trash.ts';
-import { ask } from '../../ask.ts';
-import { dialog } from '../dialog.ts';
-import type { FileBrowser, Lab } from '../jupyterlab.ts';
+import { requestGateway } from '../../gateway-request.ts';
+import { showLabDialog } from '../dialog.ts';
+import type { FileBrowser, LabModules } from '../jupyterlab.ts';
 
 /** Shows the trash in a dialog, from which its entries are restored or deleted for good. */
-export async function showTrash(lab: Lab, browser: FileBrowser, base: string): Promise<void> {
+export async function showTrash(
+  lab: LabModules,
+  browser: FileBrowser,
+  base: string,
+): Promise<void> {
   const url = `${base}nbos/trash`;
-  const entries = await ask<TrashEntry[]>(url);
+  const entries = await requestGateway<TrashEntry[]>(url);
   const restore = async ({ path }: TrashEntry): Promise<string> => {
-    const restored = await ask<{ path: string }>(`${url}/restore`, 'POST', { path });
+    const restored = await requestGateway<{ path: string }>(`${url}/restore`, 'POST', { path });
     await browser.model.refresh();
     return `Restored as ${restored.path}`;
   };
@@ -25,11 +29,11 @@ export async function showTrash(lab: Lab, browser: FileBrowser, base: string): P
     </>,
     body,
   );
-  if (entries.length === 0) await dialog(lab, 'Trash', body);
-  else if (await dialog(lab, 'Trash', body, 'Empty the trash')) {
+  if (entries.length === 0) await showLabDialog(lab, 'Trash', body);
+  else if (await showLabDialog(lab, 'Trash', body, 'Empty the trash')) {
     const warning = 'Nothing in the trash can be restored afterwards.';
-    if (await dialog(lab, 'Empty the trash?', warning, 'Delete permanently'))
-      await ask(url, 'DELETE');
+    if (await showLabDialog(lab, 'Empty the trash?', warning, 'Delete permanently'))
+      await requestGateway(url, 'DELETE');
   }
 }
 

@@ -1,11 +1,21 @@
-import { EFFORT, survey, type WayOut } from '../../../../core/allocation/evict.ts';
+import {
+  computeEvictionCosts,
+  EVICTION_COST,
+  type EvictionMethod,
+} from '../../../../core/allocation/evict.ts';
 import type { GpuProcess } from '../../../../core/state/gpu.ts';
-import type { Asked, Lease, LedgerSettings, ProcessRecord, Taken } from './records.ts';
+import type {
+  GpuLeaseRecord,
+  GpuLeaseResult,
+  GpuRequirements,
+  LedgerSettings,
+  ProcessRecord,
+} from './records.ts';
 
-/** The parts of `HostGpus` that are needed to choose a cell's GPUs. */
+/** The parts of `HostGpuLedger` that are needed to choose a cell's GPUs. */
 export interface LedgerView {
   readonly count: number;
-  readonly leases: readonly Lease[];
+  readonly leases: readonly GpuLeaseRecord[];
   readonly processes: ReadonlyMap<string, ProcessRecord>;
   isDead(id: number): boolean;
   isUnwelcome(id: number): boolean;
@@ -14,7 +24,7 @@ export interface LedgerView {
   awaitedBy(id: number): readonly unknown[];
   isLeasing(kernel: string): boolean;
   leasedTo(kernel: string): readonly number[];
-  wayOf(proc: GpuProcess): WayOut | undefined;
+  wayOf(proc: GpuProcess): EvictionMethod | undefined;
 }
 
 /**
@@ -22,7 +32,7 @@ export interface LedgerView {
  * has assigned. Elsewhere the host prefers those of the cell's own process, then empty ones, then
  * those whose process has been idle longest.
  */
-export class GpuChoice {
+export class GpuChooser {
   readonly #host: LedgerView;
   readonly #memory: LedgerSettings;
 
@@ -31,7 +41,7 @@ export class GpuChoice {
     this.#memory = memory;
   }
 
-  choose(kernel: string, allocated: readonly number[], asked: Asked): Taken {
+  choose(kernel: string, allocated: readonly number[], asked: GpuRequirements): GpuLeaseResult {
     if (allocated.length === 0) return [];
     const isAssigned = asked.claim !== undefined || (asked.isAssigned && !asked.shared);
     return isAssigned
@@ -40,7 +50,11 @@ export class GpuChoice {
   }
 
   /** The assigned GPUs, unless moving the process there would lose state. */
-  #assigned(kernel: string, allocated: readonly number[], { claim }: Asked): Taken {
+  #assigned(
+    kernel: string,
+    allocated: readonly number[],
+    { claim }: GpuRequirements,
+  ): GpuLeaseResult {
     const host = this.#host;
     const gpus = claim === undefined ? allocated : [this.#swapped(allocated[0]!)];
     if (gpus.some((id) => host.isDead(id))) return 'busy';
@@ -62,7 +76,7 @@ export class GpuChoice {
     return holder?.allocated.find((id) => !holder.devices.includes(id)) ?? gpu;
   }
 
-  #cheapest(kernel: string, allocated: readonly number[], asked: Asked): Taken {
+  #cheapest(kernel: string, allocated: readonly number[], asked: GpuRequirements): GpuLeaseResult {
     const sharing = asked.shared ? this.#sharedAs(kernel, allocated) : [];
     const allowed = sharing.length > 0 ? sharing : this.#freeFor(kernel, allocated, asked);
     if (allowed.length < allocated.length) return 'busy';
@@ -111,17 +125,21 @@ export class GpuChoice {
   }
 
   /** The GPUs that a cell of this kernel could lease, the least disruptive choice first. */
-  #freeFor(kernel: string, allocated: readonly number[], asked: Asked): number[] {
-    const { effort, turn } = survey(this.#host.count, this.#host.processes.values(), (proc, id) => {
-      if (!this.#inTheWay(id, kernel, asked).includes(proc.kernel)) return 'stays';
-      // While a cell runs, its process can at most be parked, and only if the cell has no GPUs.
-      const onlyParks = !proc.canRestart && this.#host.leasedTo(proc.kernel).length === 0;
-      return this.#host.isLeasing(proc.kernel) && !onlyParks ? undefined : this.#host.wayOf(proc);
-    });
+  #freeFor(kernel: string, allocated: readonly number[], asked: GpuRequirements): number[] {
+    const { effort, turn } = computeEvictionCosts(
+      this.#host.count,
+      this.#host.processes.values(),
+      (proc, id) => {
+        if (!this.#inTheWay(id, kernel, asked).includes(proc.kernel)) return 'stays';
+        // While a cell runs, its process can at most be parked, and only if the cell has no GPUs.
+        const onlyParks = !proc.canRestart && this.#host.leasedTo(proc.kernel).length === 0;
+        return this.#host.isLeasing(proc.kernel) && !onlyParks ? undefined : this.#host.wayOf(proc);
+      },
+    );
     const free: { id: number; cost: number[] }[] = [];
     for (let id = 0; id < this.#host.count; id++) {
       if (this.#host.isDead(id) || this.#host.leasing(id).some((each) => each !== kernel)) continue;
-      if (effort[id] === EFFORT.impossible) continue;
+      if (effort[id] === EVICTION_COST.impossible) continue;
       const cost = [
         this.#host.leasing(id).length > 0 ? 0 : 1,
         this.#host.isUnwelcome(id) ? 1 : 0,
@@ -137,7 +155,12 @@ export class GpuChoice {
   }
 
   /** Whether using this GPU would park a process in mid-cell, which the scheduler did not plan. */
-  #interrupts(id: number, kernel: string, allocated: readonly number[], asked: Asked): boolean {
+  #interrupts(
+    id: number,
+    kernel: string,
+    allocated: readonly number[],
+    asked: GpuRequirements,
+  ): boolean {
     const others = allocated.includes(id) ? [] : this.#inTheWay(id, kernel, asked);
     return others.some((other) => this.#host.isLeasing(other));
   }
@@ -146,7 +169,7 @@ export class GpuChoice {
    * The other kernels that must free this GPU, because they keep memory on it without a lease.
    * Empty if the cell asks for a fraction of the GPU that fits beside their memory.
    */
-  #inTheWay(id: number, kernel: string, asked: Asked): string[] {
+  #inTheWay(id: number, kernel: string, asked: GpuRequirements): string[] {
     if (asked.shared && this.hasRoom(id, kernel, asked)) return [];
     const leasing = this.#host.leasing(id);
     return this.#host
@@ -158,7 +181,7 @@ export class GpuChoice {
    * Whether the GPU has enough memory for a fractional lease, beside the memory that other
    * processes use or were promised. Always true for a whole GPU.
    */
-  hasRoom(id: number, kernel: string, { shared, vramMb }: Asked): boolean {
+  hasRoom(id: number, kernel: string, { shared, vramMb }: GpuRequirements): boolean {
     const memoryMb = this.#memory.memoryMb[id] ?? 0;
     if (memoryMb === 0 || !shared) return true;
     const promised = new Map([[kernel, vramMb]]);

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { withMarginMb } from '../../../../core/gpus/booking.ts';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
-import type { Outsider } from '../../../wire/gpu-memory.ts';
+import type { ForeignGpuProcess } from '../../../wire/gpu-memory.ts';
 
-export type { Outsider };
+export type { ForeignGpuProcess };
 
 /** What the driver shows of one GPU's memory. */
 export interface GpuReading {
@@ -14,7 +14,7 @@ export interface GpuReading {
   /** MB of the other processes that the driver lists. */
   readonly foreignMb: number;
   /** Those processes, the largest first. */
-  readonly outsiders?: readonly Outsider[];
+  readonly outsiders?: readonly ForeignGpuProcess[];
   readonly freeMb: number;
   /** Whether the GPU's compute mode admits one process at most. */
   readonly isExclusive: boolean;
@@ -133,13 +133,13 @@ export class GpuMeter {
     return (this.#usage.get(kernel)?.highMb ?? 0) - heldMb >= MIN_PROGRAM_MB;
   }
 
-  outsider(gpu: number): Outsider | undefined {
+  outsider(gpu: number): ForeignGpuProcess | undefined {
     const outsider = this.#readings[gpu]?.outsiders?.[0];
     return outsider && outsider.mb >= MIN_PROGRAM_MB ? outsider : undefined;
   }
 
   /** The largest outside programs of each GPU. A kernel that is exiting is in only one reading. */
-  outsiders(): Outsider[][] {
+  outsiders(): ForeignGpuProcess[][] {
     return this.#readings.map(({ outsiders = [] }, gpu) =>
       outsiders
         .filter(({ pid }) => this.#earlier[gpu]?.outsiders?.some((each) => each.pid === pid))

@@ -1,30 +1,38 @@
-import { displacedBy, type WayOut, wayOut } from '../../../../core/allocation/evict.ts';
-import { type GpuHost, type Handover, planHandover } from '../../../../core/allocation/handover.ts';
-import { bookingOf, contextMbOf } from '../../../../core/gpus/booking.ts';
+import {
+  type EvictionMethod,
+  evictionMethod,
+  parkedProcessesToEnd,
+} from '../../../../core/allocation/evict.ts';
+import {
+  type HandoverHost,
+  type HandoverPlan,
+  planHandover,
+} from '../../../../core/allocation/handover.ts';
+import { cudaContextMbOf, memoryBookingOf } from '../../../../core/gpus/booking.ts';
 import {
   type GpuProcess,
-  hasCuda,
+  hasCudaStarted,
   isOnGpu,
   isShareable,
   type MemoryClaim,
 } from '../../../../core/state/gpu.ts';
-import type { KeptGpus } from '../../../../core/state/kept.ts';
-import { GpuChoice } from './gpu-choice.ts';
+import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
+import { GpuChooser } from './gpu-choice.ts';
 import type {
-  Asked,
-  Described,
-  KernelOnGpus,
-  Lease,
+  GpuLeaseRecord,
+  GpuLeaseResult,
+  GpuRequirements,
+  KernelGpuUsage,
   LedgerSettings,
+  ProcessGpuDescription,
   ProcessRecord,
-  Taken,
 } from './records.ts';
-import { Requests } from './requests.ts';
+import { GpuReleaseRequests } from './release-requests.ts';
 
 /** GPU memory stays reserved for a cell for this long after the cell last asked for its lease. */
 const KEPT_ROOM_MS = 5_000;
 
-const WHOLE: Asked = { shared: false, vramMb: 0 };
+const WHOLE: GpuRequirements = { shared: false, vramMb: 0 };
 const UNKNOWN: LedgerSettings = { memoryMb: [], contextMb: 0 };
 const UNBOUND: GpuProcess = {
   state: 'unbound',
@@ -41,14 +49,14 @@ const UNBOUND: GpuProcess = {
  * The agent's record of a host's GPUs: which cells lease them and which idle processes keep memory
  * on them. It outlives a gateway, and never leases an occupied GPU, whatever the scheduler says.
  */
-export class HostGpus {
+export class HostGpuLedger {
   readonly count: number;
-  readonly requests = new Requests();
-  readonly #choice: GpuChoice;
+  readonly requests = new GpuReleaseRequests();
+  readonly #choice: GpuChooser;
   readonly #memory: LedgerSettings;
-  readonly #leases = new Map<string, Lease>();
+  readonly #leases = new Map<string, GpuLeaseRecord>();
   /** By kernel id: the GPU lease that its cell gave up when suspended, and needs back to resume. */
-  readonly #suspended = new Map<string, Lease>();
+  readonly #suspended = new Map<string, GpuLeaseRecord>();
   /** By kernel id: the memory that its cell waits for in an allocation, with what it holds. */
   readonly #awaited = new Map<string, number>();
   /** By kernel id, oldest first: the GPU memory reserved for a cell that has no lease yet. */
@@ -57,7 +65,7 @@ export class HostGpus {
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
   #leaseCount = 0;
-  #measured: GpuHost<KernelOnGpus>['gpus'] = [];
+  #measured: HandoverHost<KernelGpuUsage>['gpus'] = [];
   #parkedMb: number | undefined;
   #dead: readonly number[] = [];
   #unwelcome: readonly number[] = [];
@@ -65,12 +73,12 @@ export class HostGpus {
   constructor(count: number, memory: LedgerSettings = UNKNOWN) {
     this.count = count;
     this.#memory = memory;
-    this.#choice = new GpuChoice(this, memory);
+    this.#choice = new GpuChooser(this, memory);
     this.#parkedMb = memory.parkedMb;
   }
 
   /** Sets what the driver shows of the GPUs, and optionally a new budget for parked processes. */
-  measured(gpus: GpuHost<KernelOnGpus>['gpus'], parkedMb = this.#parkedMb): void {
+  measured(gpus: HandoverHost<KernelGpuUsage>['gpus'], parkedMb = this.#parkedMb): void {
     this.#measured = gpus;
     if (this.#parkedMb !== undefined) this.#parkedMb = parkedMb;
   }
@@ -81,7 +89,7 @@ export class HostGpus {
   }
 
   /** The current leases, oldest first. */
-  get leases(): readonly Lease[] {
+  get leases(): readonly GpuLeaseRecord[] {
     return [...this.#leases.values()].filter(({ devices }) => devices.length > 0);
   }
 
@@ -117,7 +125,12 @@ export class HostGpus {
    * taken, or other processes have yet to free them (see `wayOut`). If the process is parked, the
    * caller must restore it and call `restored` before the cell runs.
    */
-  take(kernel: string, cell: number, allocated: readonly number[], wish: Asked = WHOLE): Taken {
+  take(
+    kernel: string,
+    cell: number,
+    allocated: readonly number[],
+    wish: GpuRequirements = WHOLE,
+  ): GpuLeaseResult {
     if (allocated.some((id) => !Number.isInteger(id) || id < 0 || id >= this.count))
       return 'unknown-device';
     this.requests.withdraw(kernel);
@@ -154,16 +167,16 @@ export class HostGpus {
     );
     const mayEnd = ({ kernel, state }: ProcessRecord) =>
       state === 'parked' && !this.isLeasing(kernel) && !this.isSuspended(kernel);
-    return displacedBy(proc, parked, this.#parkedMb ?? -1, mayEnd);
+    return parkedProcessesToEnd(proc, parked, this.#parkedMb ?? -1, mayEnd);
   }
 
-  wayOf(proc: GpuProcess): WayOut | undefined {
-    return wayOut(proc, this.#displaced(proc) !== undefined);
+  wayOf(proc: GpuProcess): EvictionMethod | undefined {
+    return evictionMethod(proc, this.#displaced(proc) !== undefined);
   }
 
   /** Whether the GPUs are ready for the cell. If not, asks the processes in its way to leave. */
-  #clear(kernel: string, gpus: readonly number[], asked: Asked): boolean {
-    const excludes = (other: Lease): boolean =>
+  #clear(kernel: string, gpus: readonly number[], asked: GpuRequirements): boolean {
+    const excludes = (other: GpuLeaseRecord): boolean =>
       other.kernel !== kernel &&
       !(other.shared && asked.shared) &&
       other.devices.some((id) => gpus.includes(id));
@@ -200,7 +213,7 @@ export class HostGpus {
    * Returns a copy of the host's state in which GPU memory counts as used if another kernel's cell
    * reserved it before this kernel's cell did.
    */
-  #withKeptRoom(host: GpuHost<KernelOnGpus>, kernel: string): GpuHost<KernelOnGpus> {
+  #withKeptRoom(host: HandoverHost<KernelGpuUsage>, kernel: string): HandoverHost<KernelGpuUsage> {
     let { processes } = host;
     for (const [other, { gpu, needMb, until }] of this.#kept) {
       if (other === kernel) break;
@@ -214,17 +227,17 @@ export class HostGpus {
   }
 
   /** The leases without those of cells that wait for memory, which give way like idle kernels. */
-  #workingLeases(): Lease[] {
+  #workingLeases(): GpuLeaseRecord[] {
     return this.leases.filter(({ kernel }) => !this.#awaited.has(kernel));
   }
 
   /** The host as the planner sees it, for a handover of these GPUs. */
-  view(gpus: readonly number[]): GpuHost<KernelOnGpus> {
+  view(gpus: readonly number[]): HandoverHost<KernelGpuUsage> {
     const leases = this.#workingLeases();
     const kernels = new Set([...this.#processes.keys(), ...leases.map(({ kernel }) => kernel)]);
     const isAffected = (ids: readonly number[]): boolean => ids.some((id) => gpus.includes(id));
     let parkedBudgetMb = this.#parkedMb ?? -1;
-    const processes = Array.from(kernels, (kernel): KernelOnGpus => {
+    const processes = Array.from(kernels, (kernel): KernelGpuUsage => {
       const lease = leases.findLast((each) => each.kernel === kernel && isAffected(each.devices));
       const claim = lease && this.#bookingOf(lease);
       const proc = this.#processes.get(kernel);
@@ -245,19 +258,19 @@ export class HostGpus {
    * The view without other kernels that book only a CUDA context. They may never start CUDA, so no
    * allocation of this kernel must fail for them.
    */
-  certainView(kernel: string, gpu: number): GpuHost<KernelOnGpus> {
+  certainView(kernel: string, gpu: number): HandoverHost<KernelGpuUsage> {
     const host = this.#withKeptRoom(this.view([gpu]), kernel);
-    const contextMb = contextMbOf(host.gpus[gpu] ?? {});
-    const isCertain = (proc: KernelOnGpus): boolean =>
-      proc.kernel === kernel || hasCuda(proc) || (proc.claim?.needMb ?? 0) > contextMb;
+    const contextMb = cudaContextMbOf(host.gpus[gpu] ?? {});
+    const isCertain = (proc: KernelGpuUsage): boolean =>
+      proc.kernel === kernel || hasCudaStarted(proc) || (proc.claim?.needMb ?? 0) > contextMb;
     return { ...host, processes: host.processes.filter(isCertain) };
   }
 
-  #bookingOf({ kernel, claim, at, room, shared, vramMb, devices }: Lease): MemoryClaim {
+  #bookingOf({ kernel, claim, at, room, shared, vramMb, devices }: GpuLeaseRecord): MemoryClaim {
     if (claim !== undefined) {
       const now = performance.now();
       const { keptMb = 0, cards = devices } = this.#processes.get(kernel) ?? {};
-      const { needMb } = bookingOf(claim, now - at, keptMb / cards.length);
+      const { needMb } = memoryBookingOf(claim, now - at, keptMb / cards.length);
       return { needMb: Math.max(needMb, room && now < room.until ? room.needMb : 0), spareMb: 0 };
     }
     const { contextMb, memoryMb } = this.#memory;
@@ -270,7 +283,7 @@ export class HostGpus {
     gpus: readonly number[],
     claim?: MemoryClaim,
     host = this.#withKeptRoom(this.view(gpus), kernel),
-  ): Handover<KernelOnGpus> {
+  ): HandoverPlan<KernelGpuUsage> {
     const own = host.processes.find((each) => each.kernel === kernel) ?? { ...UNBOUND, kernel };
     const listed =
       claim?.givingWay ?? this.leases.find((each) => each.kernel === kernel)?.claim?.givingWay;
@@ -306,7 +319,8 @@ export class HostGpus {
   }
 
   leasedTo(kernel: string): readonly number[] {
-    const isOwn = (each: Lease): boolean => each.kernel === kernel && each.devices.length > 0;
+    const isOwn = (each: GpuLeaseRecord): boolean =>
+      each.kernel === kernel && each.devices.length > 0;
     return [...this.#leases.values()].findLast(isOwn)?.devices ?? [];
   }
 
@@ -390,7 +404,12 @@ export class HostGpus {
   }
 
   /** Treats a running cell without GPUs as one that was suspended on `devices`. */
-  awaitLease(kernel: string, cell: number, devices: readonly number[], asked: Asked): void {
+  awaitLease(
+    kernel: string,
+    cell: number,
+    devices: readonly number[],
+    asked: GpuRequirements,
+  ): void {
     this.release(kernel, cell);
     this.#suspended.set(kernel, { kernel, cell, allocated: devices, devices, ...asked, at: 0 });
   }
@@ -459,7 +478,7 @@ export class HostGpus {
   /**
    * Updates the GPU memory use of a kernel's process, and whether it can be parked or restarted.
    */
-  describe(kernel: string, facts: Described): void {
+  describe(kernel: string, facts: ProcessGpuDescription): void {
     const proc = this.#processes.get(kernel);
     if (proc === undefined) return;
     const { usedMb = proc.usedMb } = facts;
@@ -556,7 +575,7 @@ export class HostGpus {
    * Which GPUs the kernel's process keeps memory on, how much, and whether it can free them.
    * Undefined until CUDA has started in the process.
    */
-  keptBy(kernel: string): KeptGpus | undefined {
+  keptBy(kernel: string): IdleGpuState | undefined {
     const proc = this.#processes.get(kernel);
     if (proc === undefined) return undefined;
     const { cards, keptMb, canPark, canRestart, cacheMb, keepLevel } = proc;
@@ -584,8 +603,8 @@ export class HostGpus {
 }
 
 /** A policy's order of giving way. Kernels that came after the policy was asked are last. */
-function listedFirst(kernels: readonly string[]): GpuHost<KernelOnGpus>['order'] {
-  const rankOf = ({ kernel }: KernelOnGpus): number =>
+function listedFirst(kernels: readonly string[]): HandoverHost<KernelGpuUsage>['order'] {
+  const rankOf = ({ kernel }: KernelGpuUsage): number =>
     kernels.includes(kernel) ? kernels.indexOf(kernel) : kernels.length;
   return (a, b) => rankOf(a) - rankOf(b) || a.turn - b.turn;
 }

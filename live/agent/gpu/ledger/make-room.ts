@@ -1,9 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isWorthQueuing } from '../../../../core/allocation/handover.ts';
-import { contextMbOf, roomMb, SHORT_CELL_MS, UNUSABLE_MB } from '../../../../core/gpus/booking.ts';
-import type { RoomRequest } from '../../kernel/room/request.ts';
-import type { HostGpus } from './host-gpus.ts';
-import { type NeighbourParts, sharedGpuOf } from './neighbours.ts';
+import {
+  availableGpuMb,
+  cudaContextMbOf,
+  SHORT_CELL_MS,
+  UNUSABLE_MB,
+} from '../../../../core/gpus/booking.ts';
+import type { GpuMemoryRequest } from '../../kernel/room/request.ts';
+import type { HostGpuLedger } from './host-gpus.ts';
+import { type NeighbourDependencies, sharedGpuOf } from './neighbours.ts';
 
 const POLL_MS = 200;
 /** The room stays booked until the repeated allocation shows in a reading. */
@@ -11,12 +16,12 @@ const BOOKED_MS = 2_000;
 /** The longest wait for idle neighbours to give way. One that must end first saves its variables. */
 const MAX_GIVING_WAY_MS = 300_000;
 
-export interface RoomParts extends NeighbourParts {
+export interface MakeRoomDependencies extends NeighbourDependencies {
   /** Sends a heartbeat now. */
   announce(): void;
 }
 
-export interface Allocation extends RoomRequest {
+export interface FailedAllocation extends GpuMemoryRequest {
   /** Whether the allocation belongs to a cell that is still in progress, and so can be queued. */
   isInCell?(): boolean;
 }
@@ -27,16 +32,20 @@ export interface Allocation extends RoomRequest {
  * - `too-large`: it would also fail without other kernels on the GPU
  * - `refused`: other kernels keep the memory, or the request was withdrawn
  */
-export type Room = 'made' | 'too-large' | 'refused';
+export type MakeRoomResult = 'made' | 'too-large' | 'refused';
 
 /** `soon`: a neighbour's short cell has the memory, or the driver has yet to free it. */
-type Progress = Room | 'giving-way' | 'soon' | 'short';
+type Progress = MakeRoomResult | 'giving-way' | 'soon' | 'short';
 
 /**
  * Makes room for an allocation that has failed in one of the kernel's processes. Idle neighbours
  * give way. If other cells hold the memory, the kernel's cell waits for its turn.
  */
-export async function makeRoom(parts: RoomParts, kernel: string, asked: Allocation): Promise<Room> {
+export async function freeMemoryForAllocation(
+  parts: MakeRoomDependencies,
+  kernel: string,
+  asked: FailedAllocation,
+): Promise<MakeRoomResult> {
   const { gpus } = parts;
   try {
     for (let hasQueued = false; ; hasQueued = true) {
@@ -54,16 +63,16 @@ export async function makeRoom(parts: RoomParts, kernel: string, asked: Allocati
   }
 }
 
-function sizeMb({ meter }: RoomParts, { mb }: Allocation): number {
-  return mb || contextMbOf(meter) + UNUSABLE_MB;
+function sizeMb({ meter }: MakeRoomDependencies, { mb }: FailedAllocation): number {
+  return mb || cudaContextMbOf(meter) + UNUSABLE_MB;
 }
 
 async function askIdleNeighbours(
-  parts: RoomParts,
+  parts: MakeRoomDependencies,
   kernel: string,
-  asked: Allocation,
+  asked: FailedAllocation,
   hasQueued: boolean,
-): Promise<Room | 'short'> {
+): Promise<MakeRoomResult | 'short'> {
   const { gpus } = parts;
   const giveUpAt = performance.now() + MAX_GIVING_WAY_MS;
   let patientUntil = performance.now() + (hasQueued ? BOOKED_MS : SHORT_CELL_MS);
@@ -85,9 +94,9 @@ async function askIdleNeighbours(
 }
 
 function advance(
-  parts: RoomParts,
+  parts: MakeRoomDependencies,
   kernel: string,
-  asked: Allocation,
+  asked: FailedAllocation,
   isFirstLook: boolean,
 ): Progress {
   const { gpus, meter } = parts;
@@ -97,7 +106,7 @@ function advance(
   // A suspended cell has its lease back, and is being restored.
   if (lease !== undefined && gpus.keptBy(kernel)?.state === 'parked') return 'giving-way';
   const heldMb = meter.heldMb(kernel, gpu);
-  const usableMb = roomMb({ gpus: meter.gpus(), processes: [] }, gpu);
+  const usableMb = availableGpuMb({ gpus: meter.gpus(), processes: [] }, gpu);
   const { extraMb = 0 } = asked;
   // Without neighbours, only the allocator's own overhead can have caused another failure.
   const hasFailedAlone = extraMb > 0 && isFirstLook && heldMb + meter.freeMb(gpu) >= usableMb;
@@ -119,7 +128,12 @@ function advance(
   return meter.awaitsExit(gpu) ? 'giving-way' : 'soon';
 }
 
-function fitsAfterShortCells(gpus: HostGpus, kernel: string, gpu: number, needMb: number): boolean {
+function fitsAfterShortCells(
+  gpus: HostGpuLedger,
+  kernel: string,
+  gpu: number,
+  needMb: number,
+): boolean {
   const others = gpus.leases.filter(
     (each) =>
       each.kernel !== kernel && each.devices.includes(gpu) && gpus.awaitedMb(each.kernel) === 0,
@@ -129,13 +143,13 @@ function fitsAfterShortCells(gpus: HostGpus, kernel: string, gpu: number, needMb
   const processes = host.processes.filter((proc) =>
     long.some((each) => each.kernel === proc.kernel),
   );
-  return long.length < others.length && roomMb({ ...host, processes }, gpu) >= needMb;
+  return long.length < others.length && availableGpuMb({ ...host, processes }, gpu) >= needMb;
 }
 
 function mayQueue(
-  gpus: HostGpus,
+  gpus: HostGpuLedger,
   kernel: string,
-  { isInCell }: Allocation,
+  { isInCell }: FailedAllocation,
   needMb: number,
   hasQueued: boolean,
 ): boolean {
@@ -149,9 +163,9 @@ function mayQueue(
 
 /** Waits in the scheduler's queue until the cell is resumed, or has ended. */
 async function awaitTurn(
-  { gpus, announce }: RoomParts,
+  { gpus, announce }: MakeRoomDependencies,
   kernel: string,
-  { signal, isInCell }: Allocation,
+  { signal, isInCell }: FailedAllocation,
   needMb: number,
 ): Promise<void> {
   gpus.beginWait(kernel, needMb);

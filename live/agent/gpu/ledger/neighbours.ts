@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { occupiedMb, occupies } from '../../../../core/gpus/booking.ts';
+import { occupiedMb, occupiesGpu } from '../../../../core/gpus/booking.ts';
 import { isShareable } from '../../../../core/state/gpu.ts';
-import type { Neighbours } from '../../kernel/room/request.ts';
+import type { NeighbourGpuMemory } from '../../kernel/room/request.ts';
 import type { GpuMeter } from './gpu-meter.ts';
-import type { HostGpus } from './host-gpus.ts';
-import type { KernelOnGpus, ShownNeighbours } from './records.ts';
+import type { HostGpuLedger } from './host-gpus.ts';
+import type { KernelGpuUsage, NeighbourMemoryView } from './records.ts';
 
-const NONE: Neighbours = { idleMb: 0, busyMb: 0 };
+const NONE: NeighbourGpuMemory = { idleMb: 0, busyMb: 0 };
 const POLL_MS = 100;
 /** The longest wait for a neighbouring kernel that is already giving up its GPU memory. */
 const MAX_SETTLING_MS = 10_000;
 
-export interface NeighbourParts {
-  readonly gpus: HostGpus;
+export interface NeighbourDependencies {
+  readonly gpus: HostGpuLedger;
   readonly meter: GpuMeter;
   /** Resolves after a fresh reading of the driver. */
   read(): Promise<void>;
@@ -25,7 +25,10 @@ export interface NeighbourParts {
  * A cell's first call decides who counts as idle. Otherwise the free memory would jump whenever a
  * neighbour's cell starts or ends, and libraries such as vLLM compare two readings.
  */
-export async function neighboursOf(parts: NeighbourParts, kernel: string): Promise<Neighbours> {
+export async function neighbourMemoryOf(
+  parts: NeighbourDependencies,
+  kernel: string,
+): Promise<NeighbourGpuMemory> {
   const { gpus } = parts;
   const gpu = await settledGpuOf(parts, kernel);
   if (gpu === undefined) return NONE;
@@ -52,7 +55,10 @@ export async function neighboursOf(parts: NeighbourParts, kernel: string): Promi
 }
 
 /** All memory that other kernels hold on this kernel's shared GPU. */
-export async function neighboursHeldMb(parts: NeighbourParts, kernel: string): Promise<number> {
+export async function neighboursHeldMb(
+  parts: NeighbourDependencies,
+  kernel: string,
+): Promise<number> {
   const gpu = await settledGpuOf(parts, kernel);
   const others = gpu === undefined ? [] : stayingNeighbours(parts.gpus, kernel, gpu);
   return others.reduce((sum, other) => sum + heldMbOf(other), 0);
@@ -60,10 +66,10 @@ export async function neighboursHeldMb(parts: NeighbourParts, kernel: string): P
 
 /** Finds the neighbours whose memory `makeRoom` could free now without queueing. */
 function sortNeighbours(
-  gpus: HostGpus,
+  gpus: HostGpuLedger,
   kernel: string,
   gpu: number,
-): Pick<ShownNeighbours, 'idleKeepsMb' | 'bookedMb'> {
+): Pick<NeighbourMemoryView, 'idleKeepsMb' | 'bookedMb'> {
   const host = gpus.certainView(kernel, gpu);
   // Without a lease the kernel is between cells and has not been through the queue, so no other
   // process may be ended to make room.
@@ -87,7 +93,7 @@ function sortNeighbours(
  * driver already reports part of that memory as free, so it would be counted twice.
  */
 async function settledGpuOf(
-  { gpus, meter, read }: NeighbourParts,
+  { gpus, meter, read }: NeighbourDependencies,
   kernel: string,
 ): Promise<number | undefined> {
   const isLeaving = (other: string): boolean =>
@@ -101,18 +107,22 @@ async function settledGpuOf(
   return gpuOf();
 }
 
-function stayingNeighbours(gpus: HostGpus, kernel: string, gpu: number): KernelOnGpus[] {
-  const stays = (other: KernelOnGpus): boolean =>
-    other.kernel !== kernel && occupies(other, gpu) && !gpus.requests.wayOut(other.kernel);
+function stayingNeighbours(gpus: HostGpuLedger, kernel: string, gpu: number): KernelGpuUsage[] {
+  const stays = (other: KernelGpuUsage): boolean =>
+    other.kernel !== kernel && occupiesGpu(other, gpu) && !gpus.requests.wayOut(other.kernel);
   return gpus.certainView(kernel, gpu).processes.filter(stays);
 }
 
-function heldMbOf({ keptMb, cards }: KernelOnGpus): number {
+function heldMbOf({ keptMb, cards }: KernelGpuUsage): number {
   return keptMb / cards.length;
 }
 
 /** The shared GPU on which the kernel can ask for room. Undefined unless there is exactly one. */
-export function sharedGpuOf(gpus: HostGpus, meter: GpuMeter, kernel: string): number | undefined {
+export function sharedGpuOf(
+  gpus: HostGpuLedger,
+  meter: GpuMeter,
+  kernel: string,
+): number | undefined {
   const lease = gpus.leases.find((each) => each.kernel === kernel);
   const [gpu = -1, another] = lease?.devices ?? gpus.occupiedBy(kernel);
   const isShared = another === undefined && (lease === undefined || lease.claim !== undefined);

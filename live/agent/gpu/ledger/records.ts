@@ -1,7 +1,7 @@
 import type { GpuProcess, MemoryClaim } from '../../../../core/state/gpu.ts';
 
 /** A cell's lease on GPUs of this host. */
-export interface Lease {
+export interface GpuLeaseRecord {
   readonly kernel: string;
   readonly cell: number;
   /** the device ids that the scheduler assigned */
@@ -18,11 +18,11 @@ export interface Lease {
   /** room that neighbours are making, or have just made, for an allocation that failed */
   room?: { readonly needMb: number; readonly until: number };
   /** set when the cell first reads the free memory */
-  shown?: ShownNeighbours | undefined;
+  shown?: NeighbourMemoryView | undefined;
 }
 
 /** How a cell is shown the memory of its neighbours. Both maps are by kernel. */
-export interface ShownNeighbours {
+export interface NeighbourMemoryView {
   /** The neighbours that count as idle, and the memory that each would keep all the same. */
   readonly idleKeepsMb: ReadonlyMap<string, number>;
   /** The GPU memory reserved by each other kernel with a running cell on this GPU. */
@@ -34,11 +34,11 @@ export interface ShownNeighbours {
 }
 
 /** A kernel's process, as the planner sees it. */
-export interface KernelOnGpus extends GpuProcess {
+export interface KernelGpuUsage extends GpuProcess {
   readonly kernel: string;
 }
 
-export interface ProcessRecord extends KernelOnGpus {
+export interface ProcessRecord extends KernelGpuUsage {
   /** MB that the process's tensors and caches take on all its GPUs, excluding CUDA contexts. */
   usedMb: number;
   /** The driver's figure for all its processes and GPUs, if there is a current one. */
@@ -52,10 +52,10 @@ export interface ProcessRecord extends KernelOnGpus {
 }
 
 /** The result of `take`: the leased devices, or the reason why the cell got none. */
-export type Taken = readonly number[] | 'restart-process' | 'busy' | 'unknown-device';
+export type GpuLeaseResult = readonly number[] | 'restart-process' | 'busy' | 'unknown-device';
 
 /** A cell's requirements for its devices, besides their ids. */
-export interface Asked {
+export interface GpuRequirements {
   readonly shared: boolean;
   /** GPU memory that the cell needs on each device, in MB. */
   readonly vramMb: number;
@@ -80,6 +80,6 @@ export interface LedgerSettings {
 }
 
 /** What a supervisor or the driver can say of a process. */
-export type Described = Partial<
+export type ProcessGpuDescription = Partial<
   Pick<ProcessRecord, 'usedMb' | 'heldMb' | 'cacheMb' | 'keepLevel' | 'canPark' | 'canRestart'>
 >;

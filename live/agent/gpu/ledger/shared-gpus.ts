@@ -1,20 +1,20 @@
 import {
+  availableGpuMb,
   occupiedMb,
-  occupies,
+  occupiesGpu,
   promisedMb,
-  roomMb,
   SHORT_CELL_MS,
 } from '../../../../core/gpus/booking.ts';
-import { Debts } from '../../../../core/gpus/debts.ts';
+import { TrimmedCacheLedger } from '../../../../core/gpus/trimmed-caches.ts';
 import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
-import type { KeptGpus } from '../../../../core/state/kept.ts';
+import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
 import type { GpuMemoryUse } from '../../../wire/gpu-memory.ts';
 import type { GpuMeter } from './gpu-meter.ts';
-import type { HostGpus } from './host-gpus.ts';
-import type { Lease } from './records.ts';
+import type { HostGpuLedger } from './host-gpus.ts';
+import type { GpuLeaseRecord } from './records.ts';
 
 /** What can use a kernel's GPU between cells. `activity` is threads and children. */
-export type Background = 'nothing' | 'widgets' | 'activity';
+export type BackgroundGpuUse = 'nothing' | 'widgets' | 'activity';
 
 /** A parked process does not return in the short gaps between a neighbour's cells. */
 const CALM_MS = 2_000;
@@ -22,28 +22,28 @@ const CALM_MS = 2_000;
 const LOAD_WEIGHT = 0.25;
 
 interface Habits {
-  background: Background;
+  background: BackgroundGpuUse;
   /** Whether its last lease had a claim. */
   shares: boolean;
   /** Whether its last cell ran out of memory beside neighbours. */
   hasLacked?: boolean;
-  /** See `KeptGpus`. */
+  /** See `IdleGpuState`. */
   load?: number;
   /** When it last held a lease or was parked. */
   usedAt: number;
 }
 
 /** Protects the processes that share a GPU from each other, and reports what they hold. */
-export class SharedGpus {
-  readonly #gpus: HostGpus;
+export class SharedGpuArbiter {
+  readonly #gpus: HostGpuLedger;
   readonly #meter: GpuMeter;
-  readonly debts = new Debts<string>();
+  readonly debts = new TrimmedCacheLedger<string>();
   readonly #habits = new Map<string, Habits>();
   #working: readonly string[] = [];
   /** Whether the scheduler has ever given a cell of this host a shared lease. */
   isInUse = false;
 
-  constructor(gpus: HostGpus, meter: GpuMeter) {
+  constructor(gpus: HostGpuLedger, meter: GpuMeter) {
     this.#gpus = gpus;
     this.#meter = meter;
   }
@@ -60,7 +60,7 @@ export class SharedGpus {
   }
 
   /** The kernel's shared lease, if it has one. */
-  leaseOf(kernel: string): Lease | undefined {
+  leaseOf(kernel: string): GpuLeaseRecord | undefined {
     return this.#gpus.leases.find((each) => each.kernel === kernel && each.claim !== undefined);
   }
 
@@ -118,7 +118,7 @@ export class SharedGpus {
         all.some((each) => each.kernel === other) &&
         promisedMb(claim, now - at) > this.#meter.heldMb(other, gpu),
     );
-    const isProtected = (lease: Lease): boolean =>
+    const isProtected = (lease: GpuLeaseRecord): boolean =>
       hasOpenPromise ||
       lease.claim === undefined ||
       (leases.indexOf(lease) < leases.indexOf(own) && now - lease.at >= SHORT_CELL_MS);
@@ -126,14 +126,15 @@ export class SharedGpus {
     const processes = all.filter((each) => kernels.includes(each.kernel));
     if (processes.length === 0) return undefined;
     const leftMb = Math.max(
-      roomMb({ gpus, processes }, gpu) - (hasOpenPromise ? Math.ceil(this.stuckMb(kernel)) : 0),
+      availableGpuMb({ gpus, processes }, gpu) -
+        (hasOpenPromise ? Math.ceil(this.stuckMb(kernel)) : 0),
       own.claim!.needMb,
       this.#meter.heldMb(kernel, gpu),
     );
     return Math.max(0, leftMb - (this.#meter.contextMb ?? 0));
   }
 
-  #hasNoUnusedBooking({ kernel, claim, devices }: Lease): boolean {
+  #hasNoUnusedBooking({ kernel, claim, devices }: GpuLeaseRecord): boolean {
     if (claim === undefined) return false;
     return claim.forMs !== undefined || claim.needMb <= this.#meter.heldMb(kernel, devices[0]!);
   }
@@ -143,7 +144,7 @@ export class SharedGpus {
     const gpu = this.leaseOf(kernel)?.devices[0];
     if (gpu === undefined) return 0;
     const { processes } = this.#gpus.certainView(kernel, gpu);
-    const others = processes.filter((each) => each.kernel !== kernel && occupies(each, gpu));
+    const others = processes.filter((each) => each.kernel !== kernel && occupiesGpu(each, gpu));
     return others.reduce((sum, each) => sum + occupiedMb(each), 0);
   }
 
@@ -167,7 +168,7 @@ export class SharedGpus {
     const memory = this.#meter.gpus();
     const isFull = (gpu: number): boolean =>
       isShareable(memory[gpu]) &&
-      roomMb({ gpus: memory, processes: [] }, gpu) < keptMb / cards.length;
+      availableGpuMb({ gpus: memory, processes: [] }, gpu) < keptMb / cards.length;
     const isTaken = (gpu: number): boolean => this.#gpus.awaitedBy(gpu).length > 0 || isFull(gpu);
     if (sinceMs(kernel) < CALM_MS || cards.some(isTaken)) return false;
     const claim = {
@@ -217,7 +218,7 @@ export class SharedGpus {
   }
 
   /** Adds what only the driver knows to the record of a process. */
-  keptBy(kernel: string): KeptGpus | undefined {
+  keptBy(kernel: string): IdleGpuState | undefined {
     const kept = this.#gpus.keptBy(kernel);
     const peakMb = this.#meter.peakMb(kernel);
     if (kept === undefined || peakMb === 0) return kept;

@@ -1,7 +1,7 @@
 import { parseObject } from '../../../jupyter/fields.ts';
-import { bytesOf, messageOf, newHeader } from '../../../jupyter/headers.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
-import type { CellRun } from '../runtime.ts';
+import type { CellRunRequest } from '../runtime.ts';
 
 /** A cell's execute_request, ready to send to the kernel's process. */
 export interface CellRequest {
@@ -19,14 +19,14 @@ export interface CellRequest {
  * `execute_input` in the kernel's place. The kernel would hand these messages to another Python
  * thread, which delays the reply of a short cell.
  */
-export function requestOf(
-  { request, count }: CellRun,
+export function buildCellRequest(
+  { request, count }: CellRunRequest,
   header: Uint8Array,
   nbos: object | undefined,
   mayAnnounce: boolean,
 ): CellRequest {
-  const metadata = parseObject(bytesOf(request.metadata)) ?? {};
-  const content = parseObject(bytesOf(request.content)) ?? {};
+  const metadata = parseObject(encodeUtf8(request.metadata)) ?? {};
+  const content = parseObject(encodeUtf8(request.content)) ?? {};
   const { code, silent } = content;
   const announced = mayAnnounce && typeof code === 'string' && !silent;
   // A client that names no cell, such as `nbos exec`, asks for notes in this field.
@@ -37,9 +37,9 @@ export function requestOf(
   content['stop_on_error'] = false;
   const message = {
     header,
-    parent: bytesOf('{}'),
-    metadata: bytesOf(JSON.stringify(metadata)),
-    content: bytesOf(JSON.stringify(content)),
+    parent: encodeUtf8('{}'),
+    metadata: encodeUtf8(JSON.stringify(metadata)),
+    content: encodeUtf8(JSON.stringify(content)),
     buffers: request.buffers.map((text) => Buffer.from(text, 'base64')),
   };
   const said = {
@@ -53,8 +53,8 @@ export function requestOf(
 }
 
 /** The iopub messages and the reply of a cell that only prints `text`, or fails with it. */
-export function answerWithText(
-  request: CellRun['request'],
+export function textOnlyCellMessages(
+  request: CellRunRequest['request'],
   execution_count: number,
   session: string,
   { text, isRefused, needsForce = '' }: { text: string; isRefused?: true; needsForce?: string },
@@ -62,21 +62,21 @@ export function answerWithText(
   const error = { ename: 'UsageError', evalue: text, traceback: text.split('\n') };
   const said = {
     status: { execution_state: 'busy' },
-    execute_input: { code: parseObject(bytesOf(request.content))?.['code'], execution_count },
+    execute_input: { code: parseObject(encodeUtf8(request.content))?.['code'], execution_count },
     ...(isRefused ? { error } : { stream: { name: 'stdout', text: `${text}\n` } }),
   };
   const outcome = isRefused
     ? { status: 'error', ...error, nbos_needs_force: needsForce }
     : { status: 'ok' };
   return {
-    messages: messagesOf(said, session, bytesOf(request.header)),
+    messages: messagesOf(said, session, encodeUtf8(request.header)),
     reply: { ...outcome, execution_count, payload: [], user_expressions: {} },
   };
 }
 
 function messagesOf(byType: object, session: string, parent: Uint8Array): JupyterMessage[] {
   return Object.entries(byType).map(([type, content]) =>
-    messageOf({ header: newHeader(type, session), parent, content }),
+    buildMessage({ header: newHeader(type, session), parent, content }),
   );
 }
 

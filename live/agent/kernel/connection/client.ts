@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto';
 import { Context, Dealer, Request, Subscriber } from 'zeromq';
-import { compact } from '../../../jupyter/compact.ts';
+import { compactMessage } from '../../../jupyter/compact.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../jupyter/zmq-message.ts';
-import { iterationBegins } from '../../../wire/loop-iterations.ts';
+import { startIterationTimer } from '../../../wire/loop-iterations.ts';
 import { receiveAll } from '../../../wire/receive.ts';
+import type { ProcessLogger } from '../launcher.ts';
 import type { KernelLimits } from '../limits.ts';
-import type { Log } from '../place.ts';
-import type { Connection } from './connection-file.ts';
+import type { KernelEndpoints } from './connection-file.ts';
 
 /** The Jupyter channels on which a kernel sends messages. */
 export type KernelChannel = 'shell' | 'control' | 'stdin' | 'iopub';
@@ -35,8 +35,8 @@ type OnMessage = (channel: KernelChannel, message: JupyterMessage) => void;
  * continuously and with a deep queue, because a kernel drops outputs for a slow reader. A channel
  * is trusted only after a message on it was signed with the kernel's key.
  */
-export class KernelClient {
-  readonly #connection: Connection;
+export class ZmqKernelClient {
+  readonly #connection: KernelEndpoints;
   readonly #onMessage: OnMessage;
   readonly #sockets: Record<SendChannel, Dealer>;
   readonly #iopub: Subscriber;
@@ -53,7 +53,12 @@ export class KernelClient {
    * A frame above `frameBytes` closes its connection. Without a limit, a frame that no
    * Buffer can hold would end the agent's process.
    */
-  constructor(connection: Connection, limits: Limits, log: Log, onMessage: OnMessage) {
+  constructor(
+    connection: KernelEndpoints,
+    limits: Limits,
+    log: ProcessLogger,
+    onMessage: OnMessage,
+  ) {
     const receiving = {
       context: context(),
       maxMessageSize: limits.frameBytes,
@@ -124,13 +129,13 @@ export class KernelClient {
 
   #take(channel: KernelChannel, frames: readonly Uint8Array[]): void {
     if (this.#closed) return;
-    iterationBegins();
+    startIterationTimer();
     // The peer of a connection cannot change, so only the first signature is checked.
     const key = this.#proven.has(channel) ? '' : this.#connection.key;
     const parsed = parseZmqFrames(frames, key);
     if (parsed === undefined) return;
     this.#proven.add(channel);
-    this.#onMessage(channel, compact(parsed.message));
+    this.#onMessage(channel, compactMessage(parsed.message));
   }
 
   /** Whether the kernel's heartbeat answers within `ms`; it does so also while a cell runs. */

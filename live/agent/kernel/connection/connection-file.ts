@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { chmod, link, lstat, mkdir, symlink, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import { writeWhole } from '../../../files/write-whole.ts';
+import { writeFileAtomically } from '../../../files/atomic-write.ts';
 
 /** Longest path of a Unix socket, excluding the terminating NUL. */
 const MAX_PATH_BYTES = 107;
@@ -17,7 +17,7 @@ const PORTS = { shell: 1, iopub: 2, stdin: 3, control: 4, heartbeat: 5 } as cons
 const givesName = process.platform === 'linux' ? link : symlink;
 
 /** A kernel's endpoints: Unix sockets in its private directory. No TCP port is opened. */
-export interface Connection extends Readonly<Record<keyof typeof PORTS, string>> {
+export interface KernelEndpoints extends Readonly<Record<keyof typeof PORTS, string>> {
   /** path of the connection file, for {connection_file} in argv */
   readonly file: string;
   /** HMAC key with which the kernel's Jupyter messages are signed. */
@@ -29,11 +29,11 @@ export interface Connection extends Readonly<Record<keyof typeof PORTS, string>>
  * container mounts that whole folder, because the kernel may rewrite the file. `inside` is the
  * folder's path as the kernel sees it. Throws `path-too-long`.
  */
-export async function writeConnection(
+export async function writeConnectionFile(
   directory: string,
-  inside = kernelsFolder(directory),
-): Promise<Connection> {
-  const folder = kernelsFolder(directory);
+  inside = kernelWritableFolder(directory),
+): Promise<KernelEndpoints> {
+  const folder = kernelWritableFolder(directory);
   const base = join(folder, 's');
   const longest = Buffer.byteLength(`${base}-5`);
   if (longest > MAX_PATH_BYTES)
@@ -57,7 +57,7 @@ export async function writeConnection(
     signature_scheme: 'hmac-sha256',
     key,
   };
-  await writeWhole(file, JSON.stringify(settings), { durable: false });
+  await writeFileAtomically(file, JSON.stringify(settings), { durable: false });
   const held = (port: number): string => `ipc://${join(directory, `s-${port}`)}`;
   return {
     file: join(inside, 'connection.json'),
@@ -71,7 +71,7 @@ export async function writeConnection(
 }
 
 /** The part of a kernel's directory that the kernel itself writes to. */
-export function kernelsFolder(directory: string): string {
+export function kernelWritableFolder(directory: string): string {
   return join(directory, 'k');
 }
 
@@ -80,9 +80,9 @@ export function kernelsFolder(directory: string): string {
  * those links. A kernel therefore cannot redirect the agent to a neighbour's socket. False until
  * all sockets exist. Rejects `kernel-failed` if one is not a socket.
  */
-export async function holdSockets(directory: string): Promise<boolean> {
+export async function hardLinkSockets(directory: string): Promise<boolean> {
   for (const port of Object.values(PORTS)) {
-    const [own, held] = [kernelsFolder(directory), directory].map((each) =>
+    const [own, held] = [kernelWritableFolder(directory), directory].map((each) =>
       join(each, `s-${port}`),
     ) as [string, string];
     try {

@@ -1,5 +1,5 @@
 import { parseObject, readField } from '../../../jupyter/fields.ts';
-import { bytesOf } from '../../../jupyter/headers.ts';
+import { encodeUtf8 } from '../../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 
 const MAX_IDS = 1_000;
@@ -26,14 +26,14 @@ export class Subshells {
   addressed(message: JupyterMessage): JupyterMessage {
     const id = readField(message.header, 'subshell_id');
     if (id === undefined || this.#ids.has(id)) return message;
-    return { ...message, header: forMainShell(message.header) };
+    return { ...message, header: withoutSubshellId(message.header) };
   }
 }
 
 /**
  * Removes `subshell_id` from a message header, so that the kernel's main shell gets the message.
  */
-export function forMainShell(header: Uint8Array): Uint8Array {
+export function withoutSubshellId(header: Uint8Array): Uint8Array {
   if (readField(header, 'subshell_id') === undefined) return header;
-  return bytesOf(JSON.stringify({ ...parseObject(header), subshell_id: undefined }));
+  return encodeUtf8(JSON.stringify({ ...parseObject(header), subshell_id: undefined }));
 }

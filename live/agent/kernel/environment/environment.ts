@@ -1,7 +1,7 @@
 import { delimiter, join, resolve, sep } from 'node:path';
 import { type Dataset, RESERVED_VARIABLES } from '../../../grants/grant.ts';
 import { isLoopbackProxy, shellVariables } from '../../../grants/shell-variables.ts';
-import { type KernelUser, OPERATOR } from '../user-place.ts';
+import { DEFAULT_KERNEL_USER, type KernelUser } from '../user-folders.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -103,7 +103,7 @@ const LOOPBACK = /^(\w+:\/\/)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
 const SECRETS = /TOKEN|SECRET|PASSWORD|CREDENTIAL/i;
 
 /** The interpreter of a Python kernel, and where the packages that it installs go. */
-export interface PackagePlace {
+export interface PackageEnvironment {
   /** the interpreter to start */
   python: string;
   /** Root of the Python environment. Packages go below it, and it is the kernel's VIRTUAL_ENV. */
@@ -120,7 +120,7 @@ export interface EnvironmentOptions {
   named?: readonly string[] | undefined;
   /** Validated environment variables of this kernel: KERNEL_* and those of its kernelspec. */
   kernel: Readonly<Record<string, string>>;
-  /** Directory for the packages that the user installs, or ''; see user-place.ts. */
+  /** Directory for the packages that the user installs, or ''; see user-folders.ts. */
   packages: string;
   hashSeed: number;
   /**
@@ -129,7 +129,7 @@ export interface EnvironmentOptions {
    */
   userSite: string;
   /** where a Python kernel's packages go; left out for other kernels */
-  place?: PackagePlace;
+  place?: PackageEnvironment;
 }
 
 /** The whole environment of a kernel process. */
@@ -138,7 +138,7 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   const environment = inheritedEnvironment(outer);
   const given = named.map((name) => [name, outer[name]] as const);
   for (const [name, value] of [...given, ...Object.entries(kernel)])
-    if (value !== undefined && !isReserved(name)) environment[name] = value;
+    if (value !== undefined && !isReservedVariable(name)) environment[name] = value;
   environment['PYTHONHASHSEED'] = String(hashSeed);
   // Output that bypasses Jupyter, such as a child's print, must not wait in a buffer.
   environment['PYTHONUNBUFFERED'] = '1';
@@ -151,10 +151,14 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
   // JAX and TensorFlow would take nearly all of a GPU, which parking must then copy.
   environment['XLA_PYTHON_CLIENT_PREALLOCATE'] ??= 'false';
   environment['TF_FORCE_GPU_ALLOW_GROWTH'] ??= 'true';
-  if (packages !== '') environment['PYTHONUSERBASE'] = userBase(packages);
+  if (packages !== '') environment['PYTHONUSERBASE'] = pythonUserBase(packages);
   if (place !== undefined) {
     environment['VIRTUAL_ENV'] = place.prefix;
-    const programs = [...place.bins, join(userBase(packages), 'bin'), environment['PATH'] ?? ''];
+    const programs = [
+      ...place.bins,
+      join(pythonUserBase(packages), 'bin'),
+      environment['PATH'] ?? '',
+    ];
     environment['PATH'] = programs.join(delimiter);
   }
   if (userSite !== '' && packages !== '') {
@@ -185,17 +189,17 @@ export function inheritedEnvironment(outer: Variables): Record<string, string> {
 }
 
 /** Where `pip install --user` puts packages, the same for all replicas. */
-export function userBase(packages: string): string {
+export function pythonUserBase(packages: string): string {
   return join(packages, 'python');
 }
 
 /** Where `ipykernel install --user` writes, and the gateway finds a user's own kernelspecs. */
-export function jupyterData(home: string): string {
+export function jupyterDataFolder(home: string): string {
   return join(home, '.local/share/jupyter');
 }
 
 /** Whether only NotebookOS may set this environment variable of a kernel. */
-export function isReserved(name: string): boolean {
+export function isReservedVariable(name: string): boolean {
   return RESERVED_VARIABLES.test(name);
 }
 
@@ -224,7 +228,7 @@ export function containerVariables(
  * The names of the variables that the kernels of the agent's own user get besides the usual ones.
  * A container gets none that describes this machine's programs.
  */
-export function ownVariables(outer: Variables, isContained: boolean): string[] {
+export function ownUserVariableNames(outer: Variables, isContained: boolean): string[] {
   const all = shellVariables(outer);
   const fitsContainer = (name: string): boolean =>
     hasPassword(name, all[name])
@@ -233,12 +237,12 @@ export function ownVariables(outer: Variables, isContained: boolean): string[] {
   return Object.keys(all).filter((name) => !isContained || fitsContainer(name));
 }
 
-/** The names that a user's kernels get besides the usual ones: see `ownVariables`. */
-export function namedFor(
+/** The names that a user's kernels get besides the usual ones: see `ownUserVariableNames`. */
+export function extraVariableNamesFor(
   { named = [], own = [] }: { named?: readonly string[]; own?: readonly string[] },
   { userId }: KernelUser,
 ): readonly string[] {
-  return userId === OPERATOR.userId ? [...named, ...own] : named;
+  return userId === DEFAULT_KERNEL_USER.userId ? [...named, ...own] : named;
 }
 
 /** Names of variables that kernels would inherit if they held no password. */

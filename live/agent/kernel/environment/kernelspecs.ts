@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { homedir, platform } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
-import type { Beside, Interpreter } from './python.ts';
+import type { Interpreter, WorkspaceVenvs } from './python.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -46,7 +46,7 @@ const RELAY_FIELD = 'nbos_relay';
 export async function findKernelSpecs(
   python: Interpreter,
   outer: Variables,
-  beside: Beside = { pythons: [], problems: [] },
+  beside: WorkspaceVenvs = { pythons: [], problems: [] },
 ): Promise<InstalledSpecs> {
   const specs = new Map([['python3', specOf(python)]]);
   const problems = [...beside.problems];

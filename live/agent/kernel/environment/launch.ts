@@ -1,19 +1,19 @@
 import { stat } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import type { Launch, LaunchOptions, Log } from '../place.ts';
-import { OPERATOR, placeOf, type UserPlace } from '../user-place.ts';
+import type { LaunchCommand, LaunchOptions, ProcessLogger } from '../launcher.ts';
+import { DEFAULT_KERNEL_USER, type UserDirectories, userDirectoriesOf } from '../user-folders.ts';
 import {
   datasetVariables,
-  jupyterData,
+  extraVariableNamesFor,
+  jupyterDataFolder,
   kernelEnvironment,
-  namedFor,
-  type PackagePlace,
+  type PackageEnvironment,
 } from './environment.ts';
-import { packagePlace } from './packages.ts';
+import { ensurePackageEnvironment } from './packages.ts';
 
 /** Launch settings shared by all kernel processes of a host. */
-export interface LaunchHost {
+export interface HostLaunchSettings {
   readonly outer: Readonly<Record<string, string | undefined>>;
   /** Names of the agent's environment variables that the operator passes on to kernels. */
   readonly named?: readonly string[];
@@ -25,22 +25,22 @@ export interface LaunchHost {
   readonly userSite: string;
   /** The default interpreter. Its package environment is created in advance. */
   readonly python?: string;
-  readonly log: Log;
+  readonly log: ProcessLogger;
 }
 
 /** Creates the default package environment in the background, to speed up the first kernel. */
-export function prepareLaunch(host: LaunchHost): void {
+export function prepareLaunch(host: HostLaunchSettings): void {
   const { python } = host;
-  const user = placeOf(host.workspace, OPERATOR);
+  const user = userDirectoriesOf(host.workspace, DEFAULT_KERNEL_USER);
   if (python !== undefined) void packagesOf(host, user, { argv: [python], language: 'python' });
 }
 
 /** Builds the command, environment and working directory of a kernel process. */
-export async function launchOf(
-  host: LaunchHost,
+export async function buildKernelLaunch(
+  host: HostLaunchSettings,
   options: LaunchOptions,
-  makePlace = packagePlace,
-): Promise<Launch> {
+  makePlace = ensurePackageEnvironment,
+): Promise<LaunchCommand> {
   const { outer, workspace, userSite } = host;
   const { hashSeed, cwd, rights = {} } = options;
   if (rights.container !== undefined)
@@ -51,11 +51,11 @@ export async function launchOf(
     );
   const kernel = { ...datasetVariables(rights.datasets, ({ path }) => path), ...options.env };
   const argv = [programOf(host, options.argv), ...options.argv.slice(1)];
-  const user = placeOf(workspace, options, rights.account);
+  const user = userDirectoriesOf(workspace, options, rights.account);
   const place = await packagesOf(host, user, { ...options, argv }, makePlace);
   const env: Record<string, string> = kernelEnvironment({
     outer,
-    named: namedFor(host, options),
+    named: extraVariableNamesFor(host, options),
     packages: user.packages,
     kernel,
     hashSeed,
@@ -69,18 +69,18 @@ export async function launchOf(
     env['GRADIO_TEMP_DIR'] ??= join(env['HOME']!, '.cache/gradio');
   // Users without accounts have the operator's home, whose kernelspecs are offered to everybody.
   if (rights.account === undefined && options.folders !== undefined && workspace !== '') {
-    const ofOperator = env['JUPYTER_DATA_DIR'] ?? jupyterData(env['HOME'] ?? '/');
+    const ofOperator = env['JUPYTER_DATA_DIR'] ?? jupyterDataFolder(env['HOME'] ?? '/');
     env['JUPYTER_PATH'] = [env['JUPYTER_PATH'] ?? [], ofOperator].flat().join(delimiter);
-    env['JUPYTER_DATA_DIR'] = jupyterData(user.reached[0]!);
+    env['JUPYTER_DATA_DIR'] = jupyterDataFolder(user.reached[0]!);
   }
   // Makes ipykernel exit when the agent dies, even before the helper is injected.
   if (argv.includes('ipykernel_launcher')) env['JPY_PARENT_PID'] = String(process.pid);
   return {
-    argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...historyOf(argv)],
+    argv: [place?.python ?? argv[0]!, ...argv.slice(1), ...ipythonHistoryArgs(argv)],
     env,
     // If the kernel runs as a Unix account, do not check that `cwd` exists: root may be unable to
     // see a folder that the account can enter.
-    cwd: rights.account === undefined ? await existing(cwd, user.reached[0]!) : cwd,
+    cwd: rights.account === undefined ? await existingFolderOr(cwd, user.reached[0]!) : cwd,
     reached: user.reached,
     hostPython: host.python,
     rights,
@@ -88,16 +88,16 @@ export async function launchOf(
 }
 
 /** Replaces `python3` by this host's interpreter, whose path the gateway may not know. */
-function programOf({ python }: LaunchHost, [program = '']: readonly string[]): string {
+function programOf({ python }: HostLaunchSettings, [program = '']: readonly string[]): string {
   return program === 'python3' && python !== undefined ? python : program;
 }
 
 async function packagesOf(
-  { outer, workspace, log }: LaunchHost,
-  user: UserPlace,
+  { outer, workspace, log }: HostLaunchSettings,
+  user: UserDirectories,
   { argv, language }: Pick<LaunchOptions, 'argv' | 'language'>,
-  makePlace = packagePlace,
-): Promise<PackagePlace | undefined> {
+  makePlace = ensurePackageEnvironment,
+): Promise<PackageEnvironment | undefined> {
   const [program] = argv;
   if (user.packages === '' || language !== 'python' || program === undefined) return undefined;
   try {
@@ -109,7 +109,7 @@ async function packagesOf(
 }
 
 /** Falls back to `instead` if `cwd` is gone, so that a replica can still start. */
-export async function existing(cwd: string, instead: string): Promise<string> {
+export async function existingFolderOr(cwd: string, instead: string): Promise<string> {
   const found = cwd === '' ? undefined : await stat(cwd).catch(() => undefined);
   if (found?.isDirectory() === true) return cwd;
   return instead === '' ? cwd || '/' : instead;
@@ -119,6 +119,6 @@ export async function existing(cwd: string, instead: string): Promise<string> {
  * Arguments that keep IPython's history in memory. The history is restored from the kernel's log; a
  * file would hold only the cells run on this host, mixed with those of other kernels.
  */
-export function historyOf(argv: readonly string[]): readonly string[] {
+export function ipythonHistoryArgs(argv: readonly string[]): readonly string[] {
   return argv.includes('ipykernel_launcher') ? ['--HistoryManager.hist_file=:memory:'] : [];
 }

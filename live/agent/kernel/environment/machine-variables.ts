@@ -1,12 +1,12 @@
 import { readFile } from 'node:fs/promises';
-import { VARIABLE_NAME } from '../../../grants/grant.ts';
+import { VARIABLE_NAME_PATTERN } from '../../../grants/grant.ts';
 
 /** The variables that a login gets from /etc/environment. As in pam_env, nothing is expanded. */
 export async function machineVariables(file = '/etc/environment'): Promise<Record<string, string>> {
   const text = await readFile(file, 'utf8').catch(() => '');
   const lines = text.replaceAll('\\\n', '').matchAll(/^[ \t]*(?:export )?(\w+)=([^#\n\0]*)/gm);
   const pairs = [...lines]
-    .filter(([, name]) => VARIABLE_NAME.test(name!))
+    .filter(([, name]) => VARIABLE_NAME_PATTERN.test(name!))
     .map(([, name, value]) => [name, value!.trimEnd().replace(/^["'](.*?)["']?$/, '$1')]);
   return Object.fromEntries(pairs);
 }

@@ -1,7 +1,7 @@
 /** Contents of the files in a package environment; see packages.ts. */
 
 /** Shell script installed as `pip` in the package environment, so that `!pip` acts like `%pip`. */
-export const PIP = `#!/bin/sh
+export const PIP_WRAPPER_SCRIPT = `#!/bin/sh
 exec "\${0%/*}/python" -m pip "$@"
 `;
 
@@ -9,12 +9,12 @@ exec "\${0%/*}/python" -m pip "$@"
  * Shell script that runs the pip of $VIRTUAL_ENV. It is installed outside a user's own environment,
  * which NotebookOS must not write to.
  */
-export const PIP_OF_ENVIRONMENT = `#!/bin/sh
+export const VENV_PIP_SCRIPT = `#!/bin/sh
 exec "\${VIRTUAL_ENV:+$VIRTUAL_ENV/bin/}python" -m pip "$@"
 `;
 
 /** A .pth line. It runs at every interpreter start, so it imports the lock module only for pip. */
-export const LOCK_STARTER =
+export const PIP_LOCK_PTH_LINE =
   'import sys; "pip" in "".join(getattr(sys, "orig_argv", ())[1:3]) and ' +
   '__import__("_nbos_packages")\n';
 
@@ -22,7 +22,7 @@ export const LOCK_STARTER =
  * Makes pip hold its environment's `.lock` until it exits. Two pips at once would mix their files,
  * and a kernel could import half a package, so kernels wait for the lock too.
  */
-export const LOCK_MODULE = `"""One pip at a time in this environment, and no kernel that loads packages meanwhile."""
+export const PIP_LOCK_MODULE = `"""One pip at a time in this environment, and no kernel that loads packages meanwhile."""
 
 import fcntl
 import os

@@ -12,11 +12,16 @@ import {
   symlink,
 } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
-import { shellWord } from '../../../../core/config/shell-word.ts';
-import { writeWhole } from '../../../files/write-whole.ts';
-import type { UserPlace } from '../user-place.ts';
-import { inheritedEnvironment, type PackagePlace } from './environment.ts';
-import { LOCK_MODULE, LOCK_STARTER, PIP, PIP_OF_ENVIRONMENT } from './packages-files.ts';
+import { shellQuote } from '../../../../core/config/shell-quote.ts';
+import { writeFileAtomically } from '../../../files/atomic-write.ts';
+import type { UserDirectories } from '../user-folders.ts';
+import { inheritedEnvironment, type PackageEnvironment } from './environment.ts';
+import {
+  PIP_LOCK_MODULE,
+  PIP_LOCK_PTH_LINE,
+  PIP_WRAPPER_SCRIPT,
+  VENV_PIP_SCRIPT,
+} from './packages-files.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -56,7 +61,7 @@ const PYTHON = /^python(\d+(\.\d+)?)?$/;
 /** A larger program is no script that pip has generated. */
 const SCRIPT_BYTES = 4_096;
 
-const known = new Map<string, Promise<PackagePlace | undefined>>();
+const known = new Map<string, Promise<PackageEnvironment | undefined>>();
 
 /**
  * Returns the package environment for a user's kernels that run `program`, creating it if needed.
@@ -64,11 +69,11 @@ const known = new Map<string, Promise<PackagePlace | undefined>>();
  * reach all replicas and affect no other user. An interpreter in the user's own directory is used
  * as is. Undefined if `program` is not Python 3. Rejects if the workspace is not writable.
  */
-export function packagePlace(
+export function ensurePackageEnvironment(
   program: string,
-  user: UserPlace,
+  user: UserDirectories,
   outer: Variables,
-): Promise<PackagePlace | undefined> {
+): Promise<PackageEnvironment | undefined> {
   const key = `${user.packages}\0${program}`;
   let place = known.get(key);
   if (place === undefined) {
@@ -85,9 +90,9 @@ export function packagePlace(
 
 async function makePlace(
   program: string,
-  { reached, packages, earlierPackages }: UserPlace,
+  { reached, packages, earlierPackages }: UserDirectories,
   outer: Variables,
-): Promise<PackagePlace | undefined> {
+): Promise<PackageEnvironment | undefined> {
   if (!PYTHON.test(basename(program))) return undefined;
   const base = await probe(program, outer);
   if (base === undefined) return undefined;
@@ -126,7 +131,7 @@ async function wrapScripts(
     if (!found?.isFile() || found.size > SCRIPT_BYTES) continue;
     const named = /^#!(\S+)\/python[\d.]*\n/.exec(await readFile(path, 'utf8').catch(String))?.[1];
     if (named === undefined || !(await isSameFolder(named, baseBin))) continue;
-    const text = `#!/bin/sh\nexec "\${0%/*}/python" ${shellWord(path)} "$@"\n`;
+    const text = `#!/bin/sh\nexec "\${0%/*}/python" ${shellQuote(path)} "$@"\n`;
     await writeOnce(join(bins[0]!, name), text, 0o755);
   }
 }
@@ -167,9 +172,9 @@ async function writePlace(prefix: string, base: Base): Promise<void> {
   await writeOnce(join(prefix, 'pyvenv.cfg'), `${config.join('\n')}\n`);
   const below = [...sites, ...(userSite === '' ? [] : [userSite])];
   const added = below.map(addingFolder);
-  await writeOnce(join(packages, '_nbos_packages.py'), LOCK_MODULE);
-  await writeOnce(join(packages, 'nbos_packages.pth'), [LOCK_STARTER, ...added].join(''));
-  for (const name of ['pip', 'pip3']) await writeOnce(join(bin, name), PIP, 0o755);
+  await writeOnce(join(packages, '_nbos_packages.py'), PIP_LOCK_MODULE);
+  await writeOnce(join(packages, 'nbos_packages.pth'), [PIP_LOCK_PTH_LINE, ...added].join(''));
+  for (const name of ['pip', 'pip3']) await writeOnce(join(bin, name), PIP_WRAPPER_SCRIPT, 0o755);
   await linkOnce(join(prefix, 'lib64'), 'lib');
   await linkOnce(join(bin, 'python'), executable);
   for (const name of ['python3', `python${version}`]) await linkOnce(join(bin, name), 'python');
@@ -198,15 +203,15 @@ async function pipBeside(packages: string): Promise<string> {
   const bin = join(packages, 'bin');
   await mkdir(bin, { recursive: true });
   await writeIgnored(dirname(bin));
-  for (const name of ['pip', 'pip3']) await writeOnce(join(bin, name), PIP_OF_ENVIRONMENT, 0o755);
+  for (const name of ['pip', 'pip3']) await writeOnce(join(bin, name), VENV_PIP_SCRIPT, 0o755);
   return bin;
 }
 
 async function writeOnce(path: string, text: string, mode = 0o644): Promise<void> {
   const before = await readFile(path, 'utf8').catch(() => undefined);
   // If the user has upgraded pip, do not overwrite its `pip` command with ours.
-  if (before === text || (before !== undefined && text === PIP)) return;
-  await writeWhole(path, text, { mode, durable: false });
+  if (before === text || (before !== undefined && text === PIP_WRAPPER_SCRIPT)) return;
+  await writeFileAtomically(path, text, { mode, durable: false });
 }
 
 async function linkOnce(path: string, to: string): Promise<void> {

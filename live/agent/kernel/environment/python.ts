@@ -81,14 +81,17 @@ export async function findPython(search: PythonSearch): Promise<Interpreter> {
 }
 
 /** The usable virtual environments in the workspace, and the problems of the others. */
-export interface Beside {
+export interface WorkspaceVenvs {
   pythons: Interpreter[];
   problems: string[];
 }
 
 /** Probes the virtual environments .venv and venv of a workspace. */
-export async function pythonsBeside(workspace: string, outer: Variables): Promise<Beside> {
-  const beside: Beside = { pythons: [], problems: [] };
+export async function probeWorkspaceVenvs(
+  workspace: string,
+  outer: Variables,
+): Promise<WorkspaceVenvs> {
+  const beside: WorkspaceVenvs = { pythons: [], problems: [] };
   for (const name of ENVIRONMENTS) {
     const path = join(workspace, name, 'bin', 'python');
     if (!(await isProgram(path))) continue;

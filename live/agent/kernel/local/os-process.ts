@@ -5,28 +5,28 @@ import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import { succeeds } from '../../../async/succeeds.ts';
-import { isOverWithin } from '../../../async/within.ts';
-import { diagnoseExit, type Exit, LAST_WORDS } from '../../../exit-diagnosis.ts';
-import { writeWhole } from '../../../files/write-whole.ts';
-import { CpuShare, SHARES } from '../cpu-share.ts';
-import { compiledCache } from '../injection.ts';
+import { finishesWithin } from '../../../async/with-timeout.ts';
+import { diagnoseExit, LAST_OUTPUT_SEPARATOR, type ProcessExit } from '../../../exit-diagnosis.ts';
+import { writeFileAtomically } from '../../../files/atomic-write.ts';
+import { KernelCpuPriority, NICE_VALUES } from '../cpu-share.ts';
+import { helperCacheFolder } from '../helper-injection.ts';
 import {
-  BESIDE_BYTES,
-  BESIDE_GRACE_MS,
   type ProcessOptions,
+  SIDE_COMMAND_GRACE_MS,
+  SIDE_COMMAND_MAX_BYTES,
   type StartedProcess,
   type StateFolders,
-} from '../place.ts';
+} from '../launcher.ts';
 import type { PortBridge } from '../runtime.ts';
-import { ownFolders } from '../state/state-folders.ts';
-import { OomWatch } from '../tree/oom-watch.ts';
+import { createStateFolders } from '../state/state-folders.ts';
+import { OomKillDetector } from '../tree/oom-watch.ts';
 import {
   type ProcessAddress,
   type ProcessTree,
   signalProcess,
-  type TreeAnchor,
-} from '../tree/tree.ts';
-import { endTree, startTree } from '../tree/trees.ts';
+  type TreeTrackingHandle,
+} from '../tree/process-tree.ts';
+import { killProcessTree, startProcessTree } from '../tree/start-tree.ts';
 
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
@@ -53,20 +53,20 @@ function ownFiles(directory: string): ProcessFiles {
       await writeFile(path, text, { mode: 0o600 });
       return { path, inside: path };
     },
-    cache: () => compiledCache(),
-    folders: ownFolders,
+    cache: () => helperCacheFolder(),
+    folders: createStateFolders,
     remove: async () => {},
   };
 }
 
 /** A kernel as a plain process of this host, with all processes that it starts. */
-export class KernelProcess implements StartedProcess {
+export class LocalKernelProcess implements StartedProcess {
   readonly pid: number;
   readonly #tree: ProcessTree;
   readonly #options: ProcessOptions;
   readonly #files: ProcessFiles;
-  readonly #share: CpuShare;
-  readonly #oom: OomWatch;
+  readonly #share: KernelCpuPriority;
+  readonly #oom: OomKillDetector;
   readonly #gone: Promise<string>;
   /** How the agent ended the process, or '' if it has not. */
   #killedBy = '';
@@ -78,8 +78,8 @@ export class KernelProcess implements StartedProcess {
     this.#files = files;
     this.#options = options;
     this.pid = tree.pid;
-    this.#share = new CpuShare(this.pid, () => this.running);
-    this.#oom = new OomWatch(this.pid);
+    this.#share = new KernelCpuPriority(this.pid, () => this.running);
+    this.#oom = new OomKillDetector(this.pid);
     this.#gone = tree.exited.then(async ([code, signal]) => {
       this.#running = false;
       options.group?.remove(tree);
@@ -88,7 +88,7 @@ export class KernelProcess implements StartedProcess {
       const outOfMemory = (isKilled && this.#oom.limitHit()) || false;
       const [exit] = await Promise.all([
         this.#describe({ code, signal, outOfMemory }),
-        endTree(tree),
+        killProcessTree(tree),
       ]);
       this.#exit = exit;
       options.onExit(exit, outOfMemory !== false);
@@ -100,7 +100,7 @@ export class KernelProcess implements StartedProcess {
   static async start(
     options: ProcessOptions,
     files = ownFiles(options.directory),
-  ): Promise<KernelProcess> {
+  ): Promise<LocalKernelProcess> {
     const { argv, env, cwd, directory } = options;
     const folder = await stat(cwd).catch(() => undefined);
     if (!folder?.isDirectory())
@@ -122,7 +122,7 @@ export class KernelProcess implements StartedProcess {
         inherited: opened.slice(1),
         group: options.group?.name,
       };
-      tree = await startTree(command, options.hostPython).catch((error: Error) => {
+      tree = await startProcessTree(command, options.hostPython).catch((error: Error) => {
         throw new NbosError(
           'kernel-failed',
           `kernel process: ${argv[0]} cannot be run: ${error.message}`,
@@ -132,11 +132,11 @@ export class KernelProcess implements StartedProcess {
     } finally {
       for (const each of opened) closeSync(each);
     }
-    // The process must be in its user's cgroup before `OomWatch` looks for its limits.
+    // The process must be in its user's cgroup before `OomKillDetector` looks for its limits.
     const grouped = options.group?.add(tree);
     if (grouped !== undefined) await succeeds(grouped);
-    const process = new KernelProcess(tree, options, files);
-    if (options.niced) process.#share.set(options.pooled ? SHARES.later : SHARES.next);
+    const process = new LocalKernelProcess(tree, options, files);
+    if (options.niced) process.#share.set(options.pooled ? NICE_VALUES.later : NICE_VALUES.next);
     // Writing the pid file fails if a concurrent stop has removed the directory. Kill the process
     // in that case, because nothing else could find it later.
     await Promise.all([grouped, writePidFile(directory, tree)]).catch(async (error: unknown) => {
@@ -150,7 +150,7 @@ export class KernelProcess implements StartedProcess {
     return this.#running;
   }
 
-  get anchor(): TreeAnchor {
+  get anchor(): TreeTrackingHandle {
     return this.#tree.anchor;
   }
 
@@ -186,10 +186,10 @@ export class KernelProcess implements StartedProcess {
     let output = '';
     child.stdout?.setEncoding('utf8').on('data', (text: string) => {
       output += text;
-      if (output.length > BESIDE_BYTES) child.stdout.destroy();
+      if (output.length > SIDE_COMMAND_MAX_BYTES) child.stdout.destroy();
     });
     const closed = once(child, 'close').catch((error: Error) => (output = error.message));
-    await isOverWithin(closed, limitMs + BESIDE_GRACE_MS);
+    await finishesWithin(closed, limitMs + SIDE_COMMAND_GRACE_MS);
     child.kill('SIGKILL');
     child.stdout?.destroy();
     return output;
@@ -224,11 +224,11 @@ export class KernelProcess implements StartedProcess {
   }
 
   prioritize(): void {
-    this.#share.set(SHARES.cells);
+    this.#share.set(NICE_VALUES.cells);
   }
 
   standBy(isNext: boolean): void {
-    this.#share.set(isNext ? SHARES.next : SHARES.later);
+    this.#share.set(isNext ? NICE_VALUES.next : NICE_VALUES.later);
   }
 
   async kill(): Promise<void> {
@@ -250,7 +250,7 @@ export class KernelProcess implements StartedProcess {
 
   async goneWithin(ms: number): Promise<boolean> {
     if (this.#exit !== undefined) return true;
-    return isOverWithin(this.#gone, ms);
+    return finishesWithin(this.#gone, ms);
   }
 
   answers(): Promise<void> {
@@ -279,11 +279,11 @@ export class KernelProcess implements StartedProcess {
     return this.#files.folders(blobs);
   }
 
-  async #describe(exit: Exit): Promise<string> {
+  async #describe(exit: ProcessExit): Promise<string> {
     const tail = await logTail(join(this.#options.directory, 'kernel.log'));
     const how = diagnoseExit(exit).cause;
     if (this.#killedBy !== '') return `${this.#killedBy} (${how})`;
-    return tail === '' ? how : how + LAST_WORDS + tail;
+    return tail === '' ? how : how + LAST_OUTPUT_SEPARATOR + tail;
   }
 }
 
@@ -317,7 +317,7 @@ async function writePidFile(directory: string, { pid, anchor }: ProcessTree): Pr
   const file = join(directory, 'pid');
   const startedAt = await startTime(pid);
   const text = `${JSON.stringify({ v: 1, pid, startedAt, cgroup: anchor.cgroup })}\n`;
-  await writeWhole(file, text, { durable: false });
+  await writeFileAtomically(file, text, { durable: false });
 }
 
 /** A process's start time in the OS's own format, or '' if unknown or the process has ended. */

@@ -2,19 +2,19 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { bytesOf } from '../../../jupyter/headers.ts';
-import { type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
-import { streamNote } from '../../../jupyter/notes.ts';
-import { OUTPUT_LIMITS, type OutputLimits } from '../limits.ts';
-import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file.ts';
+import { encodeUtf8 } from '../../../jupyter/headers.ts';
+import { type JupyterMessage, messageBytes } from '../../../jupyter/message.ts';
+import { streamNote } from '../../../jupyter/user-notes.ts';
+import { OUTPUT_BUFFER_LIMITS, type OutputBufferLimits } from '../limits.ts';
+import { decodeOutputs, encodeOutputs, type SequencedIopubMessage } from './output-file.ts';
 
-export type { NumberedOutput } from './output-file.ts';
+export type { SequencedIopubMessage } from './output-file.ts';
 
 /**
  * An output message to send to the gateway. This replica has no output with a sequence number
  * between `after` and `seq`, so a gap in the numbers does not mean a loss.
  */
-export interface SentOutput extends NumberedOutput {
+export interface SentOutput extends SequencedIopubMessage {
   readonly after: number;
 }
 
@@ -34,7 +34,7 @@ interface Segment {
   /** Parent header of the last output. A note about lost outputs uses it. */
   parent: Uint8Array;
   /** The segment's output messages, or undefined once they were spilled to a file or lost. */
-  outputs: NumberedOutput[] | undefined;
+  outputs: SequencedIopubMessage[] | undefined;
   writing: boolean;
   lost: boolean;
 }
@@ -46,7 +46,7 @@ interface Segment {
  */
 export class KernelOutputs {
   readonly #directory: string;
-  readonly #limits: OutputLimits;
+  readonly #limits: OutputBufferLimits;
   #segments: Segment[] = [];
   #next: number;
   /** Sequence number of the latest output added here, or -1 before the first. */
@@ -55,7 +55,7 @@ export class KernelOutputs {
   /** All cells up to this number have finished or were aborted. -1 until the first cell ends. */
   #decided = -1;
   #lastLost = -1;
-  #lostParent: Uint8Array = bytesOf('{}');
+  #lostParent: Uint8Array = encodeUtf8('{}');
   /** Bytes of buffered outputs in memory, excluding those that are being written to a file. */
   #memoryBytes = 0;
   readonly #fileQueue = pLimit(1);
@@ -65,10 +65,10 @@ export class KernelOutputs {
    * `directory` holds the outputs that do not fit in memory, and is emptied first. `next` is the
    * first output's sequence number, above all numbers that the kernel's replicas have used.
    */
-  constructor(directory: string, next: number, limits: Partial<OutputLimits> = {}) {
+  constructor(directory: string, next: number, limits: Partial<OutputBufferLimits> = {}) {
     this.#directory = directory;
     this.#next = next;
-    this.#limits = { ...OUTPUT_LIMITS, ...limits };
+    this.#limits = { ...OUTPUT_BUFFER_LIMITS, ...limits };
     rmSync(directory, { recursive: true, force: true });
   }
 
@@ -97,7 +97,7 @@ export class KernelOutputs {
   /** Numbers and keeps a message. `cell` is -1 when its parent is not a cell's request. */
   add(cell: number, attempt: number, message: JupyterMessage): SentOutput {
     const output = { seq: this.#next++, cell, attempt, message };
-    const bytes = sizeOf(message) + OVERHEAD_BYTES;
+    const bytes = messageBytes(message) + OVERHEAD_BYTES;
     const last = this.#segments.at(-1);
     if (last?.outputs !== undefined && !last.writing && last.bytes < SEGMENT_BYTES) {
       last.outputs.push(output);
@@ -160,7 +160,7 @@ export class KernelOutputs {
     await rm(this.#directory, { recursive: true, force: true }).catch(() => undefined);
   }
 
-  #gapBefore(from: number): NumberedOutput {
+  #gapBefore(from: number): SequencedIopubMessage {
     const count = this.#lastLost - from + 1;
     const text = `${count} output message${count === 1 ? ' was' : 's were'} lost here.`;
     const message = streamNote('output-lost', text, this.#lostParent, 'nbos');
@@ -213,7 +213,7 @@ export class KernelOutputs {
     }
   }
 
-  async #read(segment: Segment): Promise<NumberedOutput[] | undefined> {
+  async #read(segment: Segment): Promise<SequencedIopubMessage[] | undefined> {
     if (segment.lost) return undefined;
     const bytes = await readFile(this.#file(segment)).catch(() => undefined);
     return bytes === undefined ? undefined : decodeOutputs(bytes);
@@ -236,7 +236,7 @@ export class KernelOutputs {
   }
 }
 
-function newSegment(output: NumberedOutput, bytes: number): Segment {
+function newSegment(output: SequencedIopubMessage, bytes: number): Segment {
   const { seq, cell } = output;
   const range = { first: seq, last: seq, bytes, cell, parent: output.message.parent };
   return { ...range, outputs: [output], writing: false, lost: false };

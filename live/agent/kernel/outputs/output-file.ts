@@ -1,7 +1,7 @@
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 
 /** An iopub message with its sequence number within the kernel. */
-export interface NumberedOutput {
+export interface SequencedIopubMessage {
   readonly seq: number;
   readonly cell: number;
   readonly attempt: number;
@@ -12,7 +12,7 @@ export interface NumberedOutput {
 const HEAD_BYTES = 3 * 8 + 4;
 
 /** Serializes outputs for a file: for each, its header, its frame lengths and its frames. */
-export function encodeOutputs(outputs: readonly NumberedOutput[]): Buffer {
+export function encodeOutputs(outputs: readonly SequencedIopubMessage[]): Buffer {
   const parts: Uint8Array[] = [];
   for (const { seq, cell, attempt, message } of outputs) {
     const { header, parent, metadata, content, buffers } = message;
@@ -31,8 +31,8 @@ export function encodeOutputs(outputs: readonly NumberedOutput[]): Buffer {
 }
 
 /** Inverse of `encodeOutputs`. Undefined if the data is truncated or damaged. */
-export function decodeOutputs(bytes: Buffer): NumberedOutput[] | undefined {
-  const outputs: NumberedOutput[] = [];
+export function decodeOutputs(bytes: Buffer): SequencedIopubMessage[] | undefined {
+  const outputs: SequencedIopubMessage[] = [];
   for (let at = 0; at < bytes.length; ) {
     if (at + HEAD_BYTES > bytes.length) return undefined;
     const count = bytes.readUInt32LE(at + 24);

@@ -4,10 +4,10 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import type { Log, StateFolders } from '../place.ts';
-import { roomLibrary } from './library.ts';
-import { Pace } from './pace.ts';
-import type { GpuRoom, RoomRequest } from './request.ts';
+import type { ProcessLogger, StateFolders } from '../launcher.ts';
+import { loadLibcudaStandIn } from './libcuda-stand-in.ts';
+import type { GpuMemoryRequest, GpuMemoryService } from './request.ts';
+import { RequestThrottle } from './request-throttle.ts';
 
 const SOCKET = 'gpu-room';
 /** Requests beyond these limits are answered with ASK_LATER, and the stand-in repeats them. */
@@ -27,22 +27,27 @@ const MAX_SILENCE_MS = 10_000;
  * The socket on which one kernel's processes ask for GPU memory (see helper/stand-in/agent.c). The
  * socket is in a directory that no other user can enter, so requests need no authentication.
  */
-export class RoomChannel {
+export class GpuMemoryRequestSocket {
   /** The socket's path as the kernel sees it. The library has the same path with `.so`. */
   readonly path: string;
   readonly #folder: FileHandle;
-  readonly #room: GpuRoom;
-  readonly #log: Log;
+  readonly #room: GpuMemoryService;
+  readonly #log: ProcessLogger;
   readonly #server: Server = createServer((link) => this.#serve(link));
   readonly #links = new Set<Socket>();
   readonly #allocations = pLimit(1);
   readonly #queries = pLimit(1);
-  readonly #grants = new Pace(GRANT_GAP_MS);
-  readonly #answers = new Pace(ANSWER_GAP_MS);
+  readonly #grants = new RequestThrottle(GRANT_GAP_MS);
+  readonly #answers = new RequestThrottle(ANSWER_GAP_MS);
   /** The compiled libcuda.so.1 stand-in, until `offerLibrary` has written it out for the kernel. */
   #library: Uint8Array | undefined;
 
-  private constructor(path: string, folder: FileHandle, room: GpuRoom, log: Log) {
+  private constructor(
+    path: string,
+    folder: FileHandle,
+    room: GpuMemoryService,
+    log: ProcessLogger,
+  ) {
     this.path = path;
     this.#folder = folder;
     this.#room = room;
@@ -59,20 +64,20 @@ export class RoomChannel {
   /** Undefined if there is no library or socket. The kernel then works without them. */
   static async open(
     { home, shown, inside }: Pick<StateFolders, 'home' | 'shown' | 'inside'>,
-    room: GpuRoom,
-    log: Log,
-  ): Promise<RoomChannel | undefined> {
-    const library = await roomLibrary();
+    room: GpuMemoryService,
+    log: ProcessLogger,
+  ): Promise<GpuMemoryRequestSocket | undefined> {
+    const library = await loadLibcudaStandIn();
     if ('failure' in library) {
       log.info({ reason: library.failure }, 'a kernel cannot ask for GPU memory');
       return undefined;
     }
     // An isolated kernel can read `shown` but not write it, so it cannot plant a link there.
     const folder = inside === undefined ? home : shown;
-    let channel: RoomChannel | undefined;
+    let channel: GpuMemoryRequestSocket | undefined;
     try {
       const path = join(inside?.shown ?? home, SOCKET);
-      channel = new RoomChannel(path, await open(folder), room, log);
+      channel = new GpuMemoryRequestSocket(path, await open(folder), room, log);
       await channel.#listen(library.bytes);
       return channel;
     } catch (error) {
@@ -163,7 +168,7 @@ export class RoomChannel {
     });
   }
 
-  async #makeRoom(asked: RoomRequest): Promise<boolean> {
+  async #makeRoom(asked: GpuMemoryRequest): Promise<boolean> {
     if (!asked.signal.aborted) await Promise.all([this.#grants.turn(), this.#answers.turn()]);
     if (asked.signal.aborted) return false;
     const hasRoom = await this.#room.make(asked);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob } from '../../../log/entries.ts';
-import { noteChecked } from '../../blobs/checked.ts';
+import { cacheBlobHash } from '../../blobs/hash-cache.ts';
 
 /** The directories through which a kernel's blobs pass. */
 export interface BlobFolders {
@@ -24,7 +24,10 @@ const BLOBS_PER_ITERATION = 32;
  * Moves blob files from the directory where the kernel's process wrote them to the host's blob
  * directory. Throws `kernel-failed` if a blob is not a regular file.
  */
-export async function takeBlobs(folders: BlobFolders, blobs: readonly Blob[]): Promise<void> {
+export async function moveSpooledBlobs(
+  folders: BlobFolders,
+  blobs: readonly Blob[],
+): Promise<void> {
   let taken = 0;
   for (const hash of new Set(blobs.map((blob) => blob.hash))) {
     await takeBlob(folders, hash);
@@ -49,7 +52,7 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
   const isFile = found.isFile();
   // Trust the file's hash, which the Python helper has just computed. User code that forges a blob
   // corrupts only its own kernel's state.
-  if (isFile) noteChecked(found, hash);
+  if (isFile) cacheBlobHash(found, hash);
   if (isFile) renameSync(part, target);
   else unlinkSync(part);
   await unlink(from).catch(() => undefined);

@@ -3,10 +3,15 @@ import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob, Delta } from '../../../log/entries.ts';
 import { isCount } from '../../../log/value-checks.ts';
-import type { StateFolders } from '../place.ts';
-import type { CellRun, StateUpdate } from '../runtime.ts';
-import { isRecordName, type PickedRecord, pickRecord, takeRecord } from './records.ts';
-import { withChecks, withoutMuchInline } from './state-files.ts';
+import type { StateFolders } from '../launcher.ts';
+import type { CellRunRequest, StateUpdate } from '../runtime.ts';
+import {
+  consumeChangeReportFile,
+  ingestChangeReport,
+  isSafeReportName,
+  type ParsedChangeReport,
+} from './change-reports.ts';
+import { markVerifiedBlobs, spillInlineBlobs } from './state-files.ts';
 
 /** Moves state between a kernel process and the host's blob directory. */
 export class StateExchange {
@@ -39,7 +44,7 @@ export class StateExchange {
    */
   async collected(
     ask: (content: object) => Promise<Record<string, unknown>>,
-  ): Promise<PickedRecord | undefined> {
+  ): Promise<ParsedChangeReport | undefined> {
     const answer = await this.#taken(ask(this.#again()));
     const { status, record, recordText, ename, evalue, unwrittenBytes } = answer;
     if (typeof recordText === 'string') return this.#taken(this.#fromText(recordText));
@@ -63,41 +68,44 @@ export class StateExchange {
   }
 
   /** Builds the parameters that the Python helper receives in a cell's execute_request. */
-  askedOf({ count, devices, cards, budget, losses }: CellRun, record: string): object {
+  askedOf({ count, devices, cards, budget, losses }: CellRunRequest, record: string): object {
     return { record, count, devices, budget, losses, ...cards, ...this.#again() };
   }
 
   /** Prepares an update for sending, and makes its blobs readable for the process. */
   async shown(state: StateUpdate): Promise<StateUpdate> {
-    const update = await withoutMuchInline(state, this.#blobs);
+    const update = await spillInlineBlobs(state, this.#blobs);
     await this.folders.show(update);
-    return withChecks(update, this.folders.shown, this.#blobs);
+    return markVerifiedBlobs(update, this.folders.shown, this.#blobs);
   }
 
   /**
    * Takes a report of changed variables from the spool. Undefined if missing or invalidly named.
    */
-  async record(name: unknown): Promise<PickedRecord | undefined> {
-    if (typeof name !== 'string' || !isRecordName(name)) return undefined;
+  async record(name: unknown): Promise<ParsedChangeReport | undefined> {
+    if (typeof name !== 'string' || !isSafeReportName(name)) return undefined;
     return this.#taken(
-      pickRecord({ ...this.folders, blobs: this.#blobs }, name, this.#recordBytes),
+      consumeChangeReportFile({ ...this.folders, blobs: this.#blobs }, name, this.#recordBytes),
     );
   }
 
   /**
    * Reads a finished cell's changes: from `text` if the reply carried them, else the file `name`.
    */
-  async recordOfCell(name: string, text: string | undefined): Promise<PickedRecord | undefined> {
+  async recordOfCell(
+    name: string,
+    text: string | undefined,
+  ): Promise<ParsedChangeReport | undefined> {
     const record =
       text === undefined ? await this.record(name) : await this.#taken(this.#fromText(text));
     await this.folders.refresh(record?.delta ? outsideOf(record.delta) : []);
     return record;
   }
 
-  async #fromText(text: string): Promise<PickedRecord> {
+  async #fromText(text: string): Promise<ParsedChangeReport> {
     if (text.length > this.#recordBytes)
       throw new NbosError('kernel-failed', `a record has more than ${this.#recordBytes} bytes`);
-    return takeRecord({ ...this.folders, blobs: this.#blobs }, text, 'the reply');
+    return ingestChangeReport({ ...this.folders, blobs: this.#blobs }, text, 'the reply');
   }
 
   async #taken<Result>(taking: Promise<Result>): Promise<Result> {
@@ -111,10 +119,10 @@ export class StateExchange {
 }
 
 function outsideOf({ units }: Delta): readonly string[] {
-  return filesOf(units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]));
+  return fileBlobHashes(units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]));
 }
 
 /** Hashes of the blobs that are stored as files, as opposed to inline in a message. */
-export function filesOf(blobs: readonly Blob[]): readonly string[] {
+export function fileBlobHashes(blobs: readonly Blob[]): readonly string[] {
   return blobs.filter(({ inline }) => inline === undefined).map(({ hash }) => hash);
 }

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
-import { writeWhole } from '../../../files/write-whole.ts';
+import { writeFileAtomically } from '../../../files/atomic-write.ts';
 import type { Blob } from '../../../log/entries.ts';
-import { wasChecked } from '../../blobs/checked.ts';
+import { isBlobHashCached } from '../../blobs/hash-cache.ts';
 import type { StateUpdate } from '../runtime.ts';
 
 /** More inline state than this goes to the process as files, not as one message. */
@@ -13,7 +13,7 @@ const INLINE_TOTAL_BYTES = 512 * 1024;
 const CHECKED_FROM_BYTES = 128 * 1024;
 
 /** Moves inline blobs to files in `blobs` if their total size is too large for one message. */
-export async function withoutMuchInline(state: StateUpdate, blobs: string): Promise<StateUpdate> {
+export async function spillInlineBlobs(state: StateUpdate, blobs: string): Promise<StateUpdate> {
   const all = state.units.flatMap((unit) => [unit.skeleton, ...unit.buffers]);
   const inline = all.reduce((sum, blob) => sum + (blob.inline?.length ?? 0), 0);
   if (inline <= INLINE_TOTAL_BYTES) return state;
@@ -29,12 +29,12 @@ export async function withoutMuchInline(state: StateUpdate, blobs: string): Prom
 async function outside(blob: Blob, blobs: string): Promise<Blob> {
   if (blob.inline === undefined) return blob;
   const file = join(blobs, blob.hash);
-  await writeWhole(file, Buffer.from(blob.inline, 'base64'), { durable: false });
+  await writeFileAtomically(file, Buffer.from(blob.inline, 'base64'), { durable: false });
   return { hash: blob.hash, bytes: blob.bytes, mac: blob.mac };
 }
 
 /** Marks the blobs whose hash the agent has just verified, so that the process skips hashing. */
-export async function withChecks(
+export async function markVerifiedBlobs(
   state: StateUpdate,
   shown: string,
   blobs = shown,
@@ -44,7 +44,8 @@ export async function withChecks(
     const buffers: (Blob & { checked?: true })[] = [];
     for (const blob of unit.buffers) {
       const isLarge = blob.inline === undefined && blob.bytes >= CHECKED_FROM_BYTES;
-      const isChecked = isLarge && (await wasChecked(join(shown, blob.hash), blob.hash, blobs));
+      const isChecked =
+        isLarge && (await isBlobHashCached(join(shown, blob.hash), blob.hash, blobs));
       buffers.push(isChecked ? { ...blob, checked: true } : blob);
     }
     units.push({ ...unit, buffers });

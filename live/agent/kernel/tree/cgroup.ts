@@ -12,16 +12,16 @@ import {
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { descendantsOf, pidsIn } from './descendants.ts';
+import { descendantsOf, readPidsFile } from './descendants.ts';
 import {
-  END_MS,
-  orElse,
+  KILL_WAIT_MS,
   type ProcessTree,
   signalProcess,
-  spawnLeader,
-  startWatcher,
+  spawnRootProcess,
+  startAgentExitWatcher,
   type TreeCommand,
-} from './tree.ts';
+  tryOrDefault,
+} from './process-tree.ts';
 
 /** Mount points of cgroup v2: on a pure v2 system, and on a hybrid system that also has v1. */
 const MOUNTS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'];
@@ -40,20 +40,21 @@ let made = 0;
 
 /** The cgroup (version 2) above all kernels, inside the agent's own. '' if there can be none. */
 export function kernelsCgroup(): string {
-  parent ??= orElse(makeParent, '');
+  parent ??= tryOrDefault(makeParent, '');
   return parent;
 }
 
 /** Starts a kernel in a cgroup of its own. Undefined if this host does not allow that. */
 export async function startInCgroup(command: TreeCommand): Promise<ProcessTree | undefined> {
   const cgroup = join(kernelsCgroup(), command.group ?? '', String(++made));
-  if (parent === '' || !orElse(() => mkdirSync(cgroup, { recursive: true }), '')) return undefined;
-  const { pid, exited } = await spawnLeader(command).catch((error: unknown) => {
+  if (parent === '' || !tryOrDefault(() => mkdirSync(cgroup, { recursive: true }), ''))
+    return undefined;
+  const { pid, exited } = await spawnRootProcess(command).catch((error: unknown) => {
     remove(cgroup);
     throw error;
   });
   try {
-    await moveInto(cgroup, pid);
+    await moveIntoCgroup(cgroup, pid);
   } catch {
     parent = '';
     signalProcess(-pid, 'SIGKILL');
@@ -64,7 +65,7 @@ export async function startInCgroup(command: TreeCommand): Promise<ProcessTree |
     pid,
     anchor: { cgroup },
     exited,
-    members: () => membersOf(cgroup),
+    members: () => cgroupPids(cgroup),
     pause: () => set(cgroup, 'freeze', 1),
     resume: () => set(cgroup, 'freeze', 0),
     clear: () => clear(cgroup),
@@ -72,10 +73,10 @@ export async function startInCgroup(command: TreeCommand): Promise<ProcessTree |
 }
 
 /** Kills the processes in a cgroup that an earlier agent recorded, and removes it. */
-export async function endLeftCgroup(cgroup: string): Promise<void> {
+export async function killOrphanedCgroup(cgroup: string): Promise<void> {
   if (!OF_A_KERNEL.test(cgroup)) return;
   await clear(cgroup);
-  orElse(() => rmdirSync(dirname(cgroup)), undefined);
+  tryOrDefault(() => rmdirSync(dirname(cgroup)), undefined);
 }
 
 function makeParent(): string {
@@ -83,14 +84,15 @@ function makeParent(): string {
   // Do not use cgroups if pid 1 is Node: it would adopt the kernels' orphans and never reap them.
   if (path === undefined || readFileSync('/proc/1/comm', 'utf8') === 'node\n') return '';
   const own = MOUNTS.map((mount) => join(mount, path)).find((each) =>
-    pidsIn(join(each, 'cgroup.procs')).includes(process.pid),
+    readPidsFile(join(each, 'cgroup.procs')).includes(process.pid),
   );
   if (own === undefined || process.pid === 1) return '';
   accessSync(join(own, 'cgroup.procs'), constants.W_OK);
   const folder = join(own, `nbos-${randomBytes(6).toString('hex')}`);
   mkdirSync(folder);
   // Require cgroup.kill, which Linux has had since 5.14.
-  if (existsSync(join(folder, 'cgroup.kill')) && startWatcher(WATCHER, folder).pid) return folder;
+  if (existsSync(join(folder, 'cgroup.kill')) && startAgentExitWatcher(WATCHER, folder).pid)
+    return folder;
   rmdirSync(folder);
   return '';
 }
@@ -99,7 +101,7 @@ function makeParent(): string {
  * Moves a kernel's process into a cgroup. The process keeps starting during the milliseconds that
  * this takes, so children that a wrapper script forks meanwhile are moved too.
  */
-export async function moveInto(cgroup: string, leader: number): Promise<void> {
+export async function moveIntoCgroup(cgroup: string, leader: number): Promise<void> {
   const file = join(cgroup, 'cgroup.procs');
   let outside = [leader];
   for (let round = 0; round < MAX_ROUNDS && outside.length > 0; round++) {
@@ -107,35 +109,35 @@ export async function moveInto(cgroup: string, leader: number): Promise<void> {
       await writeFile(file, String(pid)).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'ESRCH') throw error;
       });
-    const inside = pidsIn(file);
+    const inside = readPidsFile(file);
     outside = descendantsOf(leader).filter((pid) => !inside.includes(pid));
   }
 }
 
 async function clear(cgroup: string): Promise<void> {
   set(cgroup, 'kill', 1);
-  const until = performance.now() + END_MS;
+  const until = performance.now() + KILL_WAIT_MS;
   while (!remove(cgroup) && performance.now() < until) await sleep(POLL_MS);
 }
 
 /** Removes a cgroup and its nested cgroups. Returns false if it still has processes. */
 function remove(cgroup: string): boolean {
-  for (const each of withNested(cgroup)) orElse(() => rmdirSync(each), undefined);
+  for (const each of withNested(cgroup)) tryOrDefault(() => rmdirSync(each), undefined);
   return !existsSync(cgroup);
 }
 
-export function membersOf(cgroup: string): number[] {
-  return withNested(cgroup).flatMap((each) => pidsIn(join(each, 'cgroup.procs')));
+export function cgroupPids(cgroup: string): number[] {
+  return withNested(cgroup).flatMap((each) => readPidsFile(join(each, 'cgroup.procs')));
 }
 
 /** A cgroup and those that its processes have made inside it, innermost first. */
 function withNested(cgroup: string): string[] {
-  const entries = orElse(() => readdirSync(cgroup, { withFileTypes: true }), []);
+  const entries = tryOrDefault(() => readdirSync(cgroup, { withFileTypes: true }), []);
   const nested = entries.filter((entry) => entry.isDirectory());
   return [...nested.flatMap(({ name }) => withNested(join(cgroup, name))), cgroup];
 }
 
 /** Writes to a cgroup's `cgroup.freeze` or `cgroup.kill`. Does nothing if the cgroup is gone. */
 function set(cgroup: string, name: 'freeze' | 'kill', value: 0 | 1): void {
-  orElse(() => writeFileSync(join(cgroup, `cgroup.${name}`), String(value)), undefined);
+  tryOrDefault(() => writeFileSync(join(cgroup, `cgroup.${name}`), String(value)), undefined);
 }

@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { orElse } from './tree.ts';
+import { tryOrDefault } from './process-tree.ts';
 
 /** Most builds of Linux list each thread's children, which saves reading all of /proc. */
 const LISTS_CHILDREN = existsSync('/proc/thread-self/children');
@@ -13,31 +13,35 @@ export function descendantsOf(root: number): number[] {
 }
 
 /** The pids in a file, or none if the file is gone. */
-export function pidsIn(file: string): number[] {
-  const words = orElse(() => readFileSync(file, 'utf8'), '').split(/\s/);
+export function readPidsFile(file: string): number[] {
+  const words = tryOrDefault(() => readFileSync(file, 'utf8'), '').split(/\s/);
   return words.map(Number).filter((pid) => pid > 0);
 }
 
 /** Whether a thread of the process computes, or waits for a core or a disk. */
 export function hasRunnableThread(pid: number): boolean {
   const statusOf = (thread: string): string =>
-    orElse(() => readFileSync(`${thread}/status`, 'utf8'), '');
+    tryOrDefault(() => readFileSync(`${thread}/status`, 'utf8'), '');
   return threadsOf(pid).some((thread) => /^State:\s+[RD]/m.test(statusOf(thread)));
 }
 
 function listedChildren(pid: number): number[] {
-  return threadsOf(pid).flatMap((thread) => pidsIn(`${thread}/children`));
+  return threadsOf(pid).flatMap((thread) => readPidsFile(`${thread}/children`));
 }
 
 /** The directory in /proc of each of the process's threads. */
 function threadsOf(pid: number): string[] {
-  return orElse(() => readdirSync(`/proc/${pid}/task`), []).map((id) => `/proc/${pid}/task/${id}`);
+  return tryOrDefault(() => readdirSync(`/proc/${pid}/task`), []).map(
+    (id) => `/proc/${pid}/task/${id}`,
+  );
 }
 
 function scanChildren(): (pid: number) => number[] {
   const children = new Map<number, number[]>();
-  for (const name of orElse(() => readdirSync('/proc'), []).filter((each) => /^\d+$/.test(each))) {
-    const line = orElse(() => readFileSync(`/proc/${name}/stat`, 'utf8'), '');
+  for (const name of tryOrDefault(() => readdirSync('/proc'), []).filter((each) =>
+    /^\d+$/.test(each),
+  )) {
+    const line = tryOrDefault(() => readFileSync(`/proc/${name}/stat`, 'utf8'), '');
     // The program name, in parentheses, may itself contain spaces and parentheses.
     const parent = Number(line.slice(line.lastIndexOf(')') + 2).split(' ')[1]);
     children.set(parent, [...(children.get(parent) ?? []), Number(name)]);

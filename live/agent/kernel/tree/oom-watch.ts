@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { MemoryLimit } from '../../../exit-diagnosis.ts';
-import { orElse, USER_CGROUP } from './tree.ts';
+import { tryOrDefault, USER_CGROUP_PREFIX } from './process-tree.ts';
 
 type Counter = readonly [file: string, value: RegExp];
 
@@ -37,7 +37,7 @@ interface Sample {
  * Tells from Linux's counters whether a process that died of SIGKILL was a victim of the OOM
  * killer. The counters name no process, so only kills since the last but one `sample` count.
  */
-export class OomWatch {
+export class OomKillDetector {
   readonly #root: string;
   readonly #layout: typeof V1 | typeof V2;
   /** The process's memory cgroup and its ancestors. */
@@ -73,7 +73,7 @@ export class OomWatch {
     for (const [at, cgroup] of this.#cgroups.entries()) {
       const bytes = this.#count(cgroup, this.#layout.limit);
       if ((rose(at, 'hits') || this.#hasUncountedHit(cgroup)) && bytes < totalmem())
-        return cgroup.includes(`/${USER_CGROUP}`)
+        return cgroup.includes(`/${USER_CGROUP_PREFIX}`)
           ? { of: 'user', mb: Math.round(bytes / MB) }
           : { of: 'cgroup', mb: Math.round(bytes / MB), cgroup };
     }
@@ -106,6 +106,6 @@ export class OomWatch {
   }
 
   #text(path: string): string {
-    return orElse(() => readFileSync(join(this.#root, path), 'utf8'), '');
+    return tryOrDefault(() => readFileSync(join(this.#root, path), 'utf8'), '');
   }
 }

@@ -1,5 +1,5 @@
-import { procFile, serversAmong } from './servers.ts';
-import { signalProcess } from './tree.ts';
+import { signalProcess } from './process-tree.ts';
+import { findServerProcesses, readProcFile } from './server-processes.ts';
 
 const CHECK_MS = 1_000;
 /** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
@@ -10,7 +10,7 @@ const MAX_ROUNDS = 10;
  */
 const MAX_ESCAPES = 10;
 
-export interface Pausable {
+export interface PausableProcessTree {
   readonly pid: number;
   readonly running: boolean;
   /** The kernel's process and all that it has started. Empty if the agent cannot see them. */
@@ -23,9 +23,9 @@ export interface Pausable {
  * Pauses a kernel's processes except for its servers, and returns the function that resumes them.
  * A freezer cannot exempt processes, so a tree with servers is stopped by signals, and watched.
  */
-export function pauseExceptServers(kernel: Pausable): () => void {
+export function pauseExceptServers(kernel: PausableProcessTree): () => void {
   const stopped = new Set<number>();
-  let servers = serversAmong(kernel.pid, kernel.members());
+  let servers = findServerProcesses(kernel.pid, kernel.members());
   let escapes = 0;
   let timer: NodeJS.Timeout | undefined;
 
@@ -42,7 +42,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
         // checkpointer may have stopped it until its GPUs are restored.
         if (statOf(pid)[0] === 'T') continue;
         if (signalProcess(pid, 'SIGSTOP')) stopped.add(pid);
-        else if (procFile(pid, 'stat') !== '') return false;
+        else if (readProcFile(pid, 'stat') !== '') return false;
       }
     }
     return false;
@@ -62,7 +62,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
   const check = (): void => {
     if (!kernel.running) return;
     if ([...stopped].some((pid) => ['R', 'S'].includes(statOf(pid)[0]!))) escapes++;
-    servers = serversAmong(kernel.pid, kernel.members());
+    servers = findServerProcesses(kernel.pid, kernel.members());
     enforce();
   };
 
@@ -76,6 +76,6 @@ export function pauseExceptServers(kernel: Pausable): () => void {
 
 /** The fields of /proc/PID/stat after the program's name: state, parent pid, and so on. */
 function statOf(pid: number): string[] {
-  const line = procFile(pid, 'stat');
+  const line = readProcFile(pid, 'stat');
   return line.slice(line.lastIndexOf(')') + 2).split(' ');
 }

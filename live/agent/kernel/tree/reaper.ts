@@ -3,18 +3,18 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../../core/errors.ts';
-import { isOverWithin } from '../../../async/within.ts';
+import { finishesWithin } from '../../../async/with-timeout.ts';
 import { helperFolder } from '../../../files/helper-folder.ts';
 import { descendantsOf } from './descendants.ts';
 import {
-  END_MS,
-  type Exit,
+  KILL_WAIT_MS,
+  type ProcessExitStatus,
   type ProcessTree,
   signalProcess,
-  spawnLeader,
-  startWatcher,
+  spawnRootProcess,
+  startAgentExitWatcher,
   type TreeCommand,
-} from './tree.ts';
+} from './process-tree.ts';
 
 /** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
 const MAX_ROUNDS = 10;
@@ -34,7 +34,7 @@ export async function startUnderReaper(
   const lines = createInterface({ input: child.stdout! })[Symbol.asyncIterator]();
   const nextLine = async (): Promise<string | undefined> => (await lines.next()).value;
   const said = nextLine();
-  const first = (await isOverWithin(said, START_MS)) ? await said : undefined;
+  const first = (await finishesWithin(said, START_MS)) ? await said : undefined;
   if (first?.startsWith('!')) throw new NbosError('kernel-failed', first.slice(1));
   const pid = Number(first);
   if (!(pid > 1)) {
@@ -42,31 +42,33 @@ export async function startUnderReaper(
     return undefined;
   }
   const members = (): number[] => descendantsOf(reaper);
-  const exited = nextLine().then((status): Exit => {
+  const exited = nextLine().then((status): ProcessExitStatus => {
     if (status !== undefined) return exitOf(Number(status));
     // Somebody has killed the reaper, so the kernel can no longer be watched.
     for (const each of [...descendantsOf(pid), pid]) signalProcess(each, 'SIGKILL');
     return [null, 'SIGKILL'];
   });
-  const clear = async (): Promise<void> => void (await isOverWithin(gone, END_MS));
-  return { pid, anchor: { reaper }, exited, members, clear, ...pausing(members) };
+  const clear = async (): Promise<void> => void (await finishesWithin(gone, KILL_WAIT_MS));
+  return { pid, anchor: { reaper }, exited, members, clear, ...signalPauseControls(members) };
 }
 
 /**
  * Starts a kernel that is tracked only by its process group and descendants, for systems with
  * neither cgroups nor a subreaper, such as macOS. Detached processes escape the tracking.
  */
-export async function startInGroup(command: TreeCommand): Promise<ProcessTree> {
-  const { pid, exited } = await spawnLeader(command);
-  const watcher = startWatcher('read _; kill -s KILL -- "-$1"', String(pid));
+export async function startInProcessGroup(command: TreeCommand): Promise<ProcessTree> {
+  const { pid, exited } = await spawnRootProcess(command);
+  const watcher = startAgentExitWatcher('read _; kill -s KILL -- "-$1"', String(pid));
   void exited.then(() => watcher.kill('SIGKILL'));
   const members = (): number[] => [pid, ...descendantsOf(pid)];
-  const { pause, resume } = pausing(() => [-pid, ...members()]);
+  const { pause, resume } = signalPauseControls(() => [-pid, ...members()]);
   return { pid, anchor: {}, exited, members, pause, resume, clear: async () => resume() };
 }
 
 /** Parents stop first and continue last, so that a shell never sees its job stopped. */
-export function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'resume'> {
+export function signalPauseControls(
+  members: () => number[],
+): Pick<ProcessTree, 'pause' | 'resume'> {
   const stopped = new Set<number>();
   return {
     pause: () => {
@@ -86,7 +88,7 @@ export function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'r
   };
 }
 
-function exitOf(waitStatus: number): Exit {
+function exitOf(waitStatus: number): ProcessExitStatus {
   const number = waitStatus & 0x7f;
   if (number === 0) return [waitStatus >> 8, null];
   const name = Object.entries(constants.signals).find(([, each]) => each === number)?.[0];

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { residentMb } from '../tree/resident.ts';
-import { orElse } from '../tree/tree.ts';
+import { tryOrDefault } from '../tree/process-tree.ts';
+import { residentMb } from '../tree/resident-memory.ts';
 
 /** The values of `oom_score_adj` that the helper gives a kernel, and a process that only verifies. */
 const KERNEL_SCORE = 500;
@@ -13,13 +13,13 @@ const shielded = new Map<number, number>();
 
 function scoreOf(pid: number): number {
   return Number.parseInt(
-    orElse(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), ''),
+    tryOrDefault(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8'), ''),
     10,
   );
 }
 
 function setScore(pid: number, score: number): void {
-  orElse(() => writeFileSync(`/proc/${pid}/oom_score_adj`, String(score)), undefined);
+  tryOrDefault(() => writeFileSync(`/proc/${pid}/oom_score_adj`, String(score)), undefined);
 }
 
 /** Until `unshieldKernels`, Linux kills a temporary process before any of these kernels. */
@@ -44,7 +44,7 @@ export function unshieldKernels(pids: readonly number[]): void {
  * highest sum of its share of the memory and its `oom_score_adj`, both in thousandths. With the
  * rest of the user's memory as adjustment, each user's largest process scores that user's total.
  */
-export function rankProcesses(pids: readonly number[], userMb: number, hostMb: number): void {
+export function adjustOomScores(pids: readonly number[], userMb: number, hostMb: number): void {
   const all = pids.map((pid) => ({ pid, score: scoreOf(pid), mb: residentMb([pid]) ?? 0 }));
   const lasting = all.filter(({ score }) => score !== TEMPORARY_SCORE);
   const temporaryMb = all.reduce(

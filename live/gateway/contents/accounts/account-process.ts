@@ -3,25 +3,25 @@ import { Socket } from 'node:net';
 import { basename, join, resolve } from 'node:path';
 import { succeeds } from '../../../async/succeeds.ts';
 import { OpenFolder } from '../../../files/open-folder.ts';
-import { become } from '../../../grants/as-account.ts';
-import type { Account } from '../../../grants/grant.ts';
-import { Refusal } from '../../http/responses.ts';
-import { locateIn } from '../../kernels/notebook.ts';
-import type { CreateKernel } from '../../kernels/service.ts';
+import { switchToAccount } from '../../../grants/as-account.ts';
+import type { UnixAccount } from '../../../grants/grant.ts';
+import { HttpError } from '../../http/responses.ts';
+import { createNotebookLocator } from '../../kernels/notebook.ts';
+import type { CreateKernelRequest } from '../../kernels/service.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
-import { findOwnSpecs } from '../own-specs.ts';
-import { accountTrashPlace, provideTrashPlace } from '../trash-places.ts';
+import { accountTrashFolder, ensureTrashFolder } from '../trash-folders.ts';
+import { findUserKernelSpecs } from '../user-kernelspecs.ts';
 import { Workspace } from '../workspace.ts';
 import {
+  type AccountProcessCall,
+  type AccountProcessReply,
   type BrokerSettings,
-  type Call,
   hasOwnFolder,
   isUnconfined,
-  type Outcome,
-  receive,
-  send,
+  receiveFramedMessages,
+  sendFramedMessage,
 } from './channel.ts';
-import { copySkeleton, provideHome } from './new-home.ts';
+import { copySkeleton, ensureHomeFolder } from './new-home.ts';
 
 /** The child process that performs file operations as one account, until its socket closes. */
 
@@ -31,7 +31,7 @@ import { copySkeleton, provideHome } from './new-home.ts';
  */
 async function checkHome(
   { reached, folder }: WorkspaceSettings,
-  account: Account,
+  account: UnixAccount,
 ): Promise<boolean> {
   const [path, shown] = [join(reached, account.folder), join(folder, account.folder)];
   const found = await lstat(path).catch(() => undefined);
@@ -41,11 +41,11 @@ async function checkHome(
     const isOwn = target?.isDirectory() && target.uid === account.uid;
     if (isOwn && [0, account.uid].includes(found.uid)) return false;
     const expected = `a link of root's to a directory that ${account.name} owns and can reach`;
-    throw new Refusal(403, `${shown} is a link, and must be ${expected}`);
+    throw new HttpError(403, `${shown} is a link, and must be ${expected}`);
   }
   if (!found?.isDirectory()) {
     await mkdir(path, 0o700).catch(({ code }) => {
-      throw new Refusal(
+      throw new HttpError(
         403,
         `${shown} is not a directory and cannot be created for ${account.name}: ${code}`,
       );
@@ -55,7 +55,11 @@ async function checkHome(
   return !account.folder.includes('/');
 }
 
-async function perform(call: Call, settings: WorkspaceSettings, account: Account) {
+async function perform(
+  call: AccountProcessCall,
+  settings: WorkspaceSettings,
+  account: UnixAccount,
+) {
   const { reached, hidden, isShared } = settings;
   const isHere = await succeeds(lstat(reached));
   const isAtTop = call.seesAll || !isHere || (await checkHome(settings, account));
@@ -66,7 +70,7 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     path.startsWith(`${own}/`) ? account.folder + path.slice(own.length) : path;
   if (call.name === 'ownSpecs') {
     const home = join(settings.folder, account.folder);
-    return findOwnSpecs({
+    return findUserKernelSpecs({
       workspace: settings,
       top: isShared ? settings.folder : home,
       homes: [home, account.home || home],
@@ -75,10 +79,10 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     });
   }
   if (call.name === 'locate') {
-    const request = call.args[0] as CreateKernel;
-    if (call.seesAll) return locateIn(settings)(request);
+    const request = call.args[0] as CreateKernelRequest;
+    if (call.seesAll) return createNotebookLocator(settings)(request);
     const path = inWorkspace(request.path);
-    return locateIn(settings, [account.folder, ...shared])({ ...request, path });
+    return createNotebookLocator(settings, [account.folder, ...shared])({ ...request, path });
   }
   const workspace = new Workspace(reached, {
     folders: call.seesAll ? undefined : [own, ...shared],
@@ -87,32 +91,36 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     isOfOthers: (top) => !isShared && top !== own,
     hasAccount: true,
     showsHidden: call.isWhole === true || hasOwnFolder(settings, account),
-    trashPlaces: [accountTrashPlace(reached, account)],
+    trashPlaces: [accountTrashFolder(reached, account)],
     isUnconfined: isUnconfined(settings, account),
   });
   return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);
 }
 
-async function serve(given: BrokerSettings, account: Account): Promise<void> {
+async function serve(given: BrokerSettings, account: UnixAccount): Promise<void> {
   // Open the workspace as root: the user's account may be unable to traverse its parent folders.
   const top = await OpenFolder.open(given.workspace).catch(() => undefined);
   held.push(top);
   const canChown = top !== undefined && account.folder !== '';
   // This fails under NFS root squashing, and `checkHome` then tries with the account's own rights.
-  const isNew = canChown && (await provideHome(top, given.workspace, account).catch(() => false));
+  const isNew =
+    canChown && (await ensureHomeFolder(top, given.workspace, account).catch(() => false));
   // In a workspace that all share, the place would lie among the users' files.
-  if (top !== undefined && !given.isShared) await succeeds(provideTrashPlace(top, account));
-  become(account);
+  if (top !== undefined && !given.isShared) await succeeds(ensureTrashFolder(top, account));
+  switchToAccount(account);
   if (isNew) await copySkeleton(given.workspace, account);
   const settings = { ...given, folder: given.workspace, reached: top?.here ?? given.workspace };
   const socket = new Socket({ fd: 3 });
   socket.on('error', () => {}).on('close', () => process.exit(0));
-  receive<Call & { id: number }>(socket, ({ id, ...call }) => {
+  receiveFramedMessages<AccountProcessCall & { id: number }>(socket, ({ id, ...call }) => {
     perform(call, settings, account).then(
-      (value) => send(socket, { id, value } satisfies Outcome),
+      (value) => sendFramedMessage(socket, { id, value } satisfies AccountProcessReply),
       (error: Error) => {
-        const status = error instanceof Refusal ? error.status : 500;
-        send(socket, { id, refusal: { status, message: error.message } } satisfies Outcome);
+        const status = error instanceof HttpError ? error.status : 500;
+        sendFramedMessage(socket, {
+          id,
+          refusal: { status, message: error.message },
+        } satisfies AccountProcessReply);
       },
     );
   });
@@ -120,6 +128,9 @@ async function serve(given: BrokerSettings, account: Account): Promise<void> {
 
 /** Keeps handles referenced, because Node closes them on garbage collection. */
 const held: unknown[] = [];
-process.once('message', ({ settings, account }: { settings: BrokerSettings; account: Account }) => {
-  serve(settings, account).catch(() => process.exit(1));
-});
+process.once(
+  'message',
+  ({ settings, account }: { settings: BrokerSettings; account: UnixAccount }) => {
+    serve(settings, account).catch(() => process.exit(1));
+  },
+);

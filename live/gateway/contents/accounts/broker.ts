@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
-import { forkBeside } from '../../../grants/as-account.ts';
-import { expiryOf } from '../../../grants/directory.ts';
-import { type Account, refuseRoot } from '../../../grants/grant.ts';
+import { forkSiblingModule } from '../../../grants/as-account.ts';
+import { assertUnprivilegedAccount, type UnixAccount } from '../../../grants/grant.ts';
+import { expiryOf } from '../../../grants/user-directory.ts';
 import type { BrokerSettings } from './channel.ts';
 
 /**
@@ -10,12 +10,12 @@ import type { BrokerSettings } from './channel.ts';
  * file content passes through it.
  */
 
-function start(settings: BrokerSettings, id: number, asked: Account): void {
+function start(settings: BrokerSettings, id: number, asked: UnixAccount): void {
   const { own, minUid } = settings;
   const account = asked.uid === own.uid ? own : asked;
-  if (account !== own) refuseRoot(account, minUid);
+  if (account !== own) assertUnprivilegedAccount(account, minUid);
   const stdio = ['ignore', 'ignore', 'ignore', 'pipe', 'ipc'] as const;
-  const child = forkBeside(import.meta.url, 'account-process', [...stdio]);
+  const child = forkSiblingModule(import.meta.url, 'account-process', [...stdio]);
   child.on('error', (error) => process.send!({ id, failure: error.message }));
   child.once('spawn', () => {
     child.send({ settings, account });
@@ -27,7 +27,7 @@ function start(settings: BrokerSettings, id: number, asked: Account): void {
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => {});
 process.on('disconnect', () => process.exit(0));
 process.once('message', (settings: BrokerSettings) => {
-  process.on('message', async ({ id, account }: { id: number; account: Account | string }) => {
+  process.on('message', async ({ id, account }: { id: number; account: UnixAccount | string }) => {
     try {
       if (typeof account === 'string') process.send!({ id, expiresAt: await expiryOf(account) });
       else start(settings, id, account);

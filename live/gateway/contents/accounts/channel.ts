@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
-import type { Account } from '../../../grants/grant.ts';
+import type { UnixAccount } from '../../../grants/grant.ts';
 
 /** The protocol between the gateway, the broker and the account processes. */
 
@@ -16,11 +16,11 @@ export interface BrokerSettings {
   hidden: readonly string[];
   minUid: number;
   /** the gateway's own account, the only one whose uid may be below `minUid` */
-  own: Account;
+  own: UnixAccount;
 }
 
 /** A request to an account's process to call a method of Workspace, `locate` or `ownSpecs`. */
-export interface Call {
+export interface AccountProcessCall {
   name: string;
   args: unknown[];
   /** the user may access the whole workspace, not only their own and the shared folder */
@@ -30,7 +30,7 @@ export interface Call {
 }
 
 /** The answer of an account's process to the Call with this `id`: a value, or an HTTP error. */
-export interface Outcome {
+export interface AccountProcessReply {
   id: number;
   value?: unknown;
   refusal?: { status: ContentfulStatusCode; message: string };
@@ -39,7 +39,7 @@ export interface Outcome {
 const HEAD_BYTES = 4;
 
 /** Serializes a message and writes it to the socket, prefixed with its length. */
-export function send(socket: Socket, message: object): void {
+export function sendFramedMessage(socket: Socket, message: object): void {
   const body = serialize(message);
   const head = Buffer.alloc(HEAD_BYTES);
   head.writeUInt32LE(body.length);
@@ -47,8 +47,11 @@ export function send(socket: Socket, message: object): void {
   socket.write(body);
 }
 
-/** Calls `take` with each message that `send` writes at the other end of the socket. */
-export function receive<Message>(socket: Socket, take: (message: Message) => void): void {
+/** Calls `take` with each message that `sendFramedMessage` writes at the other end of the socket. */
+export function receiveFramedMessages<Message>(
+  socket: Socket,
+  take: (message: Message) => void,
+): void {
   let pieces: Buffer[] = [];
   let held = 0;
   /** length in bytes of the next message; undefined until its length prefix has been read */
@@ -73,7 +76,7 @@ export function receive<Message>(socket: Socket, take: (message: Message) => voi
 /** Whether the account has a directory of its own. The gateway's account has none. */
 export function hasOwnFolder(
   { isShared }: Pick<BrokerSettings, 'isShared'>,
-  account: Account,
+  account: UnixAccount,
 ): boolean {
   return !isShared && account.folder !== '';
 }
@@ -81,7 +84,7 @@ export function hasOwnFolder(
 /** Whether the account's kernels are plain processes on this machine, with a directory of their own. */
 export function isUnconfined(
   { isContained, isShared }: Pick<BrokerSettings, 'isContained' | 'isShared'>,
-  account: Account,
+  account: UnixAccount,
 ): boolean {
   return !isContained && hasOwnFolder({ isShared }, account);
 }

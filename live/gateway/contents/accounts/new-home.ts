@@ -2,9 +2,9 @@ import { chmod, chown, cp, lstat, mkdir, readdir, realpath, stat, symlink } from
 import { basename, dirname, join } from 'node:path';
 import { succeeds } from '../../../async/succeeds.ts';
 import { OpenFolder } from '../../../files/open-folder.ts';
-import type { Account } from '../../../grants/grant.ts';
-import { isIn } from '../../users/folders.ts';
-import { inFolder } from '../held-files.ts';
+import type { UnixAccount } from '../../../grants/grant.ts';
+import { isInsideFolder } from '../../users/folders.ts';
+import { withOpenFolder } from '../folder-trees.ts';
 
 const SKELETON = '/etc/skel';
 
@@ -13,17 +13,17 @@ const SKELETON = '/etc/skel';
  * be apart from the homes. A path such as /nonexistent stands for no home at all.
  */
 export function isHomeElsewhere(workspace: string, home: string): boolean {
-  return workspace === '/home' && /^\/.+\/./.test(home) && !isIn(home, workspace);
+  return workspace === '/home' && /^\/.+\/./.test(home) && !isInsideFolder(home, workspace);
 }
 
 /**
  * As root, gives an account its directory in the workspace `top`, if it has none. For a home on
  * another disk, that is a link. Returns whether a directory was created.
  */
-export async function provideHome(
+export async function ensureHomeFolder(
   top: OpenFolder,
   workspace: string,
-  account: Account,
+  account: UnixAccount,
 ): Promise<boolean> {
   const { home, folder } = account;
   if (!isHomeElsewhere(workspace, home)) return makeOwned(top, folder, account);
@@ -36,17 +36,17 @@ export async function provideHome(
   return isNew;
 }
 
-async function makeElsewhere(account: Account): Promise<boolean> {
+async function makeElsewhere(account: UnixAccount): Promise<boolean> {
   const parent = await OpenFolder.open(dirname(account.home));
   return makeOwned(parent, basename(account.home), account).finally(() => parent.close());
 }
 
-async function makeOwned(folder: OpenFolder, path: string, account: Account): Promise<boolean> {
+async function makeOwned(folder: OpenFolder, path: string, account: UnixAccount): Promise<boolean> {
   const [name = '', ...rest] = path.split('/');
   if (rest.length > 0)
-    return inFolder({ folder, name }, (next) => makeOwned(next, rest.join('/'), account));
+    return withOpenFolder({ folder, name }, (next) => makeOwned(next, rest.join('/'), account));
   await mkdir(folder.at(name), 0o700);
-  return inFolder({ folder, name }, async (made) => {
+  return withOpenFolder({ folder, name }, async (made) => {
     // Anyone who can write in the workspace could have swapped in another folder.
     if ((await made.stat()).uid !== 0 || (await readdir(made.here)).length > 0) return false;
     await chmod(made.here, 0o700);
@@ -59,7 +59,10 @@ async function makeOwned(folder: OpenFolder, path: string, account: Account): Pr
  * As the account, copies /etc/skel into its new directory, if that is its home. An entry that the
  * account may not read is left out.
  */
-export async function copySkeleton(workspace: string, { folder, home }: Account): Promise<void> {
+export async function copySkeleton(
+  workspace: string,
+  { folder, home }: UnixAccount,
+): Promise<void> {
   const real = (path: string): Promise<string> => realpath(path).catch(() => path);
   if (home === '' || (await real(home)) !== (await real(join(workspace, folder)))) return;
   const options = { recursive: true, force: false, verbatimSymlinks: true };

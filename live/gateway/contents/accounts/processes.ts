@@ -1,12 +1,18 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { within } from '../../../async/within.ts';
-import { forkBeside } from '../../../grants/as-account.ts';
-import type { Account } from '../../../grants/grant.ts';
+import { withTimeout } from '../../../async/with-timeout.ts';
+import { forkSiblingModule } from '../../../grants/as-account.ts';
+import type { UnixAccount } from '../../../grants/grant.ts';
 import type { HttpLimits } from '../../http/limits.ts';
-import { Refusal, unavailable } from '../../http/responses.ts';
-import { type BrokerSettings, type Call, type Outcome, receive, send } from './channel.ts';
+import { HttpError, unavailableError } from '../../http/responses.ts';
+import {
+  type AccountProcessCall,
+  type AccountProcessReply,
+  type BrokerSettings,
+  receiveFramedMessages,
+  sendFramedMessage,
+} from './channel.ts';
 
 type Limits = Pick<HttpLimits, 'accountProcesses' | 'accountIdleMs' | 'accountAnswerMs'>;
 
@@ -22,7 +28,7 @@ interface BrokerAnswer {
 interface Served {
   socket: Promise<Socket>;
   /** callbacks for the results of pending calls, by call id */
-  waiting: Map<number, (outcome: Outcome) => void>;
+  waiting: Map<number, (outcome: AccountProcessReply) => void>;
   idle?: NodeJS.Timeout;
 }
 
@@ -56,7 +62,12 @@ export class AccountProcesses {
 
   /** Starts the broker, which spawns the processes of accounts. Must be called as root. */
   static async start(settings: BrokerSettings, limits: Limits): Promise<AccountProcesses> {
-    const broker = forkBeside(import.meta.url, 'broker', ['ignore', 'ignore', 'inherit', 'ipc']);
+    const broker = forkSiblingModule(import.meta.url, 'broker', [
+      'ignore',
+      'ignore',
+      'inherit',
+      'ipc',
+    ]);
     broker.send(settings);
     await Promise.race([once(broker, 'message'), once(broker, 'disconnect')]);
     return new AccountProcesses(broker, limits);
@@ -66,11 +77,11 @@ export class AccountProcesses {
   async expiryOf(name: string): Promise<number | undefined> {
     const { expiresAt, failure } = await this.#ask(name);
     if (failure === undefined) return expiresAt;
-    throw unavailable(`The expiry of the account ${name} cannot be read: ${failure}`);
+    throw unavailableError(`The expiry of the account ${name} cannot be read: ${failure}`);
   }
 
   /** Asks the broker to start a process for an Account or, given a name, for its expiry. */
-  async #ask(account: Account | string): Promise<BrokerAnswer> {
+  async #ask(account: UnixAccount | string): Promise<BrokerAnswer> {
     if (!this.#broker.connected) return { failure: NO_BROKER };
     const id = ++this.#ids;
     this.#broker.send({ id, account });
@@ -81,7 +92,7 @@ export class AccountProcesses {
    * Runs a call in the account's process.
    * @throws Refusal as the call does, and 503 if the process fails
    */
-  async call(account: Account, call: Call): Promise<unknown> {
+  async call(account: UnixAccount, call: AccountProcessCall): Promise<unknown> {
     const { accountAnswerMs, accountIdleMs } = this.#limits;
     const key = JSON.stringify(account);
     const served = this.#served.get(key) ?? this.#start(key, account);
@@ -89,18 +100,20 @@ export class AccountProcesses {
     this.#served.set(key, served);
     clearTimeout(served.idle);
     const id = ++this.#ids;
-    const outcome = new Promise<Outcome>((resolve) => served.waiting.set(id, resolve));
+    const outcome = new Promise<AccountProcessReply>((resolve) => served.waiting.set(id, resolve));
     const answered = served.socket.then((socket) => {
-      send(socket, { id, ...call });
+      sendFramedMessage(socket, { id, ...call });
       return outcome;
     });
     try {
-      const { value, refusal } = await within(answered, accountAnswerMs, () => {
+      const { value, refusal } = await withTimeout(answered, accountAnswerMs, () => {
         this.#end(key, served);
-        return unavailable(`The files of ${account.name} gave no answer in ${accountAnswerMs} ms`);
+        return unavailableError(
+          `The files of ${account.name} gave no answer in ${accountAnswerMs} ms`,
+        );
       });
       if (refusal === undefined) return value;
-      throw new Refusal(refusal.status, refusal.message);
+      throw new HttpError(refusal.status, refusal.message);
     } finally {
       served.waiting.delete(id);
       if (served.waiting.size === 0)
@@ -108,19 +121,22 @@ export class AccountProcesses {
     }
   }
 
-  #start(key: string, account: Account): Served {
-    if (!this.#broker.connected) throw unavailable(NO_BROKER);
+  #start(key: string, account: UnixAccount): Served {
+    if (!this.#broker.connected) throw unavailableError(NO_BROKER);
     if (this.#served.size >= this.#limits.accountProcesses) {
       const idle = [...this.#served].find(([, { waiting }]) => waiting.size === 0);
-      if (idle === undefined) throw unavailable('Too many users work on files (accountProcesses)');
+      if (idle === undefined)
+        throw unavailableError('Too many users work on files (accountProcesses)');
       this.#end(...idle);
     }
     const socket = this.#ask(account).then(({ socket, failure = 'it has ended' }) => {
       if (socket === undefined) {
         this.#end(key, served);
-        throw unavailable(`No process could be started as ${account.name}: ${failure}`);
+        throw unavailableError(`No process could be started as ${account.name}: ${failure}`);
       }
-      receive<Outcome>(socket, (outcome) => served.waiting.get(outcome.id)?.(outcome));
+      receiveFramedMessages<AccountProcessReply>(socket, (outcome) =>
+        served.waiting.get(outcome.id)?.(outcome),
+      );
       return socket.on('error', () => {}).on('close', () => this.#end(key, served));
     });
     const served: Served = { socket, waiting: new Map() };

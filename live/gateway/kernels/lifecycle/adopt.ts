@@ -2,29 +2,39 @@ import {
   hasRoomToAdopt,
   hasRoomToReserve,
   isInService,
-} from '../../../../core/state/room-to-adopt.ts';
+} from '../../../../core/state/adoption-capacity.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
-import { currentNeed, deviceBits } from '../cell.ts';
+import { currentCellResources, gpuBitSetOf } from '../cell.ts';
+import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../execute-request.ts';
 import type { LiveKernel } from '../kernel.ts';
-import type { Member } from '../life.ts';
-import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../request.ts';
-import { missing, resetApplied, returned } from './agents.ts';
-import { annotated, takeLoggedMeta } from './annotation.ts';
-import { graceMsOf } from './away.ts';
-import { dismissSurplus } from './changes.ts';
-import { type Context, notifyCore } from './context.ts';
-import type { Of } from './events.ts';
-import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
+import type { ReplicaRecord } from '../lifecycle-state.ts';
+import {
+  handleReconnectedReplica,
+  handleResetApplied,
+  handleUnreportedReplica,
+} from './agent-events.ts';
+import { type LifecycleContext, notifyScheduler } from './context.ts';
+import type { LifecycleEventOf } from './events.ts';
+import { outageGraceMs } from './host-outage.ts';
+import { removeSurplusReplicas } from './membership.ts';
+import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
+import {
+  addExistingReplica,
+  evictReplicas,
+  otherReplicas,
+  reportReplicaReadiness,
+  syncCountersFromReport,
+} from './replica.ts';
 import { isBoundToProcess } from './status.ts';
-import { pinEventOf, takeStateReport } from './verification.ts';
+import { handleStateReport, pinEventOf } from './verification.ts';
 
 /** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
 
 /** The hosts' reports on one kernel, by host id. */
-export type Reports = ReadonlyMap<string, KernelReport>;
+export type KernelReportsByHost = ReadonlyMap<string, KernelReport>;
 
 /** The report of the replica that has applied the most of the kernel's Raft log. */
-export function latestOf(reports: Reports): KernelReport {
+export function mostAdvancedReport(reports: KernelReportsByHost): KernelReport {
   return [...reports.values()].reduce((a, b) => (isLater(b, a) ? b : a));
 }
 
@@ -39,14 +49,14 @@ function isLater(report: KernelReport, other: KernelReport): boolean {
 }
 
 /** Whether a majority of the kernel's Raft members have reported. */
-export function hasMajority(reports: Reports): boolean {
-  const { members } = latestOf(reports);
+export function hasMajority(reports: KernelReportsByHost): boolean {
+  const { members } = mostAdvancedReport(reports);
   const told = members.filter(({ member, host }) => reports.get(host)?.member === member);
   return told.length * 2 > members.length;
 }
 
 /** Adopts a kernel that predates this gateway, and registers it with the scheduler. */
-export function beginAdoption(context: Context, reports: Reports): void {
+export function beginAdoption(context: LifecycleContext, reports: KernelReportsByHost): void {
   const { kernel, view } = context;
   const { session, meta } = kernel;
   const { executed } = kernel.line;
@@ -55,11 +65,17 @@ export function beginAdoption(context: Context, reports: Reports): void {
   if (!hasMajority(reports)) kernel.life.minority = new Map(reports);
   addReplicas(context, reports);
   if (kernel.isPerCell)
-    notifyCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
+    notifyScheduler(context, {
+      kind: 'session-opened',
+      session,
+      need,
+      gpuType,
+      replicas: replicaCount,
+    });
   else {
     // Register at most `replicaCount` replicas with the scheduler. Prefer the one that ran the
     // latest cell, then those whose hosts have reported them.
-    const rank = ({ member, position }: Member): number =>
+    const rank = ({ member, position }: ReplicaRecord): number =>
       member === kernel.executor ? 0 : position === undefined ? 2 : 1;
     const accepts = (id: string): boolean => {
       const host = view.core.hosts[view.numberOf(id)];
@@ -76,18 +92,18 @@ export function beginAdoption(context: Context, reports: Reports): void {
     }));
     const lastReplica = chosen.findIndex(({ member }) => member === kernel.executor);
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
-    notifyCore(context, { kind: 'session-adopted', ...about });
+    notifyScheduler(context, { kind: 'session-adopted', ...about });
   }
   if (kernel.report.pinned.length > 0 || isBoundToProcess(kernel))
-    notifyCore(context, pinEventOf(kernel));
+    notifyScheduler(context, pinEventOf(kernel));
   const own = [...reports.values()].find(({ member }) => member === kernel.executor);
-  if (own?.verification !== undefined) takeStateReport(context, own);
+  if (own?.verification !== undefined) handleStateReport(context, own);
 }
 
-function addReplicas(context: Context, reports: Reports): void {
+function addReplicas(context: LifecycleContext, reports: KernelReportsByHost): void {
   const { kernel } = context;
-  for (const { member, host } of latestOf(reports).members) {
-    const replica = knownReplica(context, member, host);
+  for (const { member, host } of mostAdvancedReport(reports).members) {
+    const replica = addExistingReplica(context, member, host);
     const own = reports.get(host);
     if (own?.member !== member) continue;
     replica.position = { ...own };
@@ -104,14 +120,17 @@ function addReplicas(context: Context, reports: Reports): void {
  * Tells the scheduler of a cell that was already running when this gateway started. If the cell's
  * host has not reported, waits for the host as for any silent one.
  */
-export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopted'>): void {
+export function adoptRunningCell(
+  context: LifecycleContext,
+  { cell, submittedAt }: LifecycleEventOf<'run-adopted'>,
+): void {
   const { kernel, view, effects } = context;
   const { session, isPerCell } = kernel;
   const executor = kernel.members.get(cell.executor);
   const host = view.numberOf(executor?.host ?? '');
   if (executor === undefined || host === -1) {
     const isAwaited = executor !== undefined && !isPerCell;
-    const ms = isAwaited ? graceMsOf(cell, view.limits) - context.coreMs : 0;
+    const ms = isAwaited ? outageGraceMs(cell, view.limits) - context.coreMs : 0;
     const outageUntil = isAwaited ? context.now - context.coreMs + view.limits.outageWaitMs : 0;
     kernel.life.absent = { cell: cell.cell, until: context.now + ms, outageUntil };
     if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });
@@ -125,8 +144,8 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   const place = isPerCell
     ? { replica: 0, container, host }
     : { replica: replicas.findIndex((each) => each.container === container) };
-  const devices = deviceBits(cell);
-  const run = { session, cell: cell.cell, need: currentNeed(cell), devices, submittedAt };
+  const devices = gpuBitSetOf(cell);
+  const run = { session, cell: cell.cell, need: currentCellResources(cell), devices, submittedAt };
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
   const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
   if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };
@@ -136,7 +155,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   if (allocates && !hasRoomToAdopt(view.core.hosts[host]!, run.need, devices, hasClaim)) return;
   const mayShare =
     view.core.sharesGpus && devices === 0 && !wantsWholeGpus(context.kernel.meta, cell.submit);
-  notifyCore(context, {
+  notifyScheduler(context, {
     kind: 'execution-adopted',
     ...run,
     ...place,
@@ -149,7 +168,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
 }
 
 /** Finishes taking over an earlier gateway's kernel, and allows changes to its replicas again. */
-export function endAdoption(context: Context, reports: Reports): void {
+export function endAdoption(context: LifecycleContext, reports: KernelReportsByHost): void {
   const { kernel } = context;
   kernel.life.isFrozen = false;
   // The scheduler could not take over this running cell. Take the container from its replica, so
@@ -163,23 +182,26 @@ export function endAdoption(context: Context, reports: Reports): void {
     kernel.meta.replicas === 1 && [...kernel.members.values()].some(({ ready }) => !ready);
   if (kernel.life.minority !== undefined || mayBeIncomplete) return;
   dropUnreported(context, reports);
-  dismissSurplus(context);
+  removeSurplusReplicas(context);
 }
 
-function dropUnreported(context: Context, reports: Reports): void {
+function dropUnreported(context: LifecycleContext, reports: KernelReportsByHost): void {
   for (const replica of [...context.kernel.members.values()])
     if (reports.get(replica.host)?.member !== replica.member && context.view.isUp(replica.host))
-      missing(context, replica);
+      handleUnreportedReplica(context, replica);
 }
 
 /** Handles a host's report that arrives after the kernel was adopted. */
-export function reported(context: Context, { host, report }: Of<'reported'>): void {
+export function handleLateReport(
+  context: LifecycleContext,
+  { host, report }: LifecycleEventOf<'reported'>,
+): void {
   const { kernel } = context;
   if (kernel.life.isUnreported && !kernel.moving && kernel.members.size > 0)
     firstReported(context, host, report);
   if (isSuccessor(kernel, report)) {
-    evict(context, kernel.members.values());
-    takeNumbers(kernel, report);
+    evictReplicas(context, kernel.members.values());
+    syncCountersFromReport(kernel, report);
     kernel.line.continueFrom({ count: Math.max(kernel.line.count, report.count) });
     addReplicas(context, new Map([[host, report]]));
   }
@@ -189,23 +211,23 @@ export function reported(context: Context, { host, report }: Of<'reported'>): vo
   // The report shows a kernel restart whose notice was lost in a link outage, so apply it now.
   if ((report.resetAt ?? 0) > kernel.life.resetAt) {
     kernel.line.continueFrom({ count: report.count });
-    resetApplied(context, report.resetAt!, report.epoch);
+    handleResetApplied(context, report.resetAt!, report.epoch);
   }
-  returned(context, host, report);
+  handleReconnectedReplica(context, host, report);
 }
 
 /** Replaces what the gateway assumed of a kernel whose only host was away at its start. */
-function firstReported(context: Context, host: string, report: KernelReport): void {
+function firstReported(context: LifecycleContext, host: string, report: KernelReport): void {
   const { kernel } = context;
   const { count, meta, resetAt = 0 } = report;
   kernel.life.isUnreported = false;
   kernel.members.clear();
   addReplicas(context, new Map([[host, report]]));
-  takeNumbers(kernel, report);
+  syncCountersFromReport(kernel, report);
   kernel.line.continueFrom({ count, executed: count });
   kernel.life.resetAt = resetAt;
-  takeLoggedMeta(context, meta);
-  takeStateReport(context, report);
+  reconcileLoggedMetadata(context, meta);
+  handleStateReport(context, report);
 }
 
 /**
@@ -225,17 +247,23 @@ function isSuccessor(kernel: LiveKernel, { member, applied }: KernelReport): boo
  * Updates a kernel that was taken over from a minority of its replicas, now that a majority has
  * reported. The majority may list different Raft members.
  */
-function majorityReported(context: Context, reports: Reports, last: string): void {
+function majorityReported(
+  context: LifecycleContext,
+  reports: KernelReportsByHost,
+  last: string,
+): void {
   const { kernel } = context;
-  const best = latestOf(reports);
+  const best = mostAdvancedReport(reports);
   if (best.applied > kernel.line.appliedIndex) kernel.line.continueFrom({ count: best.count });
-  takeNumbers(kernel, best);
-  const isNamed = ({ member }: Member) => best.members.some((each) => each.member === member);
+  syncCountersFromReport(kernel, best);
+  const isNamed = ({ member }: ReplicaRecord) =>
+    best.members.some((each) => each.member === member);
   const replaced = [...kernel.members.values()].filter((each) => !isNamed(each));
-  evict(context, replaced);
+  evictReplicas(context, replaced);
   for (const { member, host } of best.members)
-    if (!kernel.members.has(member)) knownReplica(context, member, host);
-  for (const [host, report] of reports) if (host !== last) returned(context, host, report);
+    if (!kernel.members.has(member)) addExistingReplica(context, member, host);
+  for (const [host, report] of reports)
+    if (host !== last) handleReconnectedReplica(context, host, report);
   dropUnreported(context, reports);
 }
 
@@ -243,18 +271,21 @@ function majorityReported(context: Context, reports: Reports, last: string): voi
  * Ends an operator's recovery of a kernel from one replica. If it succeeded, `report` is set, and
  * the replica that it describes becomes the Raft group's only member.
  */
-export function recovered(context: Context, { replica, report }: Of<'recovery-ended'>): void {
+export function handleRecoveryResult(
+  context: LifecycleContext,
+  { replica, report }: LifecycleEventOf<'recovery-ended'>,
+): void {
   const { kernel } = context;
   kernel.life.isFrozen = false;
   if (report === undefined) return;
-  const fresh = knownReplica(context, report.member, replica.host);
+  const fresh = addExistingReplica(context, report.member, replica.host);
   [fresh.container, replica.container] = [replica.container, -1];
   fresh.position = { ...report };
-  takeNumbers(kernel, report);
+  syncCountersFromReport(kernel, report);
   kernel.line.continueFrom({ executor: report.executor, count: report.count });
-  annotated(context, {
+  updateMetadata(context, {
     recovered: { member: fresh.member, index: replica.position?.applied ?? 0 },
   });
-  announce(context, fresh);
-  evict(context, othersOf(context, fresh));
+  reportReplicaReadiness(context, fresh);
+  evictReplicas(context, otherReplicas(context, fresh));
 }

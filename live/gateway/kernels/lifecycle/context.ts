@@ -1,16 +1,16 @@
-import type { State } from '../../../../core/state/state.ts';
+import type { SchedulerState } from '../../../../core/state/state.ts';
 import type { GatewayRequest } from '../../../wire/messages.ts';
-import type { Occurrence } from '../../core-loop.ts';
 import type { GatewayLimits } from '../../limits.ts';
-import type { KernelWithLife, LiveKernel } from '../kernel.ts';
-import type { LifeEffect, Outcome } from './events.ts';
+import type { UntimedEvent } from '../../scheduler-loop.ts';
+import type { KernelWithLifecycle, LiveKernel } from '../kernel.ts';
+import type { EffectResult, LifecycleEffect } from './events.ts';
 
 /** The state machine's read-only view of hosts, the scheduler and limits. */
-export interface View {
+export interface LifecycleView {
   /** when this gateway started, ms since the epoch */
   readonly startedMs: number;
   readonly limits: GatewayLimits;
-  readonly core: Readonly<State>;
+  readonly core: Readonly<SchedulerState>;
   isUp(host: string): boolean;
   isHeard(host: string): boolean;
   /** whether the host has left the site for good */
@@ -30,29 +30,29 @@ export interface View {
 }
 
 /** The context of one step of one kernel: the current time, and the effects so far. */
-export interface Context {
-  readonly kernel: KernelWithLife;
-  readonly view: View;
+export interface LifecycleContext {
+  readonly kernel: KernelWithLifecycle;
+  readonly view: LifecycleView;
   /** the current time in ms since the epoch, for timestamps that must survive a gateway restart */
   readonly dateMs: number;
   /** the current time in ms on the monotonic clock */
   readonly now: number;
   /** the current time in ms on the scheduler's clock */
   readonly coreMs: number;
-  readonly effects: LifeEffect[];
+  readonly effects: LifecycleEffect[];
 }
 
 /** Adds an effect that sends an event to the scheduler. */
-export function notifyCore({ effects }: Context, event: Occurrence): void {
+export function notifyScheduler({ effects }: LifecycleContext, event: UntimedEvent): void {
   effects.push({ kind: 'tell-core', event });
 }
 
 /** Adds an effect that sends a request to a host. The result comes back as the event `outcome`. */
-export function ask(
-  { effects, view }: Context,
+export function requestFromHost(
+  { effects, view }: LifecycleContext,
   host: string,
   request: GatewayRequest,
-  outcome: Outcome,
+  outcome: EffectResult,
   withinMs = view.limits.startMs,
 ): void {
   effects.push({ kind: 'ask', host, request, withinMs, outcome });

@@ -1,39 +1,47 @@
-import type { Execute } from '../../../../core/effects.ts';
+import type { ExecuteCell } from '../../../../core/effects.ts';
 import type { NbosError } from '../../../../core/errors.ts';
-import type { Annotation, LogEntry, ShutdownState } from '../../../log/entries.ts';
+import type { LogEntry, MutableKernelMeta, ShutdownState } from '../../../log/entries.ts';
 import type {
-  AgentNotice,
+  AgentNotification,
   AnswerTo,
   GatewayRequest,
-  KernelPosition,
   KernelReport,
+  ReplicaHeartbeat,
   RestoreAnswer,
   StateReport,
 } from '../../../wire/messages.ts';
-import type { Occurrence } from '../../core-loop.ts';
-import type { Cell } from '../cell.ts';
-import type { Change, Member, Start } from '../life.ts';
+import type { UntimedEvent } from '../../scheduler-loop.ts';
+import type { GatewayCell } from '../cell.ts';
+import type {
+  PendingMemberChange,
+  PendingReplicaStart,
+  ReplicaRecord,
+} from '../lifecycle-state.ts';
 
 /** The notices from agents that a kernel's lifecycle state machine handles. */
 export type ReplicaNotice = Extract<
-  AgentNotice,
+  AgentNotification,
   { t: 'replica-ready' | 'replica-failed' | 'process-died' | 'lost-quorum' | 'kernel-state' }
 >;
 
 /** The result of an effect. The runner adds the error, or the host's answer. */
-export type Outcome = { error?: NbosError } & (
-  | { kind: 'founded' | 'started'; replica: Member }
-  | { kind: 'rest-ended'; replica: Member; answer?: AnswerTo<'rest-replica'> }
-  | { kind: 'store-checked'; replica: Member; answer?: AnswerTo<'stored-kernel'> }
-  | { kind: 'woken'; replica: Member; container: number }
-  | { kind: 'changed' | 'change-due'; change: Change }
+export type EffectResult = { error?: NbosError } & (
+  | { kind: 'founded' | 'started'; replica: ReplicaRecord }
+  | { kind: 'rest-ended'; replica: ReplicaRecord; answer?: AnswerTo<'rest-replica'> }
+  | { kind: 'store-checked'; replica: ReplicaRecord; answer?: AnswerTo<'stored-kernel'> }
+  | { kind: 'woken'; replica: ReplicaRecord; container: number }
+  | { kind: 'changed' | 'change-due'; change: PendingMemberChange }
   | { kind: 'read-back' | 'listed'; op: number; answer?: AnswerTo<'save-replica'> }
-  | { kind: 'old-log-saved'; replica: Member; answer?: never }
-  | { kind: 'store-read' | 'restore-ended'; replica: Member; answer?: RestoreAnswer | undefined }
+  | { kind: 'old-log-saved'; replica: ReplicaRecord; answer?: never }
+  | {
+      kind: 'store-read' | 'restore-ended';
+      replica: ReplicaRecord;
+      answer?: RestoreAnswer | undefined;
+    }
   | {
       kind: 'verified';
       member: number;
-      joining?: Member | undefined;
+      joining?: ReplicaRecord | undefined;
       answer?: AnswerTo<'flush-replica'>;
     }
   | { kind: 'annotation-ended' }
@@ -42,8 +50,8 @@ export type Outcome = { error?: NbosError } & (
 );
 
 /** Inputs of a kernel's lifecycle state machine. */
-export type LifeEvent =
-  | Outcome
+export type LifecycleEvent =
+  | EffectResult
   // Events from clients and operators.
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
@@ -54,7 +62,7 @@ export type LifeEvent =
   | { kind: 'memory-withheld'; host: string }
   | { kind: 'shut-down'; isFinal: boolean; loss?: string }
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
-  | { kind: 'annotated'; fields: Annotation }
+  | { kind: 'annotated'; fields: MutableKernelMeta }
   /** `keeps`: the variables become this named state. */
   | { kind: 'restart-asked'; keeps?: ShutdownState | undefined }
   /** The log of this new kernel has got the variables of its original. */
@@ -68,33 +76,33 @@ export type LifeEvent =
    * An operator's recovery of the kernel from `replica` alone begins or ends. At the end, `report`
    * is set if the recovery has succeeded.
    */
-  | { kind: 'recovery-began'; replica: Member }
-  | { kind: 'recovery-ended'; replica: Member; report: KernelReport | undefined }
+  | { kind: 'recovery-began'; replica: ReplicaRecord }
+  | { kind: 'recovery-ended'; replica: ReplicaRecord; report: KernelReport | undefined }
   // Events from the scheduler. `run` is a cell's run that it has already begun in the container.
-  | { kind: 'start'; starts: readonly Start[]; run?: Execute }
+  | { kind: 'start'; starts: readonly PendingReplicaStart[]; run?: ExecuteCell }
   | { kind: 'stop' | 'join'; container: number }
   /** The process of another kernel has left the container. */
-  | { kind: 'vacated'; start: Start }
+  | { kind: 'vacated'; start: PendingReplicaStart }
   /** This gateway is exiting. */
   | { kind: 'handed-over' }
   // Events from agents.
   /** A host has asked for the rights of a new process. `refusal` is '' if it got them. */
   | { kind: 'granted'; refusal: string }
   | { kind: 'notice'; notice: ReplicaNotice }
-  | { kind: 'applied'; notice: Extract<AgentNotice, { t: 'applied' }> }
-  | { kind: 'position'; host: string; position: KernelPosition }
+  | { kind: 'applied'; notice: Extract<AgentNotification, { t: 'applied' }> }
+  | { kind: 'position'; host: string; position: ReplicaHeartbeat }
   | { kind: 'reported'; host: string; report: KernelReport }
   /** The kernel's cells agree with its log again, so the scheduler can be brought up to date. */
   | { kind: 'reconciled' }
   /** The host's time limit is near. */
   | { kind: 'host-expiring'; host: string }
   /** The host's report does not name the replica. */
-  | { kind: 'missing'; replica: Member; hasNoLog?: boolean }
+  | { kind: 'missing'; replica: ReplicaRecord; hasNoLog?: boolean }
   /**
    * The replica's host is lost. With `given-up`, only this kernel has stopped waiting for the
    * silent host, and the scheduler has yet to be told.
    */
-  | { kind: 'host-lost' | 'given-up'; replica: Member }
+  | { kind: 'host-lost' | 'given-up'; replica: ReplicaRecord }
   // Events from taking over an earlier gateway's kernel. The kernel's cells are added between
   // `adoption-began` and `adoption-ended`.
   | {
@@ -102,7 +110,7 @@ export type LifeEvent =
       reports: ReadonlyMap<string, KernelReport>;
       isUnreported?: boolean;
     }
-  | { kind: 'run-adopted'; cell: Cell; submittedAt: number }
+  | { kind: 'run-adopted'; cell: GatewayCell; submittedAt: number }
   // Events from the kernel's cells.
   | { kind: 'cell-answered' }
   /** The only replica was lost while it ran a cell. */
@@ -110,20 +118,20 @@ export type LifeEvent =
   /** The kernel is being deleted and its cells have been ended, so its replicas can be removed. */
   | { kind: 'deleted' };
 
-export type Of<Kind extends LifeEvent['kind']> = LifeEvent & { kind: Kind };
+export type LifecycleEventOf<Kind extends LifecycleEvent['kind']> = LifecycleEvent & { kind: Kind };
 
 /** An effect for the runner. Its `outcome`, if any, comes back as an event when it finishes. */
-export type LifeEffect = { outcome?: Outcome } & (
+export type LifecycleEffect = { outcome?: EffectResult } & (
   | { kind: 'ask'; host: string; request: GatewayRequest; withinMs: number }
   | { kind: 'wait'; ms: number }
   | { kind: 'propose'; entry: LogEntry }
-  | { kind: 'tell-core'; event: Occurrence }
+  | { kind: 'tell-core'; event: UntimedEvent }
   /** Tells the scheduler whether the kernel awaits its host, which an earlier effect may change. */
   | { kind: 'tell-away' }
   /** Records why a host could not start a replica, for the host's status. */
   | { kind: 'note-failure'; host: string; why: string }
   /** Saves the replica's log to the store, and reads it back. */
-  | { kind: 'save'; replica: Member }
+  | { kind: 'save'; replica: ReplicaRecord }
   /** Removes a replica from its host; for a deleted kernel, also the copy in the store. */
   | { kind: 'discard'; host: string; member: number; isUnknown?: boolean }
   /** Records that these members' logs are not the kernel's, so that no later gateway uses them. */
@@ -131,9 +139,9 @@ export type LifeEffect = { outcome?: Outcome } & (
   /** Adds the kernel to the list of archived kernels, updates its entry, or removes it. */
   | { kind: 'list' | 'update-list' | 'unlist' }
   /** Sends the client messages and Raft log entries that were waiting for a replica to be ready. */
-  | { kind: 'use'; replica: Member }
+  | { kind: 'use'; replica: ReplicaRecord }
   /** Starts a cell that was waiting for the kernel to have a process in its container. */
-  | { kind: 'place'; run: Execute }
+  | { kind: 'place'; run: ExecuteCell }
   /** Tells the scheduler of the running cell, for which it has no GPUs allocated. */
   | { kind: 'adopt-run' }
   /** Returns a cell that has not run to the scheduler, to be placed again. */

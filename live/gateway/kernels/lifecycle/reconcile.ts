@@ -1,27 +1,28 @@
-import { caveatsOf } from '../../../log/pins.ts';
-import type { Member } from '../life.ts';
-import { startRequest } from '../wake-request.ts';
-import { isMove } from './changes.ts';
-import { ask, type Context, notifyCore } from './context.ts';
-import type { Of } from './events.ts';
-import { leave, rest } from './replica.ts';
-import { outstaysTimer, sleepCause } from './sleep-cause.ts';
-import { askToVerify, takeStateReport } from './verification.ts';
-import { wanted } from './wanted.ts';
+import { caveatsOf } from '../../../log/process-pins.ts';
+import type { ReplicaRecord } from '../lifecycle-state.ts';
+import { replicaStartRequest } from '../start-request.ts';
+import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
+import { desiredKernelState } from './desired-state.ts';
+import type { LifecycleEventOf } from './events.ts';
+import { hibernationCause, isAwakeOnlyByPin } from './hibernation-cause.ts';
+import { isMigrationTarget } from './membership.ts';
+import { discardReplica, hibernateReplica } from './replica.ts';
+import { handleStateReport, requestVerification } from './verification.ts';
 
 /** How long a process that is starting or ending may hold up others, in case it hangs. */
 const GRACE_MS = 5_000;
 
-/** Starts or stops processes to move a kernel towards the state that `wanted` returns. */
-export function reconcile(context: Context): void {
+/** Starts or stops processes to move a kernel towards the state that `desiredKernelState` returns. */
+export function reconcile(context: LifecycleContext): void {
   const { kernel } = context;
   for (const replica of kernel.members.values())
     replica.rest.isCold ||= !kernel.isPerCell && hasEndedLate(replica, context);
   // A migration to a hibernated replica finishes only once that replica has a process.
-  for (const replica of wakeable(context)) if (isMove(context, replica)) wake(context, replica);
+  for (const replica of wakeable(context))
+    if (isMigrationTarget(context, replica)) wake(context, replica);
   if (delaysDrain(context)) verifyNow(context);
-  const goal = wanted(context);
-  if (goal !== 'no-process' && !kernel.isNeeded && outstaysTimer(context))
+  const goal = desiredKernelState(context);
+  if (goal !== 'no-process' && !kernel.isNeeded && isAwakeOnlyByPin(context))
     kernel.notices.stayedAwake(kernel.holds);
   if (goal === 'all') wakeOthers(context);
   else if (goal === 'front') restAll(context, kernel.front());
@@ -35,7 +36,7 @@ export function reconcile(context: Context): void {
  * still run. An idle kernel that fails verification hibernates only after
  * `hibernatePinnedAfterMin`.
  */
-function hibernate(context: Context): void {
+function hibernate(context: LifecycleContext): void {
   const { kernel } = context;
   const { life, isUnverified } = kernel;
   const { verification } = kernel.report;
@@ -47,21 +48,24 @@ function hibernate(context: Context): void {
   else restAll(context);
 }
 
-function verifyNow(context: Context): void {
+function verifyNow(context: LifecycleContext): void {
   const { kernel, view, now } = context;
   if (now < kernel.life.sleepAgainAt) return;
   kernel.life.sleepAgainAt = now + view.limits.restoreMs;
-  askToVerify(context, kernel.original!);
+  requestVerification(context, kernel.original!);
 }
 
 /** A drain waits for verification, which an agent begins by itself only after `verifyIdleMs`. */
-function delaysDrain({ kernel, view }: Context): boolean {
+function delaysDrain({ kernel, view }: LifecycleContext): boolean {
   if (kernel.report.verification !== 'pending' || kernel.running !== undefined) return false;
   return view.core.hosts[view.numberOf(kernel.original?.host ?? '')]?.state === 'draining';
 }
 
 /** Whether a process has stopped after the gateway had given up waiting for it. */
-function hasEndedLate({ position, ready, rest }: Member, { now }: Context): boolean {
+function hasEndedLate(
+  { position, ready, rest }: ReplicaRecord,
+  { now }: LifecycleContext,
+): boolean {
   return position?.process === 'resting' && !ready && rest.wokenAt < now - GRACE_MS;
 }
 
@@ -69,14 +73,14 @@ function hasEndedLate({ position, ready, rest }: Member, { now }: Context): bool
  * Starts one process of a kernel that has none, unless one is starting already. Prefers a host with
  * free GPUs, and the last executor among those. Starts all when no host has GPUs free.
  */
-export function wakeFirst(context: Context): void {
+export function wakeFirstReplica(context: LifecycleContext): void {
   const { kernel, view } = context;
   if (!kernel.reachable(view.isHeard).every(({ rest }) => rest.isCold)) return;
   const cold = wakeable(context);
   // If only a client message waits, and no cell, any host has room because no GPU is needed. That
   // favours the replica that ran the latest cell, the only one that saves a message's changes to
   // variables.
-  const hasRoom = ({ host }: Member): boolean =>
+  const hasRoom = ({ host }: ReplicaRecord): boolean =>
     kernel.cells.size === 0 ||
     (view.core.hosts[view.numberOf(host)]?.idle.gpuMillis ?? -1) >= kernel.meta.need.gpuMillis;
   const found = [...cold.filter(({ member }) => member === kernel.executor), ...cold].find(hasRoom);
@@ -88,8 +92,8 @@ export function wakeFirst(context: Context): void {
  * Wakes the kernel's other replicas once the first has a process, since a cell may need their GPUs
  * or lose its replica. Also wakes them if the first is slow: its host may be in trouble.
  */
-function wakeOthers(context: Context): void {
-  const isComing = ({ ready, rest }: Member): boolean =>
+function wakeOthers(context: LifecycleContext): void {
+  const isComing = ({ ready, rest }: ReplicaRecord): boolean =>
     !rest.isCold && !ready && rest.wokenAt > context.now - GRACE_MS;
   if (context.kernel.reachable(context.view.isHeard).some(isComing)) return;
   for (const replica of wakeable(context)) wake(context, replica);
@@ -99,26 +103,30 @@ function wakeOthers(context: Context): void {
  * The hibernated replicas that may be woken. While the replica that ran the latest cell is
  * stopping, only that one may: a cell on another replica would discard its last changes.
  */
-function wakeable({ kernel, view }: Context): Member[] {
+function wakeable({ kernel, view }: LifecycleContext): ReplicaRecord[] {
   const all = kernel.reachable(view.isHeard);
   const ending = all.filter(({ member }) => kernel.isFallingAsleep && member === kernel.executor);
   return (ending.length > 0 ? ending : all).filter(({ rest }) => rest.isCold);
 }
 
-function wake(context: Context, replica: Member): void {
+function wake(context: LifecycleContext, replica: ReplicaRecord): void {
   const { container, pooled = '' } = context.view.prewarmedOn(replica.host) ?? {};
   replica.rest.isCold = false;
   replica.rest.wokenAt = context.now;
-  const request = startRequest(context.kernel, replica, { pooled });
-  ask(context, replica.host, request, { kind: 'woken', replica, container: replica.container });
-  if (container !== undefined) notifyCore(context, { kind: 'prewarmed-taken', container });
+  const request = replicaStartRequest(context.kernel, replica, { pooled });
+  requestFromHost(context, replica.host, request, {
+    kind: 'woken',
+    replica,
+    container: replica.container,
+  });
+  if (container !== undefined) notifyScheduler(context, { kind: 'prewarmed-taken', container });
 }
 
 /**
  * Stops all of a kernel's processes now, or leaves them for a later tick. Python uses much CPU on
  * exit: a hundred exits at once starve the agent until its host is declared lost.
  */
-function restAll(context: Context, except?: Member): void {
+function restAll(context: LifecycleContext, except?: ReplicaRecord): void {
   const { kernel, view, now } = context;
   const { life, isRetained } = kernel;
   const isMigrating = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
@@ -129,10 +137,10 @@ function restAll(context: Context, except?: Member): void {
   // Limit how many processes a host stops at once. The limit ignores processes that hang, and does
   // not apply to a shutdown or to a requested hibernation.
   const isAsked = isRetained || life.sleep !== 'when-idle';
-  const hasRoom = ({ host }: Member): boolean =>
+  const hasRoom = ({ host }: ReplicaRecord): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
   if (!isAsked && !warm.every(hasRoom)) return;
-  const why = except === undefined ? sleepCause(context) : undefined;
+  const why = except === undefined ? hibernationCause(context) : undefined;
   if (why !== undefined && warm.length > 0) {
     life.slept = { cause: why.cause, reason: why.reason };
     context.effects.push({
@@ -144,13 +152,16 @@ function restAll(context: Context, except?: Member): void {
   for (const replica of warm) {
     if (replica.rest.endingSince !== undefined) continue;
     replica.rest.isCold = true;
-    if (why?.isForced) rest(context, replica, true);
-    else rest(context, replica, false, why?.keepLevel ?? 0);
+    if (why?.isForced) hibernateReplica(context, replica, true);
+    else hibernateReplica(context, replica, false, why?.keepLevel ?? 0);
   }
 }
 
 /** Handles the result of a request to stop a replica's process. */
-export function restEnded(context: Context, { replica, error, answer }: Of<'rest-ended'>): void {
+export function handleHibernateResult(
+  context: LifecycleContext,
+  { replica, error, answer }: LifecycleEventOf<'rest-ended'>,
+): void {
   const { kernel, view, now, effects } = context;
   const { life } = kernel;
   replica.rest.endingSince = undefined;
@@ -158,7 +169,7 @@ export function restEnded(context: Context, { replica, error, answer }: Of<'rest
   replica.rest.refusal = error;
   if (error !== undefined || answer) replica.rest.isCold = false;
   if (answer) {
-    takeStateReport(context, answer);
+    handleStateReport(context, answer);
     if (life.sleep === 'asked') life.sleep = 'when-idle';
     const text = `a kernel stays awake after all: ${caveatsOf(answer)[0]}`;
     effects.push({ kind: 'log', level: 'info', text });
@@ -173,7 +184,7 @@ export function restEnded(context: Context, { replica, error, answer }: Of<'rest
  * Begins archiving: the Raft leader saves the kernel to the store and reads the copy back. The Raft
  * logs stay on the hosts until that succeeds.
  */
-function archive({ kernel, view, now, effects }: Context): void {
+function archive({ kernel, view, now, effects }: LifecycleContext): void {
   const { life } = kernel;
   const replicas = [...kernel.members.values()];
   if (life.log.is !== 'on-hosts' || now < life.archiveAgainAt) return;
@@ -189,9 +200,9 @@ function archive({ kernel, view, now, effects }: Context): void {
 /**
  * Deletes the logs only after the store's copy was read back and the kernel is listed as archived.
  */
-export function archiving(
-  context: Context,
-  { kind, op, error, answer }: Of<'read-back' | 'listed'>,
+export function advanceArchiving(
+  context: LifecycleContext,
+  { kind, op, error, answer }: LifecycleEventOf<'read-back' | 'listed'>,
 ) {
   const { kernel, view, effects } = context;
   const { life, session } = kernel;
@@ -208,8 +219,8 @@ export function archiving(
     });
   } else if (kind === 'listed') {
     life.log = { is: 'archived' };
-    notifyCore(context, { kind: 'kernel-stored', session, on: true });
-    for (const replica of [...kernel.members.values()]) leave(context, replica);
+    notifyScheduler(context, { kind: 'kernel-stored', session, on: true });
+    for (const replica of [...kernel.members.values()]) discardReplica(context, replica);
     effects.push({
       kind: 'log',
       level: 'info',

@@ -1,9 +1,9 @@
 import type { NbosError } from '../../../../core/errors.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
-import type { KernelWithLife } from '../kernel.ts';
-import type { Member } from '../life.ts';
-import { ask, type Context, notifyCore } from './context.ts';
-import { restarted } from './restart.ts';
+import type { KernelWithLifecycle } from '../kernel.ts';
+import type { ReplicaRecord } from '../lifecycle-state.ts';
+import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
+import { finishRestart } from './restart.ts';
 import { isBoundToProcess } from './status.ts';
 import { pinEventOf } from './verification.ts';
 
@@ -15,8 +15,12 @@ const NO_PROCESS = { process: 'starting', pid: 0 } as const;
  * Adds a replica as a voter that the scheduler does not know yet, as when an earlier gateway
  * started it.
  */
-export function knownReplica({ kernel }: Context, member: number, host: string): Member {
-  const replica: Member = {
+export function addExistingReplica(
+  { kernel }: LifecycleContext,
+  member: number,
+  host: string,
+): ReplicaRecord {
+  const replica: ReplicaRecord = {
     member,
     host,
     container: -1,
@@ -34,8 +38,12 @@ export function knownReplica({ kernel }: Context, member: number, host: string):
 }
 
 /** Adds a replica with a fresh member number. It has not joined the group yet. */
-export function newReplica(context: Context, host: string, container: number): Member {
-  const replica = knownReplica(context, context.kernel.life.nextMember++, host);
+export function addNewReplica(
+  context: LifecycleContext,
+  host: string,
+  container: number,
+): ReplicaRecord {
+  const replica = addExistingReplica(context, context.kernel.life.nextMember++, host);
   return Object.assign(replica, { container, joined: false, startedAt: context.now });
 }
 
@@ -43,15 +51,15 @@ export function newReplica(context: Context, host: string, container: number): M
  * Tells the scheduler whether the replica has a usable process. If it has, also resumes the work
  * that was waiting for one.
  */
-export function announce(context: Context, replica: Member): void {
+export function reportReplicaReadiness(context: LifecycleContext, replica: ReplicaRecord): void {
   const { kernel } = context;
   const { container, ready } = replica;
-  if (ready) use(context, replica);
+  if (ready) resumeWaitingWork(context, replica);
   if (container === -1 || (!ready && kernel.isPerCell)) return;
-  if (!ready) notifyCore(context, { kind: 'replica-recovering', container });
+  if (!ready) notifyScheduler(context, { kind: 'replica-recovering', container });
   else {
     const isExecutor = isReturningExecutor(context, replica);
-    notifyCore(context, {
+    notifyScheduler(context, {
       kind: 'container-started',
       container,
       ...(isExecutor && { isExecutor }),
@@ -60,17 +68,20 @@ export function announce(context: Context, replica: Member): void {
 }
 
 /** Whether the replica ran the latest cell, in a container that the scheduler has since lost. */
-function isReturningExecutor({ kernel, view }: Context, { member }: Member): boolean {
+function isReturningExecutor(
+  { kernel, view }: LifecycleContext,
+  { member }: ReplicaRecord,
+): boolean {
   const { lastContainer = -1 } = view.core.sessions[kernel.session] ?? {};
   if (kernel.isPerCell || member !== kernel.executor || lastContainer === -1) return false;
   return !view.holds(kernel, lastContainer);
 }
 
 /** Resumes the messages, cell and restart that were waiting for a replica's process to be ready. */
-export function use(context: Context, replica: Member): void {
+export function resumeWaitingWork(context: LifecycleContext, replica: ReplicaRecord): void {
   const { kernel, effects } = context;
   const { life } = kernel;
-  if (isBoundToProcess(kernel)) notifyCore(context, pinEventOf(kernel));
+  if (isBoundToProcess(kernel)) notifyScheduler(context, pinEventOf(kernel));
   effects.push({ kind: 'use', replica });
   // A per-cell kernel's log may be leaving this replica, which then gets no START. The cell waits
   // for the next replica in the same container.
@@ -83,38 +94,52 @@ export function use(context: Context, replica: Member): void {
   if (!kernel.life.everReady && !kernel.isFounded) return;
   if (!kernel.life.everReady && !kernel.restarting) effects.push({ kind: 'tell-state' });
   kernel.life.everReady = true;
-  if (life.restart?.isApplied === true) restarted(context);
+  if (life.restart?.isApplied === true) finishRestart(context);
 }
 
 /** The replica's process has died. Its agent starts another. */
-export function died(context: Context, replica: Member): void {
+export function handleProcessDeath(context: LifecycleContext, replica: ReplicaRecord): void {
   replica.ready = false;
   if (replica.position !== undefined) Object.assign(replica.position, NO_PROCESS);
-  announce(context, replica);
+  reportReplicaReadiness(context, replica);
 }
 
 /**
  * Stops the replica's process and keeps its Raft log. The scheduler still counts the replica as a
  * member of the group, but runs no cell on it.
  */
-export function rest(context: Context, replica: Member, force = false, keepLevel?: number): void {
+export function hibernateReplica(
+  context: LifecycleContext,
+  replica: ReplicaRecord,
+  force = false,
+  keepLevel?: number,
+): void {
   const { member, host, givenUp } = replica;
   replica.ready = false;
   if (replica.rest.endingSince !== undefined || givenUp || !context.view.isUp(host)) return;
   replica.rest.endingSince = context.now;
   replica.rest.freesMb = replica.position?.memoryMb;
-  announce(context, replica);
+  reportReplicaReadiness(context, replica);
   const request = { t: 'rest-replica' as const, kernel: context.kernel.id, member, force };
   const limit = keepLevel === undefined ? {} : { keepLevel };
   const closed = context.kernel.isRetained &&
     !context.kernel.meta.wasAbandoned && { isClosed: true as const };
-  ask(context, host, { ...request, ...limit, ...closed }, { kind: 'rest-ended', replica });
+  requestFromHost(
+    context,
+    host,
+    { ...request, ...limit, ...closed },
+    { kind: 'rest-ended', replica },
+  );
 }
 
 /**
  * Takes the container from the replica, and tells the scheduler unless the scheduler already knows.
  */
-export function loseContainer(context: Context, replica: Member, isFailedStart = false): void {
+export function releaseContainer(
+  context: LifecycleContext,
+  replica: ReplicaRecord,
+  isFailedStart = false,
+): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;
   const { container } = replica;
@@ -129,7 +154,7 @@ export function loseContainer(context: Context, replica: Member, isFailedStart =
     return;
   }
   life.starts = life.starts.filter((start) => start.container !== container);
-  notifyCore(context, {
+  notifyScheduler(context, {
     kind: 'container-lost',
     container,
     ...(isFailedStart && { isFailedStart }),
@@ -137,18 +162,22 @@ export function loseContainer(context: Context, replica: Member, isFailedStart =
 }
 
 /** A host could not start the replica, which counts against the host unless its user is the cause. */
-export function startFailed(context: Context, replica: Member, why: NbosError | string): void {
+export function handleHostStartFailure(
+  context: LifecycleContext,
+  replica: ReplicaRecord,
+  why: NbosError | string,
+): void {
   const { life } = context.kernel;
   const blamesHost = life.refusal === '' && !context.kernel.meta.isOwnSpec;
-  failed(context, replica, why, blamesHost);
+  handleReplicaFailure(context, replica, why, blamesHost);
   if (blamesHost)
     context.effects.push({ kind: 'note-failure', host: replica.host, why: life.lastFailure });
 }
 
 /** The replica could not be started or restored. */
-export function failed(
-  context: Context,
-  replica: Member,
+export function handleReplicaFailure(
+  context: LifecycleContext,
+  replica: ReplicaRecord,
   why: NbosError | string,
   blamesHost = false,
 ): void {
@@ -164,7 +193,7 @@ export function failed(
   const mayVote = replica.joined || replica.mayVote;
   // While a kernel with one replica moves or grows, its group has two voters. Without this log the
   // other would never have a majority again, so the log stays until its member is removed.
-  const voters = othersOf(context, replica).filter(({ joined }) => joined);
+  const voters = otherReplicas(context, replica).filter(({ joined }) => joined);
   // A replica that failed while joining may already be a Raft voter. Unless it is removed from the
   // group, every later majority is counted with this dead member.
   const needsRemoval = kernel.hasOneLog || voters.length === 1 || !replica.joined;
@@ -172,15 +201,18 @@ export function failed(
     const hasSource = voters.some(({ container }) => container !== -1);
     if (!replica.joined || (hasSource && replica.catchUp !== undefined))
       changes.push({ remove: replica, attempts: 0, isBusy: false });
-  } else if (!replica.joined || neverWas) leave(context, replica);
-  loseContainer(context, replica, blamesHost);
+  } else if (!replica.joined || neverWas) discardReplica(context, replica);
+  releaseContainer(context, replica, blamesHost);
 }
 
 /**
  * Discards a replica's process, log and files without a Raft membership change. Cancels a restore
  * on that replica.
  */
-export function leave({ kernel, view, effects }: Context, replica: Member): void {
+export function discardReplica(
+  { kernel, view, effects }: LifecycleContext,
+  replica: ReplicaRecord,
+): void {
   const { life, members, isPerCell } = kernel;
   const { member, host } = replica;
   if (!members.delete(member)) return;
@@ -201,18 +233,21 @@ export function leave({ kernel, view, effects }: Context, replica: Member): void
  * Removes these replicas from the kernel and gives up their containers. A kernel with a process per
  * cell keeps the container, which belongs to the cell's run.
  */
-export function evict(context: Context, replicas: Iterable<Member>): void {
+export function evictReplicas(context: LifecycleContext, replicas: Iterable<ReplicaRecord>): void {
   const { kernel } = context;
   for (const replica of [...replicas]) {
     // A later gateway must not run the queue of a log that returns after it was replaced. That also
     // holds if the log's host seems to be up: it may fail before it has deleted the log.
     if (kernel.hasOneLog || kernel.isPerCell) kernel.life.evicted.push(replica.member);
-    leave(context, replica);
-    if (!kernel.isPerCell) loseContainer(context, replica);
+    discardReplica(context, replica);
+    if (!kernel.isPerCell) releaseContainer(context, replica);
   }
 }
 
-export function othersOf({ kernel }: Context, replica: Member): Member[] {
+export function otherReplicas(
+  { kernel }: LifecycleContext,
+  replica: ReplicaRecord,
+): ReplicaRecord[] {
   return [...kernel.members.values()].filter((each) => each !== replica);
 }
 
@@ -220,7 +255,7 @@ export function othersOf({ kernel }: Context, replica: Member): Member[] {
  * Updates the kernel's next member and cell numbers, log indexes and executor from a host's report.
  * The report must come from a Raft group that is able to commit.
  */
-export function takeNumbers(kernel: KernelWithLife, report: KernelReport): void {
+export function syncCountersFromReport(kernel: KernelWithLifecycle, report: KernelReport): void {
   const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
   kernel.life.nextMember = Math.max(kernel.life.nextMember, highest + 1);
   kernel.line.catchUp(report);

@@ -1,12 +1,12 @@
 import type { ShutdownState } from '../../../log/entries.ts';
-import { type Context, notifyCore } from './context.ts';
-import { isListed } from './status.ts';
+import { type LifecycleContext, notifyScheduler } from './context.ts';
+import { isListedAsArchived } from './status.ts';
 
 /**
  * Restarts the kernel by proposing a RESET entry. The entry cannot be withdrawn, so the restart
  * stays pending until the kernel's Raft group has a majority.
  */
-export function restart(context: Context, keeps: ShutdownState | undefined): void {
+export function restart(context: LifecycleContext, keeps: ShutdownState | undefined): void {
   const { kernel, effects } = context;
   if (keeps) kernel.life.report = { ...kernel.report, hasNamedStates: true };
   effects.push({ kind: 'tell-state', state: 'restarting' });
@@ -18,7 +18,7 @@ export function restart(context: Context, keeps: ShutdownState | undefined): voi
       : kernel.restoring
   ) {
     effects.push({ kind: 'withdraw-cells' });
-    beginEmpty(context);
+    restartWithoutLog(context);
     return;
   }
   // The RESET may go to a new log, which would get the waiting cells only after it.
@@ -36,7 +36,7 @@ export function restart(context: Context, keeps: ShutdownState | undefined): voi
 }
 
 /** Restarts a kernel that has no log: its next log begins without variables. */
-export function beginEmpty(context: Context): void {
+export function restartWithoutLog(context: LifecycleContext): void {
   const { kernel } = context;
   kernel.life.beginsEmpty = kernel.life.created;
   kernel.line.continueFrom({ count: 0 });
@@ -44,14 +44,15 @@ export function beginEmpty(context: Context): void {
   kernel.life.report = { ...kernel.report, ...history, stateBytes: 0 };
   kernel.life.lastFailure = '';
   kernel.notices.restarted();
-  restarted(context);
-  if (isListed(kernel)) context.effects.push({ kind: 'update-list' });
+  finishRestart(context);
+  if (isListedAsArchived(kernel)) context.effects.push({ kind: 'update-list' });
 }
 
 /** Marks the kernel's restart as finished, and tells clients the kernel's state. */
-export function restarted(context: Context): void {
+export function finishRestart(context: LifecycleContext): void {
   const { kernel, view, effects } = context;
   kernel.life.restart = undefined;
-  if (view.core.sharesGpus) notifyCore(context, { kind: 'session-reset', session: kernel.session });
+  if (view.core.sharesGpus)
+    notifyScheduler(context, { kind: 'session-reset', session: kernel.session });
   effects.push({ kind: 'tell-state' });
 }

@@ -1,17 +1,25 @@
 import { NbosError } from '../../../../core/errors.ts';
-import { historyOf } from '../../../log/summaries.ts';
+import { pickHistoryReport } from '../../../log/summaries.ts';
 import type { RestoreAnswer } from '../../../wire/messages.ts';
+import { hasExecutionCount } from '../execute-request.ts';
 import type { LiveKernel } from '../kernel.ts';
-import type { Member, Restore, Start } from '../life.ts';
+import type { PendingReplicaStart, PendingRestore, ReplicaRecord } from '../lifecycle-state.ts';
 import type { KernelNotice } from '../pending-notices.ts';
-import { isCounted } from '../request.ts';
-import { annotated } from './annotation.ts';
-import { hasWantedState, isStoreCurrent } from './away.ts';
-import { ask, type Context } from './context.ts';
-import type { Of } from './events.ts';
-import { announce, evict, failed, newReplica, othersOf, rest, takeNumbers } from './replica.ts';
+import { type LifecycleContext, requestFromHost } from './context.ts';
+import type { LifecycleEventOf } from './events.ts';
+import { hasStateToKeep, isStoreCurrent } from './host-outage.ts';
+import { updateMetadata } from './metadata.ts';
+import {
+  addNewReplica,
+  evictReplicas,
+  handleReplicaFailure,
+  hibernateReplica,
+  otherReplicas,
+  reportReplicaReadiness,
+  syncCountersFromReport,
+} from './replica.ts';
 import { newProcessNotice } from './status.ts';
-import { takeStateReport } from './verification.ts';
+import { handleStateReport } from './verification.ts';
 
 /**
  * Restore: a kernel begins a new log on one host, from its copy in the store. The old replicas stay
@@ -28,11 +36,14 @@ const PASSING: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied
 const NOTHING_THERE: ReadonlySet<string> = new Set(['kernel-unknown', 'link-lost', 'link-timeout']);
 
 /** Begins restoring a kernel from the store into a new replica on the host of `start`. */
-export function beginRestore(context: Context, start: Omit<Start, 'isOccupied'>): void {
+export function beginRestore(
+  context: LifecycleContext,
+  start: Omit<PendingReplicaStart, 'isOccupied'>,
+): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;
   const [old] = kernel.isPerCell && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
-  const replica = newReplica(context, start.host, start.container);
+  const replica = addNewReplica(context, start.host, start.container);
   const wasArchived = life.log.is === 'archived';
   const phase = old === undefined ? 'due' : 'saving';
   const { pooled } = start;
@@ -42,7 +53,10 @@ export function beginRestore(context: Context, start: Omit<Start, 'isOccupied'>)
 }
 
 /** Handles an operator's request to abandon the kernel's logs and restore it from the store. */
-export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): void {
+export function handleRestoreRequest(
+  context: LifecycleContext,
+  { host }: LifecycleEventOf<'restore-asked'>,
+): void {
   const { life, members } = context.kernel;
   life.restoreError = undefined;
   if (life.log.is === 'restoring') return;
@@ -52,7 +66,7 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
   else {
     if (life.log.is !== 'archived') life.log = { is: 'lost' };
     context.kernel.life.minority = undefined;
-    evict(context, members.values());
+    evictReplicas(context, members.values());
   }
 }
 
@@ -60,7 +74,7 @@ export function restoreAsked(context: Context, { host }: Of<'restore-asked'>): v
  * Asks the new replica's host to restore the kernel from the store. For a kernel with a process per
  * cell, first waits until clients have all outputs from the previous cell's host.
  */
-export function askStore(context: Context): void {
+export function requestRestoreFromStore(context: LifecycleContext): void {
   const { kernel, view } = context;
   const { log, beginsEmpty, restart } = kernel.life;
   const empty = beginsEmpty || (kernel.hasOneLog && restart?.isApplied === false);
@@ -70,10 +84,10 @@ export function askStore(context: Context): void {
   const { replica, pooled, isStored } = log;
   log.phase = empty ? 'asked-empty' : 'asked';
   // The kernel leaves its host because the store is up to date, so an older copy will not do.
-  const isLeft = (each: Member): boolean => each.joined && isStoreCurrent(kernel, each);
+  const isLeft = (each: ReplicaRecord): boolean => each.joined && isStoreCurrent(kernel, each);
   const left =
-    kernel.hasOneLog && hasWantedState(kernel)
-      ? othersOf(context, replica).find(isLeft)
+    kernel.hasOneLog && hasStateToKeep(kernel)
+      ? otherReplicas(context, replica).find(isLeft)
       : undefined;
   const request = {
     t: 'restore-replica' as const,
@@ -87,13 +101,24 @@ export function askStore(context: Context): void {
     pooled,
     isStored: isStored || left !== undefined,
   };
-  ask(context, replica.host, request, { kind: 'store-read', replica }, view.limits.restoreMs);
+  requestFromHost(
+    context,
+    replica.host,
+    request,
+    { kind: 'store-read', replica },
+    view.limits.restoreMs,
+  );
 }
 
 /** Advances a kernel's restore from the store when one of its steps has succeeded or failed. */
-export function restoring(
-  context: Context,
-  { kind, replica, error, answer }: Of<'old-log-saved' | 'store-read' | 'restore-ended'>,
+export function advanceRestore(
+  context: LifecycleContext,
+  {
+    kind,
+    replica,
+    error,
+    answer,
+  }: LifecycleEventOf<'old-log-saved' | 'store-read' | 'restore-ended'>,
 ): void {
   const { kernel, effects } = context;
   const { life } = kernel;
@@ -109,24 +134,29 @@ export function restoring(
   } else if (error !== undefined) {
     life.restoreError = error;
     kernel.life.lastFailure = `${error.code}: ${error.message}`;
-    if (kind === 'restore-ended' || !PASSING.has(error.code)) failed(context, replica, error);
+    if (kind === 'restore-ended' || !PASSING.has(error.code))
+      handleReplicaFailure(context, replica, error);
     else effects.push({ kind: 'wait', ms: REST_MS, outcome: { ...ended, error } });
   } else if (life.beginsEmpty && log.phase !== 'asked-empty') {
     const why = 'the kernel was restarted while the store was read';
-    restoring(context, { ...ended, error: new NbosError('change-refused', why) });
+    advanceRestore(context, { ...ended, error: new NbosError('change-refused', why) });
   } else if (kind === 'store-read') effects.push({ kind: 'unlist', outcome: { ...ended, answer } });
   else restored(context, log, answer!);
 }
 
-function restored(context: Context, { replica }: Restore, answer: RestoreAnswer): void {
+function restored(
+  context: LifecycleContext,
+  { replica }: PendingRestore,
+  answer: RestoreAnswer,
+): void {
   const { kernel, effects } = context;
   const { life } = kernel;
   const { report } = answer;
-  const old = othersOf(context, replica);
+  const old = otherReplicas(context, replica);
   if (replica.container === -1 && !kernel.isPerCell) {
     // A restore that an operator requested has no container yet. Take over the container that the
     // scheduler has for this kernel on the same host.
-    const isHere = ({ host, container }: Start | Member) =>
+    const isHere = ({ host, container }: PendingReplicaStart | ReplicaRecord) =>
       host === replica.host && container !== -1;
     const before = old.find(isHere);
     replica.container = (before ?? life.starts.find(isHere))?.container ?? -1;
@@ -145,16 +175,21 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
   life.beginsEmpty = false;
   life.isUnreported = false;
   const { unreplicated, stateBytes } = kernel.report;
-  takeStateReport(context, { unreplicated, stateBytes, pinned: [], ...historyOf(report) });
+  handleStateReport(context, {
+    unreplicated,
+    stateBytes,
+    pinned: [],
+    ...pickHistoryReport(report),
+  });
   kernel.line.continueFrom({ count: Math.max(kernel.line.count, report.count) });
-  takeNumbers(kernel, report);
+  syncCountersFromReport(kernel, report);
   effects.push({ kind: 'restored', answer });
   if (kernel.meta.replicas > 1 && old.some(({ joined }) => joined))
-    annotated(context, { recovered: { member: replica.member, index: answer.index } });
-  evict(context, old);
+    updateMetadata(context, { recovered: { member: replica.member, index: answer.index } });
+  evictReplicas(context, old);
   effects.push({ kind: 'disown', members: life.evicted.splice(0) });
-  if (kernel.isPerCell && replica.container === -1) rest(context, replica);
-  else announce(context, replica);
+  if (kernel.isPerCell && replica.container === -1) hibernateReplica(context, replica);
+  else reportReplicaReadiness(context, replica);
 }
 
 /** What the kernel has lost by continuing from the store's copy, if anything. */
@@ -167,7 +202,7 @@ function lossNotice(kernel: LiveKernel, answer: RestoreAnswer): KernelNotice | u
   const saved = Math.max(index, kernel.line.savedIndex);
   const lost = [...kernel.line.decided.values(), ...kernel.cells.values()]
     .filter(({ decision }) => decision?.type === 'end')
-    .filter(({ decidedAt, submit }) => decidedAt > saved && isCounted(submit))
+    .filter(({ decidedAt, submit }) => decidedAt > saved && hasExecutionCount(submit))
     .map(({ count }) => count)
     .sort((a, b) => a - b);
   const about = { kind: 'hosts-lost', isPerCell, store } as const;

@@ -1,9 +1,9 @@
 import type { LiveKernel } from '../kernel.ts';
 import type { KernelNotice } from '../pending-notices.ts';
-import type { View } from './context.ts';
+import type { LifecycleView } from './context.ts';
 
 /** Whether ending the kernel's processes could lose state, because no complete log has it. */
-export function cannotSleep(kernel: LiveKernel): boolean {
+export function cannotHibernate(kernel: LiveKernel): boolean {
   const { isPerCell, meta, restoring } = kernel;
   const { minority, everReady, created } = kernel.life;
   // Only Python kernels have a copy of their variables in the Raft log.
@@ -25,12 +25,12 @@ export function newProcessNotice(kernel: LiveKernel, host: string): KernelNotice
 }
 
 /** Why the kernel cannot hibernate now, as text for the user; '' if it can. */
-export function whyAwake(kernel: LiveKernel): string {
+export function whyNotHibernate(kernel: LiveKernel): string {
   if (kernel.isAsleep) return 'It sleeps already.';
   if (kernel.isNeeded) return 'A cell runs or waits.';
   if (kernel.isPerCell) return 'It has a process only while a cell runs.';
   if (kernel.meta.language !== 'python') return 'Only Python variables can be restored.';
-  return cannotSleep(kernel) ? 'It is still starting, or coming back.' : '';
+  return cannotHibernate(kernel) ? 'It is still starting, or coming back.' : '';
 }
 
 /** Whether the kernel may have variables, and has a notebook that may be opened again. */
@@ -42,12 +42,12 @@ export function isWorthRetaining({ meta, line, isPerCell, life, report }: LiveKe
 }
 
 /** Whether the kernel is on the list of archived kernels. It stays there until it is restored. */
-export function isListed({ life: { log } }: LiveKernel): boolean {
+export function isListedAsArchived({ life: { log } }: LiveKernel): boolean {
   return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
 }
 
 /** Whether a host that is up has the log, and has not given up on starting its process. */
-export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
+export function hasLogOnLiveHost(kernel: LiveKernel, { isUp }: LifecycleView): boolean {
   // A failed start, as from a missing image, is no reason to restore the store's older copy.
   return kernel
     .reachable(isUp)
@@ -58,6 +58,6 @@ export function hasLivingLog(kernel: LiveKernel, { isUp }: View): boolean {
  * For a kernel that has a process only while a cell runs: whether that process is being started in
  * a container, or is about to be.
  */
-export function isOnItsWay({ life, moving }: LiveKernel): boolean {
+export function isCellProcessStarting({ life, moving }: LiveKernel): boolean {
   return moving || life.isWaking || life.starts.length > 0;
 }

@@ -1,23 +1,61 @@
 import { annotationOf, UNFINISHED_FORK } from '../../../log/entries.ts';
-import { adoptRun, beginAdoption, endAdoption, recovered, reported } from './adopt.ts';
-import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts';
-import { annotated, takeLoggedMeta } from './annotation.ts';
-import { awaitExecutor, awaitHost, readopt, storeChecked } from './away.ts';
-import { changed, changeMembers, join, reportJoined } from './changes.ts';
-import { type Context, notifyCore } from './context.ts';
-import type { LifeEffect, LifeEvent, Of } from './events.ts';
-import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
-import { evict, leave, newReplica } from './replica.ts';
-import { resize } from './resizing.ts';
-import { beginEmpty, restart, restarted } from './restart.ts';
-import { askStore, restoreAsked, restoring } from './restore.ts';
-import { shrinkToSite } from './retired.ts';
-import { founded, started, startReplicas, stop, woken } from './starts.ts';
-import { hasLivingLog, isWorthRetaining } from './status.ts';
-import { dropStrandedReplica } from './stranded.ts';
-import { verified } from './verification.ts';
+import {
+  adoptRunningCell,
+  beginAdoption,
+  endAdoption,
+  handleLateReport,
+  handleRecoveryResult,
+} from './adopt.ts';
+import {
+  handleHostLost,
+  handleReplicaHeartbeat,
+  handleReplicaNotice,
+  handleResetApplied,
+  handleUnreportedReplica,
+} from './agent-events.ts';
+import { type LifecycleContext, notifyScheduler } from './context.ts';
+import type { LifecycleEffect, LifecycleEvent, LifecycleEventOf } from './events.ts';
+import {
+  handleStoreCheck,
+  readoptReplica,
+  updateHostWait,
+  watchAbsentExecutor,
+} from './host-outage.ts';
+import {
+  addMigrationTarget,
+  changeMembers,
+  handleMemberChangeResult,
+  reportJoined,
+} from './membership.ts';
+import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
+import {
+  advanceArchiving,
+  handleHibernateResult,
+  reconcile,
+  wakeFirstReplica,
+} from './reconcile.ts';
+import { addNewReplica, discardReplica, evictReplicas } from './replica.ts';
+import {
+  handleContainerStop,
+  handleInitialMemberStart,
+  handleReplicaStarted,
+  handleWakeResult,
+  startReplicas,
+} from './replica-starts.ts';
+import { adjustReplicaCount } from './resizing.ts';
+import { finishRestart, restart, restartWithoutLog } from './restart.ts';
+import { advanceRestore, handleRestoreRequest, requestRestoreFromStore } from './restore.ts';
+import { shrinkToRemainingHosts } from './retired-hosts.ts';
+import { hasLogOnLiveHost, isWorthRetaining } from './status.ts';
+import { dropStrandedReplica } from './stranded-replica.ts';
+import { handleVerificationResult } from './verification.ts';
 
-const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
+const HANDLERS: {
+  [Kind in LifecycleEvent['kind']]: (
+    context: LifecycleContext,
+    event: LifecycleEventOf<Kind>,
+  ) => void;
+} = {
   tick,
   needed,
   'sleep-asked': (context, { force }) => {
@@ -29,18 +67,18 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     kernel.life.relief = { host, keepLevel };
   },
   'memory-withheld': ({ kernel }, { host }) => kernel.notices.stayedAwake(kernel.holds, host),
-  'rest-ended': restEnded,
+  'rest-ended': handleHibernateResult,
   verified: (context, event) => {
-    verified(context, event);
+    handleVerificationResult(context, event);
     reconcile(context);
   },
-  woken,
-  'read-back': archiving,
-  listed: archiving,
+  woken: handleWakeResult,
+  'read-back': advanceArchiving,
+  listed: advanceArchiving,
   'shut-down': shutDown,
   deleted: (context) => {
     context.kernel.life.isDeleted = true;
-    for (const replica of [...context.kernel.members.values()]) leave(context, replica);
+    for (const replica of [...context.kernel.members.values()]) discardReplica(context, replica);
   },
   'handed-over': ({ kernel }) => {
     kernel.life.isHandedOver = true;
@@ -52,7 +90,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     line.continueFrom({ count, executed: count });
     life.report = { ...life.report, ...report };
   },
-  annotated: (context, { fields }) => annotated(context, fields),
+  annotated: (context, { fields }) => updateMetadata(context, fields),
   'annotation-ended': ({ kernel: { life } }) => {
     life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
   },
@@ -62,7 +100,7 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     if (kernel.restarting) needed(context);
     // Evict the replicas, so that no host can bring the old variables back.
     else if (!kernel.isPerCell)
-      evict(
+      evictReplicas(
         context,
         [...kernel.members.values()].filter(({ joined }) => joined),
       );
@@ -78,47 +116,47 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   vacated: (_, { start }) => {
     start.isOccupied = false;
   },
-  founded,
-  started,
-  stop: (context, { container }) => stop(context, container),
+  founded: handleInitialMemberStart,
+  started: handleReplicaStarted,
+  stop: (context, { container }) => handleContainerStop(context, container),
   join: (context, { container }) => {
     const replica = context.kernel.memberOfContainer(container);
-    if (replica !== undefined) join(context, replica);
+    if (replica !== undefined) addMigrationTarget(context, replica);
   },
-  changed,
+  changed: handleMemberChangeResult,
   'change-due': (_, { change }) => {
     change.isBusy = false;
   },
-  'restore-asked': restoreAsked,
-  'old-log-saved': restoring,
-  'store-read': restoring,
-  'restore-ended': restoring,
+  'restore-asked': handleRestoreRequest,
+  'old-log-saved': advanceRestore,
+  'store-read': advanceRestore,
+  'restore-ended': advanceRestore,
 
-  notice: (context, { notice }) => noticed(context, notice),
+  notice: (context, { notice }) => handleReplicaNotice(context, notice),
   applied: (context, { notice: { entry, index } }) => {
     const { kernel } = context;
     const { life } = kernel;
     if (entry.type === 'reset') {
       life.report = { ...life.report, stateBytes: 0 };
       kernel.notices.restarted();
-      resetApplied(context, index, entry.epoch);
+      handleResetApplied(context, index, entry.epoch);
     }
-    if (entry.type === 'create') takeLoggedMeta(context, entry.meta);
+    if (entry.type === 'create') reconcileLoggedMetadata(context, entry.meta);
   },
-  position: heartbeat,
-  reconciled: readopt,
-  'store-checked': storeChecked,
+  position: handleReplicaHeartbeat,
+  reconciled: readoptReplica,
+  'store-checked': handleStoreCheck,
   'host-expiring': ({ kernel }, { host }) => {
     for (const replica of kernel.members.values())
       if (replica.host === host) replica.isExpiring = true;
   },
-  reported,
+  reported: handleLateReport,
   missing: (context, { replica, hasNoLog = false }) => {
     replica.hasNoLog = hasNoLog;
-    missing(context, replica);
+    handleUnreportedReplica(context, replica);
   },
-  'host-lost': hostLost,
-  'given-up': hostLost,
+  'host-lost': handleHostLost,
+  'given-up': handleHostLost,
   'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
   'cell-answered': () => undefined,
 
@@ -126,14 +164,14 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
     context.kernel.life.isUnreported = isUnreported;
     beginAdoption(context, reports);
   },
-  'run-adopted': adoptRun,
+  'run-adopted': adoptRunningCell,
   'adoption-ended': (context, { reports }) => endAdoption(context, reports),
   'recovery-began': (context, { replica }) => {
     context.kernel.life.isFrozen = true;
     // Register the new member now, or an early heartbeat would get it discarded as unknown.
-    newReplica(context, replica.host, -1);
+    addNewReplica(context, replica.host, -1);
   },
-  'recovery-ended': recovered,
+  'recovery-ended': handleRecoveryResult,
 };
 
 /**
@@ -141,10 +179,13 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
  * `settle` then acts on the new state. Changes the kernel and returns effects; does no I/O and
  * reads no clock.
  */
-export function step(context: Context, event: LifeEvent): LifeEffect[] {
+export function stepLifecycle(context: LifecycleContext, event: LifecycleEvent): LifecycleEffect[] {
   const { kernel, effects } = context;
   if (!kernel.isOver)
-    (HANDLERS[event.kind] as (context: Context, event: LifeEvent) => void)(context, event);
+    (HANDLERS[event.kind] as (context: LifecycleContext, event: LifecycleEvent) => void)(
+      context,
+      event,
+    );
   else if (kernel.life.isDeleted && (event.kind === 'started' || event.kind === 'store-read'))
     // The host created a replica while the kernel was being deleted.
     effects.push({ kind: 'discard', host: event.replica.host, member: event.replica.member });
@@ -152,38 +193,39 @@ export function step(context: Context, event: LifeEvent): LifeEffect[] {
   return effects;
 }
 
-function settle(context: Context): void {
+function settle(context: LifecycleContext): void {
   const { kernel, view } = context;
   const { life } = kernel;
   // A kernel with a process per cell has its Raft log on one host only, so the log is available
   // exactly while that host is up.
   if (kernel.isPerCell && kernel.life.created && !kernel.moving)
     life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
-  else if (life.log.is === 'lost' && hasLivingLog(kernel, view)) life.log = { is: 'on-hosts' };
-  awaitExecutor(context);
-  awaitHost(context);
+  else if (life.log.is === 'lost' && hasLogOnLiveHost(kernel, view)) life.log = { is: 'on-hosts' };
+  watchAbsentExecutor(context);
+  updateHostWait(context);
   reportJoined(context);
   changeMembers(context);
   startReplicas(context);
-  askStore(context);
+  requestRestoreFromStore(context);
   annotate(context);
 }
 
-function tick(context: Context): void {
+function tick(context: LifecycleContext): void {
   const { kernel, effects } = context;
   const { life, isRetained } = kernel;
   const { links } = kernel.audience;
-  readopt(context);
+  readoptReplica(context);
   // Resize the kernel only if no effect is pending: the scheduler does not yet know of a replica
-  // that `readopt` has restored.
-  if (effects.length === 0) resize(context);
-  if (effects.length === 0) shrinkToSite(context);
+  // that `readoptReplica` has restored.
+  if (effects.length === 0) adjustReplicaCount(context);
+  if (effects.length === 0) shrinkToRemainingHosts(context);
   if (effects.length === 0) dropStrandedReplica(context);
   if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
-  if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
+  if (life.restart !== undefined && context.now > life.restart.until) finishRestart(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit
   // the restart before the next cell, so finish it here.
-  if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost') beginEmpty(context);
+  if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost')
+    restartWithoutLog(context);
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isRetained && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
@@ -196,7 +238,7 @@ function tick(context: Context): void {
  * Whether this is a fork that an earlier gateway did not finish, and that nobody has used. No
  * notebook can get it. A gateway keeps its own forks claimed while it makes them.
  */
-function isInterruptedFork({ kernel, view }: Context): boolean {
+function isInterruptedFork({ kernel, view }: LifecycleContext): boolean {
   if (kernel.meta.sessionType !== UNFINISHED_FORK || kernel.activity.claimedUntil > 0) return false;
   if (kernel.executor !== 0 || kernel.isNeeded || kernel.audience.links.size > 0) return false;
   // Without a leader, the log may have an entry that finished the fork and is not yet applied.
@@ -204,7 +246,7 @@ function isInterruptedFork({ kernel, view }: Context): boolean {
 }
 
 /** Whether a kernel whose cells outlived their client has been idle for `keepDetachedMs`. */
-function isAbandoned({ kernel, view, dateMs, now }: Context): boolean {
+function isAbandoned({ kernel, view, dateMs, now }: LifecycleContext): boolean {
   if (!kernel.isDetached || kernel.isNeeded || kernel.audience.links.size > 0) return false;
   if (kernel.meta.jupyterSession !== '' || kernel.life.minority !== undefined) return false;
   // A guest that has asked for the kernel is about to connect.
@@ -218,7 +260,7 @@ function isAbandoned({ kernel, view, dateMs, now }: Context): boolean {
   return keepDetachedMs > 0 && dateMs - usedMs > keepDetachedMs;
 }
 
-function needed(context: Context): void {
+function needed(context: LifecycleContext): void {
   const { kernel } = context;
   const { life, session } = kernel;
   life.sleep = 'when-idle';
@@ -228,8 +270,8 @@ function needed(context: Context): void {
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
     kernel.notices.slept(kernel.line.count > 0 || !life.beginsEmpty);
-    notifyCore(context, { kind: 'kernel-stored', session, on: false });
-  } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirst(context);
+    notifyScheduler(context, { kind: 'kernel-stored', session, on: false });
+  } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirstReplica(context);
 }
 
 /**
@@ -237,8 +279,8 @@ function needed(context: Context): void {
  * down when it exits, and users may want their variables back afterwards.
  */
 function shutDown(
-  context: Context,
-  { isFinal, loss }: Of<'shut-down'>,
+  context: LifecycleContext,
+  { isFinal, loss }: LifecycleEventOf<'shut-down'>,
   wasAbandoned = false,
 ): void {
   const { kernel, view, effects } = context;
@@ -248,7 +290,7 @@ function shutDown(
   }
   kernel.life.restart = undefined;
   effects.push({ kind: 'dismiss' });
-  annotated(context, {
+  updateMetadata(context, {
     removedAt: context.dateMs,
     wasAbandoned,
     detachedAt: 0,
@@ -261,7 +303,7 @@ function shutDown(
 /**
  * Proposes the latest metadata, one entry at a time, so that renames do not pile up in an outage.
  */
-function annotate({ kernel, effects }: Context): void {
+function annotate({ kernel, effects }: LifecycleContext): void {
   if (kernel.life.annotation !== 'due' || kernel.restoring) return;
   kernel.life.annotation = 'proposed';
   const entry = annotationOf(kernel.meta);

@@ -1,12 +1,12 @@
-import type { State } from '../../../../core/state/state.ts';
-import { lostWithProcess } from '../../../log/losses.ts';
-import { isPinned, isTied } from '../../../log/pins.ts';
+import type { SchedulerState } from '../../../../core/state/state.ts';
+import { lostWithProcessText } from '../../../log/losses.ts';
+import { isPinned, wouldMoveLoseState } from '../../../log/process-pins.ts';
 import type { StateReport } from '../../../wire/messages.ts';
-import type { Occurrence } from '../../core-loop.ts';
+import type { UntimedEvent } from '../../scheduler-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
-import type { Member } from '../life.ts';
-import { ask, type Context, notifyCore } from './context.ts';
-import type { Of } from './events.ts';
+import type { ReplicaRecord } from '../lifecycle-state.ts';
+import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
+import type { LifecycleEventOf } from './events.ts';
 import { isBoundToProcess } from './status.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
@@ -15,19 +15,19 @@ import { isBoundToProcess } from './status.ts';
  * Stores an agent's report on the kernel's variables. Tells the scheduler if the report changes
  * whether the kernel must keep its current process.
  */
-export function takeStateReport(context: Context, report: StateReport): void {
+export function handleStateReport(context: LifecycleContext, report: StateReport): void {
   const { kernel } = context;
   const before = JSON.stringify(pinEventOf(kernel));
   kernel.life.report = report;
-  kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcess(report));
-  if (JSON.stringify(pinEventOf(kernel)) !== before) notifyCore(context, pinEventOf(kernel));
+  kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcessText(report));
+  if (JSON.stringify(pinEventOf(kernel)) !== before) notifyScheduler(context, pinEventOf(kernel));
 }
 
 /**
  * The event that tells the scheduler whether the kernel should keep its current process, because
  * some of its state is not saved or not known to load.
  */
-export function pinEventOf(kernel: LiveKernel): Occurrence {
+export function pinEventOf(kernel: LiveKernel): UntimedEvent {
   const { session } = kernel;
   const { verification, hasUntested } = kernel.report;
   const isLossy = wouldLoseInMove(kernel);
@@ -38,14 +38,17 @@ export function pinEventOf(kernel: LiveKernel): Occurrence {
 }
 
 function wouldLoseInMove(kernel: LiveKernel): boolean {
-  return isBoundToProcess(kernel) || (!kernel.isPerCell && isTied(kernel.report));
+  return isBoundToProcess(kernel) || (!kernel.isPerCell && wouldMoveLoseState(kernel.report));
 }
 
 /**
  * Whether the process that ran the latest cell is healthy, and has something that no other would.
  * Asks the kernel's last report, which the scheduler may not have yet.
  */
-export function mustKeepProcess(kernel: LiveKernel, { containers, hosts }: State): boolean {
+export function mustKeepProcess(
+  kernel: LiveKernel,
+  { containers, hosts }: SchedulerState,
+): boolean {
   const executor = kernel.members.get(kernel.executor);
   if (kernel.isUnverified) return true;
   const host = hosts[containers.get(executor?.container ?? -1)?.host ?? -1];
@@ -56,15 +59,28 @@ export function mustKeepProcess(kernel: LiveKernel, { containers, hosts }: State
  * Asks the executor to verify now that its saved variables can be loaded. `joining` is the target
  * replica of a migration that waits for the answer.
  */
-export function askToVerify(context: Context, { host, member }: Member, joining?: Member): void {
+export function requestVerification(
+  context: LifecycleContext,
+  { host, member }: ReplicaRecord,
+  joining?: ReplicaRecord,
+): void {
   const request = { t: 'flush-replica' as const, kernel: context.kernel.id, member };
-  ask(context, host, request, { kind: 'verified', member, joining }, context.view.limits.restoreMs);
+  requestFromHost(
+    context,
+    host,
+    request,
+    { kind: 'verified', member, joining },
+    context.view.limits.restoreMs,
+  );
 }
 
 /** Handles the result of the check that a kernel's saved variables can be loaded. */
-export function verified(context: Context, { member, joining, answer }: Of<'verified'>): void {
+export function handleVerificationResult(
+  context: LifecycleContext,
+  { member, joining, answer }: LifecycleEventOf<'verified'>,
+): void {
   const { kernel, view, now } = context;
-  if (answer !== undefined && member === kernel.executor) takeStateReport(context, answer);
+  if (answer !== undefined && member === kernel.executor) handleStateReport(context, answer);
   if (joining === undefined) {
     kernel.life.sleepAgainAt = kernel.isUnverified ? now + view.limits.sleepAgainMs : 0;
     // An unverified kernel cannot hibernate, so another one must be chosen to free memory.

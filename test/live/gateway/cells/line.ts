@@ -1,15 +1,22 @@
-import { vector } from '../../../../core/state/resources.ts';
-import { type Cell, isUnstarted, type Line } from '../../../../live/gateway/kernels/cell.ts';
+import { resourceVector } from '../../../../core/state/resources.ts';
+import {
+  type CellQueueState,
+  type GatewayCell,
+  isUnstarted,
+} from '../../../../live/gateway/kernels/cell.ts';
 import type { SubmitEntry } from '../../../../live/log/entries.ts';
 
 /** A kernel as far as its cells see it. */
-export function newLine(isPerCell: boolean, cells: ReadonlyMap<unknown, Cell>): Line {
+export function newLine(
+  isPerCell: boolean,
+  cells: ReadonlyMap<unknown, GatewayCell>,
+): CellQueueState {
   return {
     waiting: () => [...cells.values()].filter(isUnstarted),
     session: 0,
     isPerCell,
-    running: undefined as Cell | undefined,
-    deferred: undefined as Cell | undefined,
+    running: undefined as GatewayCell | undefined,
+    deferred: undefined as GatewayCell | undefined,
     nextAttempt: 1,
     epoch: 0,
     count: 0,
@@ -28,7 +35,7 @@ export function submitOf(cell: number, msgId: string, request: object = {}): Sub
     msgId,
     userId: 'ada',
     submittedAt: 0,
-    need: vector(0, 0, 0, 0),
+    need: resourceVector(0, 0, 0, 0),
     header: '{}',
     metadata: '{}',
     buffers: [],

@@ -1,10 +1,14 @@
 import {
-  abortOf,
+  abortEntryOf,
   type CellEffect,
   type CellEvent,
-  step,
+  stepCell,
 } from '../../../../live/gateway/cells/step.ts';
-import { type Cell, type Line, newCell } from '../../../../live/gateway/kernels/cell.ts';
+import {
+  type CellQueueState,
+  type GatewayCell,
+  newCell,
+} from '../../../../live/gateway/kernels/cell.ts';
 import type { AbortReason, LogEntry } from '../../../../live/log/entries.ts';
 import { newLine, replyOf, submitOf, TIMINGS } from './line.ts';
 
@@ -31,7 +35,7 @@ import { newLine, replyOf, submitOf, TIMINGS } from './line.ts';
  * was not named before is new. The state of a cell is shown where it changes.
  */
 export function runScenario(text: string): string {
-  const cells = new Map<string, Cell>();
+  const cells = new Map<string, GatewayCell>();
   let line = newLine(false, cells);
   const blocks: string[] = [];
   for (const block of text.trim().split(/\n\n+/)) {
@@ -50,7 +54,7 @@ export function runScenario(text: string): string {
   return `${blocks.join('\n\n')}\n`;
 }
 
-function run(line: Line, cells: Map<string, Cell>, command: string): string[] {
+function run(line: CellQueueState, cells: Map<string, GatewayCell>, command: string): string[] {
   const [seconds, name, kind, ...words] = command.split(' ') as [string, string, string];
   const has = (word: string): boolean => (words as string[]).includes(word);
   let cell = cells.get(name);
@@ -60,12 +64,12 @@ function run(line: Line, cells: Map<string, Cell>, command: string): string[] {
     cells.set(name, cell);
   }
   const before = cell.state;
-  const effects = step(line, cell, eventOf(cell, kind, words), Number(seconds) * 1000);
+  const effects = stepCell(line, cell, eventOf(cell, kind, words), Number(seconds) * 1000);
   const change = cell.state === before ? [] : [`${name} ${before} → ${cell.state}`];
   return [...change, ...effects.map((effect) => `${name}   ${shown(effect)}`)];
 }
 
-function eventOf(cell: Cell, kind: string, words: readonly string[]): CellEvent {
+function eventOf(cell: GatewayCell, kind: string, words: readonly string[]): CellEvent {
   const has = (word: string): boolean => words.includes(word);
   const hasLog = !has('no-log');
   const [first = '', second = ''] = words;
@@ -106,7 +110,7 @@ function eventOf(cell: Cell, kind: string, words: readonly string[]): CellEvent 
 }
 
 function decisionOf(
-  cell: Cell,
+  cell: GatewayCell,
   kind: 'ended' | 'aborted',
   why: { reason: AbortReason; message: string },
   has: (word: string) => boolean,
@@ -116,7 +120,7 @@ function decisionOf(
   if (kind === 'aborted')
     return {
       ...about,
-      entry: { type: 'abort', won: true, entry: abortOf(cell, why, attempt, epoch) },
+      entry: { type: 'abort', won: true, entry: abortEntryOf(cell, why, attempt, epoch) },
     };
   const run = { cell: cell.cell, attempt, executor, lastOutput: 3, timings: TIMINGS };
   return { ...about, entry: { type: 'end', won: true, ...run, reply: replyOf(has('failed')) } };

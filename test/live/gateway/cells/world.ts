@@ -1,20 +1,20 @@
 import * as assert from 'uvu/assert';
-import { type CellEffect, type CellEvent, step } from '../../../../live/gateway/cells/step.ts';
+import { type CellEffect, type CellEvent, stepCell } from '../../../../live/gateway/cells/step.ts';
 import {
-  type Cell,
-  type Ending,
-  type Line,
+  type CellAbortReason,
+  type CellQueueState,
+  type GatewayCell,
   newCell,
-  type QueueEnding,
+  type QueueAbortReason,
 } from '../../../../live/gateway/kernels/cell.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/log/entries.ts';
-import { KernelLog } from '../../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../../live/log/kernel-log.ts';
 import type { AppliedEntry } from '../../../../live/wire/messages.ts';
 import type { Dice } from '../../../random-run.ts';
 import { type Bound, CoreQueue } from './core-queue.ts';
 import { NO_CHANGE, newLine, replyOf, submitOf, TIMINGS } from './line.ts';
 
-const RESTARTED: Ending = { reason: 'kernel-restarted', message: 'restarted' };
+const RESTARTED: CellAbortReason = { reason: 'kernel-restarted', message: 'restarted' };
 
 /**
  * One kernel with its true log, core and a process. Its actions are what can happen next, each in
@@ -23,9 +23,9 @@ const RESTARTED: Ending = { reason: 'kernel-restarted', message: 'restarted' };
 export class World {
   readonly dice: Dice;
   readonly isPerCell: boolean;
-  readonly line: Line;
+  readonly line: CellQueueState;
   /** those that are not answered */
-  readonly cells = new Map<number, Cell>();
+  readonly cells = new Map<number, GatewayCell>();
   readonly answered = new Set<number>();
   /** kinds of events so far */
   readonly seen = new Set<string>();
@@ -33,7 +33,7 @@ export class World {
   readonly story: string[] = [];
   readonly #core = new CoreQueue();
   /** undefined while no host that is up has it */
-  #log: KernelLog | undefined = new KernelLog();
+  #log: KernelLogStateMachine | undefined = new KernelLogStateMachine();
   #index = 0;
   #pending: LogEntry[] = [];
   #notices: (() => void)[] = [];
@@ -256,7 +256,7 @@ export class World {
   /** The kernel begins anew, with an empty log. */
   beginLog(): boolean {
     if (this.#log !== undefined) return false;
-    this.#log = new KernelLog();
+    this.#log = new KernelLogStateMachine();
     this.#member++;
     this.#pending = this.#pending.filter(({ type }) => type !== 'submit');
     for (const cell of this.line.waiting()) this.#step(cell, { kind: 'log-begun' });
@@ -300,16 +300,16 @@ export class World {
     if (cell !== undefined) this.#step(cell, event);
   }
 
-  #step(cell: Cell, event: CellEvent): void {
+  #step(cell: GatewayCell, event: CellEvent): void {
     this.seen.add(event.kind);
     const before = cell.state;
-    const effects = step(this.line, cell, event, this.#index);
+    const effects = stepCell(this.line, cell, event, this.#index);
     const told = effects.map(({ kind }) => kind).join(', ');
     this.story.push(`${cell.cell} ${before} ${event.kind} → ${cell.state}: ${told}`);
     for (const effect of effects) this.#perform(cell, effect);
   }
 
-  #withdraw({ first, behind, message }: QueueEnding): void {
+  #withdraw({ first, behind, message }: QueueAbortReason): void {
     const waiting = this.line.waiting();
     const { hasLog } = this;
     for (const cell of waiting.toReversed()) {
@@ -318,7 +318,7 @@ export class World {
     }
   }
 
-  #perform(cell: Cell, effect: CellEffect): void {
+  #perform(cell: GatewayCell, effect: CellEffect): void {
     switch (effect.kind) {
       case 'propose':
         this.#pending.push(effect.entry);
@@ -355,7 +355,7 @@ export class World {
   #fetchReport(): void {
     while (this.hear());
     const isNew = (cell: number): boolean => !this.cells.has(cell) && !this.answered.has(cell);
-    const add = (cell: number): Cell => {
+    const add = (cell: number): GatewayCell => {
       const added = newCell(submitOf(cell, `m${cell}`), undefined);
       this.cells.set(cell, added);
       return added;

@@ -1,5 +1,5 @@
 import { devicesAreFree } from '../../../../core/state/host.ts';
-import { executionOf } from '../../../../live/gateway/cells/core-terms.ts';
+import { schedulerExecutionOf } from '../../../../live/gateway/cells/scheduler-view.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 
@@ -26,7 +26,7 @@ export function isMisbooked({ loop, hosts }: ControlPlane, kernel: LiveKernel): 
   const cell = kernel.running;
   if (cell?.state !== 'running' || kernel.isPerCell) return false;
   const executor = kernel.members.get(cell.executor);
-  const execution = executionOf(loop, cell);
+  const execution = schedulerExecutionOf(loop, cell);
   if (execution !== undefined) return execution.container !== executor?.container;
   const host = loop.core.state.hosts[hosts.get(executor?.host ?? '')?.number ?? -1];
   const devices = cell.devices.reduce((bits, device) => bits | (1 << device), 0);

@@ -1,15 +1,15 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import { autoPolicy } from '../../../../core/auto-policy.ts';
+import { chooseAutoPolicy } from '../../../../core/auto-policy.ts';
 import { NbosError } from '../../../../core/errors.ts';
-import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
-import { lcp } from '../../../../core/policies/lcp.ts';
-import { reservation } from '../../../../core/policies/reservation.ts';
+import { batchFcfsPolicy } from '../../../../core/policies/batch-fcfs.ts';
+import { lcpPolicy } from '../../../../core/policies/lcp.ts';
+import { reservationPolicy } from '../../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import { needsHost } from '../../../../live/gateway/hosts/shortage.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
-import { needsFreshStart } from '../../../../live/gateway/kernels/retained.ts';
+import { needsFreshStart } from '../../../../live/gateway/kernels/retained-kernels.ts';
 import { shutdownStateName } from '../../../../live/log/entries.ts';
 import { SuspensionsServe } from '../../../support/suspensions-serve.ts';
 import {
@@ -64,15 +64,15 @@ const KINDS: readonly (KitOptions & { name: string })[] = [
     config: { minHosts: 2, ...SCALING },
     provisioner: (hosts) => new HostPool(hosts),
   },
-  { name: 'reservation', policy: reservation },
-  { name: 'batch-fcfs', policy: batchFcfs },
-  { name: 'lcp', policy: lcp },
+  { name: 'reservation', policy: reservationPolicy },
+  { name: 'batch-fcfs', policy: batchFcfsPolicy },
+  { name: 'lcp', policy: lcpPolicy },
   { name: 'fair turns', config: { queueOrder: 'fair', timeSliceMs: 100, parkMs: 0, unparkMs: 0 } },
 ];
 
 const NEW_SITE: (typeof KINDS)[number] = {
   name: 'a new site',
-  policy: autoPolicy({ fixed: true }),
+  policy: chooseAutoPolicy({ fixed: true }),
   // A life lasts seconds, so turns and their costs are shortened with it.
   config: { timeSliceMs: 100, parkMs: 0, unparkMs: 0, parkGbPerS: 1_000, unparkGbPerS: 1_000 },
 };
@@ -156,7 +156,7 @@ export class Swarm {
     this.#cloud =
       extra === 'a failing cloud' ? new FakeCloud(this.agents, this.#joined) : undefined;
     // Reservations would leave no room for all notebooks and a fork.
-    if (kind.policy === reservation && hosts < 3) this.agents.gpus = 8;
+    if (kind.policy === reservationPolicy && hosts < 3) this.agents.gpus = 8;
     const replicas = (site === 'old' && kind.policy !== undefined) || hosts < 3 ? 1 : 3;
     const limits = {
       ...(site === 'old' && { keepAwakeDays: 0, outageWaitMs: 0 }),

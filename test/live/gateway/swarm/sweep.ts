@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import * as assert from 'uvu/assert';
 import type { JobStatus } from '../../../../live/api/job-types.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
-import type { Job } from '../../../../live/gateway/jobs/job.ts';
-import type { Jobs } from '../../../../live/gateway/jobs/jobs.ts';
-import { JOB_REQUEST } from '../../../../live/gateway/jobs/record.ts';
+import type { JobRunner } from '../../../../live/gateway/jobs/job.ts';
+import type { JobControl } from '../../../../live/gateway/jobs/jobs.ts';
+import { JOB_REQUEST_SCHEMA } from '../../../../live/gateway/jobs/record.ts';
 import { jobsForRestore } from '../../../../live/maintenance/backup.ts';
 import type { FakeAgents } from '../fake-agents.ts';
 import { JobsDisk, jobsOver } from '../jobs-kit.ts';
@@ -39,7 +39,7 @@ export class Sweep {
   readonly #unlisted = new Set<string>();
   #backup: string | undefined;
   #controlPlane!: ControlPlane;
-  #jobs!: Jobs;
+  #jobs!: JobControl;
 
   constructor(agents: FakeAgents, draw: (n: number) => number) {
     this.#agents = agents;
@@ -93,7 +93,7 @@ export class Sweep {
     rmSync(this.#folder, { recursive: true });
   }
 
-  #all(): Job[] {
+  #all(): JobRunner[] {
     return this.#jobs.list(ADMIN).filter(({ record }) => this.#expected.has(record.id));
   }
 
@@ -105,7 +105,7 @@ export class Sweep {
       const size = draw(2) === 0 && { cpus: 4 + draw(12) };
       const asked = draw(3);
       const shares = asked === 1 && retries > 0;
-      const request = JOB_REQUEST.parse({
+      const request = JOB_REQUEST_SCHEMA.parse({
         command,
         retries,
         gpus: shares ? undefined : asked,
@@ -123,14 +123,14 @@ export class Sweep {
     const isBusy = draw(2) === 0;
     const terminal = { rows: 1, columns: 1, name: 'xterm' };
     const env = isBusy ? { PROGRAM: 'python' } : {};
-    const request = JOB_REQUEST.parse({ kind: 'shell', terminal, env, gpus: draw(2) });
+    const request = JOB_REQUEST_SCHEMA.parse({ kind: 'shell', terminal, env, gpus: draw(2) });
     await this.#jobs.submit({ ...request, labName: '1' }, USERS[draw(2)]!).then(
       ({ record }) => this.#expected.set(record.id, { code: 130, maxRuns: 1, isBusy }),
       (error) => assert.ok(this.#disk.isFull, error.stack),
     );
   }
 
-  #terminals(): Job[] {
+  #terminals(): JobRunner[] {
     return this.#all().filter(({ record }) => record.kind === 'shell' && !record.end);
   }
 

@@ -1,5 +1,5 @@
-import type { Merged, MergedCell } from '../../../../live/notebook/merge.ts';
-import type { Cell, Notebook } from '../../../../live/notebook/model.ts';
+import type { MergedCell, MergedNotebook } from '../../../../live/notebook/merge.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../../live/notebook/model.ts';
 import type { CellModel, NotebookModel } from './document.ts';
 
 type Change = (step: () => void) => void;
@@ -10,8 +10,8 @@ type Change = (step: () => void) => void;
  */
 export function applyMerge(
   model: NotebookModel,
-  mine: Notebook,
-  merged: Merged,
+  mine: ContentsNotebook,
+  merged: MergedNotebook,
   activeId: string | undefined,
 ): void {
   const { sharedModel } = model;
@@ -37,7 +37,7 @@ export function applyMerge(
  * by making it anew. If cells have moved, the `preferred` ones stay and the others move.
  */
 function stayingCells(
-  mine: Notebook,
+  mine: ContentsNotebook,
   cells: readonly MergedCell[],
   preferred: readonly number[],
 ): Set<number> {
@@ -54,7 +54,7 @@ function stayingCells(
   return new Set(staying);
 }
 
-function updateCell(model: CellModel, old: Cell, now: Cell, change: Change): void {
+function updateCell(model: CellModel, old: ContentsCell, now: ContentsCell, change: Change): void {
   const shared = model.sharedModel;
   if (old.source !== now.source) change(() => updateSource(shared, old.source, now.source));
   if (!isEqual(old.attachments, now.attachments))

@@ -1,4 +1,4 @@
-import type { Cell, Notebook } from '../../../../live/notebook/model.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../../live/notebook/model.ts';
 import type { Signal } from '../../jupyterlab.ts';
 
 /** The parts of JupyterLab's document model and contents service that merging uses. */
@@ -21,12 +21,12 @@ export interface NotebookModel {
   readonly cells: Iterable<CellModel>;
   readonly sharedModel: {
     transact(change: () => void, isUndoable: boolean): void;
-    insertCell(at: number, cell: Cell): void;
+    insertCell(at: number, cell: ContentsCell): void;
     deleteCell(at: number): void;
     setMetadata(metadata: object): void;
   };
-  toJSON(): Notebook;
-  fromJSON(notebook: Notebook): void;
+  toJSON(): ContentsNotebook;
+  fromJSON(notebook: ContentsNotebook): void;
 }
 
 /** An open file. All views of one notebook share it. */
@@ -38,7 +38,7 @@ export interface DocumentContext {
 }
 
 export interface FileModel {
-  content: Notebook;
+  content: ContentsNotebook;
   hash?: string | undefined;
   last_modified: string;
   size: number;

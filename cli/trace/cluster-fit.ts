@@ -1,0 +1,34 @@
+import type { HostType, PartialConfig } from '../../core/config/options.ts';
+import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
+import { withAmpleHosts } from '../../sim/ample-hosts.ts';
+import { fitToCluster } from '../../sim/fit-to-cluster.ts';
+import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
+import type { CheckedCluster } from '../../traces/inspect/check.ts';
+import { getString, type ParsedArguments } from '../arguments.ts';
+import { configLayers } from '../run-flags.ts';
+
+/**
+ * Simulator options for the cluster on which a trace was recorded: its host types, and a host limit
+ * that lets all of its hosts be up at once.
+ */
+export function recordedClusterOptions(hostTypes: readonly HostType[] | undefined): PartialConfig {
+  if (hostTypes === undefined) return {};
+  return { hostTypes, hosts: hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) };
+}
+
+/**
+ * Returns a function that checks a trace's sessions against the host sizes, as `nbos simulate`
+ * would with these flags. Without --policy it uses batch-fcfs, which can spread a job over several
+ * hosts, so that only work that no policy could run is refused.
+ */
+export async function createHostFitCheck(
+  given: ParsedArguments,
+): Promise<NonNullable<CheckedCluster['fit']>> {
+  const name = getString(given, 'policy');
+  const policy = name === undefined ? batchFcfsPolicy : (await resolvePolicy(name)).policy;
+  const layers = await configLayers(given);
+  return ({ trace, hostTypes }, notes) => {
+    const config = buildRunConfig(policy, recordedClusterOptions(hostTypes), ...layers);
+    return fitToCluster(trace, policy, withAmpleHosts(config, trace), notes);
+  };
+}

@@ -1,0 +1,44 @@
+import { preemptCells } from './cells/preemption.ts';
+import { applyQuotas } from './cells/quota.ts';
+import { startCells } from './cells/start.ts';
+import { assert } from './errors.ts';
+import { rankCells } from './fair-share/ranks.ts';
+import { fillPools } from './hosts/prewarm-pool.ts';
+import { releaseDrainedHosts } from './kernels/drains.ts';
+import { placeReplicas } from './kernels/placing.ts';
+import { scaleCluster } from './kernels/scaling.ts';
+import { reviewSharedGpus } from './sharing/review.ts';
+import type { SchedulerState } from './state/state.ts';
+
+/** Limit on the iterations of `runSchedulingPass`, to catch an endless loop. No real event comes near it. */
+const MAX_ROUNDS = 1_000_000;
+
+/**
+ * Makes all of the scheduler's decisions, in a fixed order. Event handlers only update the state
+ * and mark the kernels, cells and hosts to examine. This function repeats until no mark is left.
+ */
+export function runSchedulingPass(state: SchedulerState): void {
+  const { marks } = state;
+  for (let round = 0; round === 0 || marks.any; round++) {
+    assert(round < MAX_ROUNDS, 'decisions follow from decisions without an end');
+    marks.any = false;
+    // Kernels get the replicas that they lack, on hosts that can take them.
+    placeReplicas(state);
+    // Hold back the cells that would exceed their user's limit on GPUs, and release the others.
+    if (state.hasQuotas) applyQuotas(state);
+    // With fair sharing, order the waiting cells by their users' recent GPU usage.
+    if (state.takesTurns) rankCells(state);
+    // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
+    startCells(state);
+    // Suspend running cells for waiting cells that outrank them.
+    if (state.takesTurns) preemptCells(state);
+    // Charge the users of shared GPUs, and move idle notebooks away from long cells.
+    if (state.sharesGpus) reviewSharedGpus(state);
+    // Prewarmed containers that were taken are replaced.
+    fillPools(state);
+    // Move replicas off draining hosts, and release the hosts that are empty.
+    releaseDrainedHosts(state);
+    // Scale the cluster out or in to match the load.
+    scaleCluster(state);
+  }
+}

@@ -1,0 +1,169 @@
+import { AUTO_POLICY, autoPolicyChoiceText } from '../../core/auto-policy.ts';
+import { unitOf } from '../../core/record/columns.ts';
+import { type Measure, measureNamed } from '../../sim/record/measures.ts';
+import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';
+import type { ConfidenceInterval } from '../statistics.ts';
+import type { ResultRow } from '../store/result.ts';
+import {
+  type Comparison,
+  comparisonsOf,
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+} from './comparison.ts';
+import type { Findings, ResultTable } from './findings.ts';
+import { arrivalRateFigures } from './load-curves.ts';
+import {
+  comparisonFootnotes,
+  differingOptions,
+  overviewOf,
+  traceNotesOf,
+  withoutRevenueMeasures,
+  workRemarksOf,
+} from './overview.ts';
+import { policyFigures, rowsOfFirstSetting } from './run-figures.ts';
+import { comparisonLabel, verdictsOf } from './verdict.ts';
+
+const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
+const MAX_GROUPS_IN_BARS = 8;
+/**
+ * A report has one overview table for each combination of trace, cluster and options. With more
+ * combinations than this, it omits all those tables; intervals.csv still has the numbers.
+ */
+const MAX_OVERVIEWS = 8;
+
+/** The default analysis of an experiment: compares its policies side by side. */
+export async function analyzePolicyComparison(rows: readonly ResultRow[]): Promise<Findings> {
+  const comparisons = comparisonsOf(rows);
+  const shown = comparisons.length <= MAX_OVERVIEWS ? comparisons : [];
+  const isFixed = rows.every(({ config }) => config.fixed);
+  const overviews = shown.map((each) =>
+    overviewOf(isFixed ? withoutRevenueMeasures(each) : each, comparisonLabel(each, comparisons)),
+  );
+  const options = differingOptions(rowsOfFirstSetting(rows));
+  const figures: Figure[] = arrivalRateFigures(rows);
+  if (comparisons.length > 1 && comparisons.length <= MAX_GROUPS_IN_BARS)
+    figures.push(settingBars(rows, comparisons));
+  figures.push(...(await policyFigures(rows)));
+  return {
+    verdicts: verdictsOf(comparisons),
+    tables: [
+      ...overviews.flatMap(({ values, differences }) =>
+        differences === undefined ? [values] : [values, differences],
+      ),
+      ...(options === undefined ? [] : [options]),
+      intervalTable(comparisons),
+    ],
+    figures,
+    remarks: [
+      ...workRemarksOf(comparisons),
+      ...traceNotesOf(comparisons),
+      ...new Set(
+        rows
+          .filter(({ policy }) => policy.policy === AUTO_POLICY.name)
+          .map(
+            ({ cluster, summary }) =>
+              `On ${cluster.label}, ${autoPolicyChoiceText(String(summary['policy']))}.`,
+          ),
+      ),
+      ...new Set(comparisons.flatMap(comparisonFootnotes)),
+    ],
+  };
+}
+
+/** Mean and confidence interval of every measure of every policy: intervals.csv. */
+export function intervalTable(comparisons: readonly Comparison[]): ResultTable {
+  const rows = comparisons.flatMap(({ trace, cluster, options, policies, varies }) =>
+    policies.flatMap(({ policy, measures, remarks, isSameWork }) =>
+      measures
+        .filter(({ t }) => t.count > 0)
+        .map(({ measure, t, value, min, max, difference }) => [
+          trace,
+          cluster,
+          options,
+          policy,
+          measure.name,
+          unitOf(measure.name),
+          t.count,
+          varies,
+          t.mean,
+          value.low,
+          value.high,
+          t.low,
+          t.high,
+          min,
+          max,
+          difference.mean,
+          difference.low,
+          difference.high,
+          isSameWork ? 1 : 0,
+          remarks.join('; '),
+        ]),
+    ),
+  );
+  return {
+    name: 'intervals',
+    title: 'Means over seeds with 95 % confidence intervals',
+    columns: [
+      'trace',
+      'cluster',
+      'options',
+      'policy',
+      'measure',
+      'unit',
+      'seeds',
+      'varies',
+      'mean',
+      'low',
+      'high',
+      't_low',
+      't_high',
+      'min',
+      'max',
+      'difference',
+      'difference_low',
+      'difference_high',
+      'same_work',
+      'remark',
+    ],
+    rows,
+  };
+}
+
+/** Returns a metric's title, unit and scaling for figures: ms become seconds, fractions percent. */
+export function measureDisplayFormat({ name, label }: Measure) {
+  const unit = unitOf(name);
+  const [shown, factor] = unit === 'ms' ? ['s', 1e-3] : unit === 'share' ? ['%', 100] : [unit, 1];
+  return {
+    title: label,
+    unit: shown,
+    scale: ({ mean, low, high, count }: ConfidenceInterval): ConfidenceInterval => ({
+      mean: factor * mean,
+      low: factor * low,
+      high: factor * high,
+      count,
+    }),
+  };
+}
+
+function settingBars(rows: readonly ResultRow[], comparisons: readonly Comparison[]): Figure {
+  const partner = createBaselineLookup(rows);
+  const groups = groupAcrossSeeds(rows);
+  return barsFigure(
+    'settings',
+    'Headline measures by setting',
+    'Each group is one trace, cluster and set of options. Bars are means over seeds, lines their 95 % confidence intervals.',
+    BARS.map(measureNamed).map((measure): BarMeasure => {
+      const { title, unit, scale } = measureDisplayFormat(measure);
+      return {
+        title,
+        unit,
+        values: groups.map((group) => ({
+          group: comparisonLabel(group, comparisons),
+          policy: group.policy,
+          value: scale(measureGroup(group, measure, partner).value),
+        })),
+      };
+    }),
+  );
+}

@@ -1,0 +1,31 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { KernelReport } from '../wire/messages.ts';
+
+const POLL_MS = 250;
+
+/**
+ * Resolves once all kernels have left this host, or after `limitMs`. Also resolves after `quietMs`
+ * without a running cell or a migration: the remaining kernels then have nowhere to go, and other
+ * hosts have their logs too.
+ */
+export async function waitUntilDrained(
+  replicas: { readonly size: number; reports(): readonly KernelReport[] },
+  limitMs: number,
+  quietMs: number,
+  isMoving: () => boolean,
+): Promise<void> {
+  const end = performance.now() + limitMs;
+  let [size, quietFrom] = [replicas.size, performance.now()];
+  while (replicas.size > 0 && performance.now() < end) {
+    if (replicas.size !== size || isMoving() || replicas.reports().some(runsHere)) {
+      size = replicas.size;
+      quietFrom = performance.now();
+    }
+    if (performance.now() - quietFrom >= quietMs) return;
+    await sleep(POLL_MS);
+  }
+}
+
+function runsHere({ member, open }: KernelReport): boolean {
+  return open.some(({ attempt, executor }) => attempt > 0 && executor === member);
+}

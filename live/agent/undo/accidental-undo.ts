@@ -1,0 +1,63 @@
+import { NbosError } from '../../../core/errors.ts';
+import { type CellSender, isSameClient, requestFlagsOf, senderOf } from '../../log/cell-sender.ts';
+import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { findTarget } from './target.ts';
+
+/** Refuses the undos that would take back something else than their user has meant. */
+
+/**
+ * A `%undo` or `%restore` cell that was left in a notebook would undo the corrected cell.
+ * @throws NbosError request-refused if the running command is part of a run of several cells
+ */
+export function refuseReplayedUndo(log: KernelLogStateMachine, command: string): void {
+  const { submit } = log.running!;
+  const { isFromFile, isFromMenu } = requestFlagsOf(submit);
+  const isQueued = submit.followsCell || log.hasCellsQueuedBy(submit.session);
+  if (!isFromFile && (isFromMenu || !isQueued)) return;
+  const how = isFromFile ? "from the notebook's file" : 'together with other cells, as in Run All';
+  throw new NbosError(
+    'request-refused',
+    `Nothing was changed, because %${command} was sent ${how}.`,
+    'If the cell is left over from an earlier mistake, delete it. Otherwise run it on its own.',
+  );
+}
+
+/** @throws NbosError request-refused if the kernel's last cell came from another client */
+export function refuseOtherClientsCell(log: KernelLogStateMachine): void {
+  const { head, states } = log.history;
+  const asker = senderOf(log.running!.submit);
+  const isOwn = (sender?: CellSender): boolean => !!sender && isSameClient(sender, asker);
+  if (head.sender === undefined || isOwn(head.sender)) return;
+  const own = states.findLast(({ label }) => label.last >= 0 && isOwn(label.sender))?.label;
+  const client = { notebook: 'the notebook', exec: 'nbos exec', other: 'another client' };
+  throw new NbosError(
+    'request-refused',
+    `Nothing was undone, because the last cell came from ${client[head.sender.kind]}: [${head.count}] ${head.code}`,
+    [
+      ...(own === undefined ? [] : [ownCellHint(log, own.count, own.changed)]),
+      `To take back [${head.count}]: %undo ${head.count - 1}`,
+    ].join('\n'),
+  );
+}
+
+function ownCellHint(
+  log: KernelLogStateMachine,
+  count: number,
+  changed: readonly string[],
+): string {
+  const before = count - 1;
+  const isKept = log.history.states.some(
+    ({ label }) => label.count <= before && before <= label.last,
+  );
+  if (!isKept) return `The state before your last cell, [${count}], is not kept.`;
+  const names = [...findTarget(log, `${before}`).units.values()].flatMap((unit) => unit.names);
+  const restorable = changed.filter((name) => names.includes(name));
+  return [
+    ...(restorable.length === 0
+      ? []
+      : [
+          `To restore what your cell [${count}] changed: %restore ${restorable.join(' ')} from ${before}`,
+        ]),
+    `To take back your cell [${count}] and all later ones: %undo ${before}`,
+  ].join('\n');
+}

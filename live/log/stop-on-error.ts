@@ -1,0 +1,47 @@
+import { readField } from '../jupyter/fields.ts';
+import { encodeUtf8 } from '../jupyter/headers.ts';
+import type { AbortReason } from './entries.ts';
+import type { DecidedCell } from './summaries.ts';
+
+/** ABORT reasons that do not stop the cells queued behind. */
+export const NON_STOPPING_ABORTS: ReadonlySet<AbortReason> = new Set([
+  'stop-on-error',
+  'kernel-restarted',
+  'kernel-closed',
+]);
+
+type Outcome = Pick<DecidedCell, 'entry' | 'goesOn'>;
+
+/** Whether the content of an execute_reply says that the cell failed. */
+export function isErrorReply(content: string): boolean {
+  try {
+    return JSON.parse(content)?.status === 'error';
+  } catch {
+    return false;
+  }
+}
+
+/** The error of a cell that did not run after a loss. Keep in sync with the helper's stop.py. */
+const STATE_CHANGED = 'StateChanged';
+
+/** Whether the content of an execute_reply says that a loss has stopped the cell. */
+export function isStoppedByLoss(content: string): boolean {
+  return (
+    content.includes(STATE_CHANGED) && readField(encodeUtf8(content), 'ename') === STATE_CHANGED
+  );
+}
+
+/** Whether this outcome of a kernel's first cell keeps the waiting cells from running. */
+export function stopsQueue({ entry, goesOn }: Outcome): boolean {
+  // `stop_on_error: false` is about the cell's own errors. The cells behind would meet the loss.
+  if (goesOn) return entry.type === 'end' && isStoppedByLoss(entry.reply.content);
+  return entry.type === 'end'
+    ? isErrorReply(entry.reply.content)
+    : !NON_STOPPING_ABORTS.has(entry.entry.reason);
+}
+
+/** Whether a cell must not run that was sent behind this one, and arrives only after its end. */
+export function stopsLateArrivingCell(outcome: Outcome): boolean {
+  const { entry } = outcome;
+  return stopsQueue(outcome) || (entry.type === 'abort' && entry.entry.reason === 'stop-on-error');
+}

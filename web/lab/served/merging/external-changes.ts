@@ -1,0 +1,88 @@
+import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/notebook/merge.ts';
+import type { ContentsNotebook } from '../../../../live/notebook/model.ts';
+import type { Application, LabModules, NotebookPanel } from '../../jupyterlab.ts';
+import { applyMerge } from './apply-merge.ts';
+import type { Contents, DocumentContext, FileModel } from './document.ts';
+import { NotebookFileSync } from './notebook-file-sync.ts';
+
+const POLL_MS = 600;
+
+/**
+ * Merges what others write to a notebook's file into its open tab. JupyterLab has no hook for
+ * that, so this wraps the two methods of its contents service through which it loads and saves.
+ */
+export function mergeExternalChanges(lab: LabModules, app: Application): void {
+  const contents = app.serviceManager.contents as unknown as Contents;
+  const plain: Contents = { get: contents.get.bind(contents), save: contents.save.bind(contents) };
+  const followed = new Map<object, NotebookFileSync>();
+  const followedAt = (path: string): NotebookFileSync | undefined =>
+    [...followed.values()].find(({ context }) => context.path === path);
+  /** the files that were read whole, by their content */
+  const loaded = new WeakMap<ContentsNotebook, FileModel>();
+  const widgetsAt = (path: string) =>
+    [...app.shell.widgets('main')].filter(({ context }) => context?.path === path);
+
+  contents.get = async (path, options = {}) => {
+    const file = options['hash'] ? followedAt(path) : undefined;
+    if (file === undefined) return plain.get(path, options);
+    if (options['content'] === false) {
+      // A text editor on the same file makes the same check, and needs its true answer.
+      const isOnlyNotebook = widgetsAt(path).every(({ context }) => followed.has(context!));
+      return isOnlyNotebook ? file.checkBeforeSave() : plain.get(path, options);
+    }
+    if (options['type'] !== 'notebook') return plain.get(path, options);
+    const model = await file.read(options);
+    loaded.set(model.content, model);
+    return model;
+  };
+  contents.save = (path, options = {}) => {
+    const file = options['type'] === 'notebook' ? followedAt(path) : undefined;
+    return file === undefined ? plain.save(path, options) : file.save(options);
+  };
+
+  const follow = (context: DocumentContext): void => {
+    const panels = (): NotebookPanel[] =>
+      widgetsAt(context.path).filter((each) => followed.has(each.context!)) as NotebookPanel[];
+    const file = new NotebookFileSync(context, plain, (mine, merged) => {
+      const current = panels().find((each) => each === app.shell.currentWidget) ?? panels()[0];
+      showMerge(lab, context, current, mine, merged);
+    });
+    const { model } = context;
+    const fromJSON = model.fromJSON.bind(model);
+    model.fromJSON = (content) => {
+      fromJSON(content);
+      if (loaded.has(content)) file.setBase(loaded.get(content)!);
+    };
+    followed.set(context, file);
+    context.disposed.connect(() => followed.delete(context));
+    const poll = async (): Promise<void> => {
+      if (!followed.has(context)) return;
+      // A banner reports a lost connection, and the next save any other failure.
+      if (!document.hidden && panels().some(({ isVisible }) => isVisible))
+        await file.poll().catch(console.warn);
+      setTimeout(poll, POLL_MS);
+    };
+    void poll();
+  };
+  app.docRegistry.addWidgetExtension('Notebook', {
+    createNew: ({ context }) =>
+      void (followed.has(context) || follow(context as unknown as DocumentContext)),
+  });
+}
+
+function showMerge(
+  lab: LabModules,
+  { model, path }: DocumentContext,
+  panel: NotebookPanel | undefined,
+  mine: ContentsNotebook,
+  merged: MergedNotebook,
+): void {
+  const wasDirty = model.dirty;
+  applyMerge(model, mine, merged, panel?.content.activeCell?.model.id);
+  const hasConflict = merged.cells.some(({ isConflict }) => isConflict);
+  model.dirty = wasDirty || hasConflict;
+  if (!hasConflict) return;
+  const name = path.split('/').at(-1);
+  const text = `Somebody else has edited the same cell of ${name}. Their version is below yours, tagged ${CONFLICT_TAG}.`;
+  lab.Notification.warning(text, { autoClose: false });
+}

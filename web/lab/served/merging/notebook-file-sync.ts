@@ -1,0 +1,131 @@
+import pLimit from 'p-limit';
+import {
+  fingerprintNotebook,
+  type NotebookFingerprints,
+} from '../../../../live/notebook/fingerprints.ts';
+import { type MergedNotebook, mergeNotebooks } from '../../../../live/notebook/merge.ts';
+import {
+  type ContentsNotebook,
+  fillMissingCellFields,
+  notebookSchemaError,
+} from '../../../../live/notebook/model.ts';
+import type { Contents, DocumentContext, FileModel } from './document.ts';
+
+/** How often a save is merged anew, because somebody else has saved meanwhile. */
+const MAX_SAVES = 20;
+/** `merge=0` tells the gateway that this page merges by itself. */
+const WHOLE = { type: 'notebook', content: true, hash: true, merge: 0 };
+
+/** A page has the memory to keep whole texts, and only secure pages can hash. */
+const digest = (text: string): string => text;
+
+function newId(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(8));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
+function statusOf(error: unknown): number | undefined {
+  return (error as { response?: Response }).response?.status;
+}
+
+/** Shows a merge in the page. `mine` is the page's present content. */
+export type MergeDisplayCallback = (mine: ContentsNotebook, merged: MergedNotebook) => void;
+
+/** Keeps one open notebook in step with its file. */
+export class NotebookFileSync {
+  readonly context: DocumentContext;
+  readonly #contents: Contents;
+  readonly #show: MergeDisplayCallback;
+  readonly #queue = pLimit(1);
+  /** the version of the file whose changes the page has; undefined until the page has loaded it */
+  #base: { outline: NotebookFingerprints; hash: string | undefined } | undefined;
+  /** the file's time and size when it was last examined */
+  #stamp = '';
+  /** whether JupyterLab has asked the user what to do with a file that cannot be merged */
+  #mayOverwrite = false;
+
+  /** `contents` is JupyterLab's own service, without merging. */
+  constructor(context: DocumentContext, contents: Contents, show: MergeDisplayCallback) {
+    this.context = context;
+    this.#contents = contents;
+    this.#show = show;
+  }
+
+  /** Reads the file after any merge or save that is under way. */
+  read(options: object): Promise<FileModel> {
+    return this.#queue(() => this.#contents.get(this.context.path, { ...options, ...WHOLE }));
+  }
+
+  /** Call when the page has all changes of this version. */
+  setBase({ content, hash }: Pick<FileModel, 'content' | 'hash'>): void {
+    fillMissingCellFields(content.cells);
+    this.#base = { outline: fingerprintNotebook(content, digest), hash };
+  }
+
+  /** Merges the file's changes into the page, if its time or size has changed. */
+  poll(): Promise<void> {
+    return this.#queue(async () => {
+      if (this.#base === undefined) return;
+      const { last_modified, size } = await this.#contents.get(this.context.path, {
+        content: false,
+      });
+      const stamp = `${last_modified} ${size}`;
+      if (stamp !== this.#stamp) await this.#check();
+      this.#stamp = stamp;
+    });
+  }
+
+  /**
+   * Answers JupyterLab's check before a save. After a merge, the answer has the hash that
+   * JupyterLab expects, so that it shows no "File Changed" dialog.
+   */
+  checkBeforeSave(): Promise<FileModel> {
+    return this.#queue(async () => {
+      const { file, isMerged } = await this.#check();
+      this.#mayOverwrite = !isMerged;
+      return isMerged ? { ...file, hash: this.context.contentsModel?.hash } : file;
+    });
+  }
+
+  /** Saves the page's content, together with any changes that reach the file first. */
+  save(options: object): Promise<FileModel> {
+    return this.#queue(async () => {
+      for (let round = 1; ; round++) {
+        const content = this.context.model.toJSON();
+        const replaces = this.#mayOverwrite ? undefined : this.#base?.hash;
+        try {
+          const saved = await this.#contents.save(this.context.path, {
+            ...options,
+            content,
+            replaces,
+          });
+          this.setBase({ content, hash: saved.hash ?? '' });
+          this.#mayOverwrite = false;
+          return saved;
+        } catch (error) {
+          if (statusOf(error) !== 412 || round === MAX_SAVES || !(await this.#merge())) throw error;
+        }
+      }
+    });
+  }
+
+  async #check(): Promise<{ file: FileModel; isMerged: boolean }> {
+    const file = await this.#contents.get(this.context.path, { content: false, hash: true });
+    return { file, isMerged: file.hash === this.#base?.hash || (await this.#merge()) };
+  }
+
+  /** Returns false if the file is damaged or too large. */
+  async #merge(): Promise<boolean> {
+    const file = await this.#contents.get(this.context.path, WHOLE).catch((error: unknown) => {
+      if (statusOf(error) !== 400 && statusOf(error) !== 413) throw error;
+    });
+    if (!file || this.#base === undefined) return false;
+    const theirs = file.content;
+    fillMissingCellFields(theirs.cells);
+    if (notebookSchemaError(theirs) !== '') return false;
+    const mine = this.context.model.toJSON();
+    this.#show(mine, mergeNotebooks({ base: this.#base.outline, mine, theirs, digest, newId }));
+    this.setBase(file);
+    return true;
+  }
+}

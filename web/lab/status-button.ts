@@ -1,0 +1,185 @@
+import {
+  KERNEL_INFO_FEATURE,
+  type NotebookRequest,
+  type NotebookStatus,
+} from '../../live/api/notebook-status.ts';
+import { SAVING_LABELS } from '../../live/api/saving-status.ts';
+import { showLabDialog } from './dialog.ts';
+import type {
+  Application,
+  Kernel,
+  LabKernelMessage,
+  LabModules,
+  NotebookPanel,
+  Widget,
+} from './jupyterlab.ts';
+import { openMenu } from './menu.ts';
+import { KERNEL_CHANGE_TIMEOUT_MS, sendNotebookRequest } from './notebook-request.ts';
+import { CellReattacher } from './reattachment.ts';
+import { statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
+import { duplicateWithVariables, runUndo } from './variables.ts';
+
+const POLL_MS = 1_000;
+const ANSWER_MS = 5_000;
+
+const indicators = new WeakMap<NotebookPanel, Indicator>();
+
+/** The notebook's kernel if it is a NotebookOS kernel, else undefined. */
+export function notebookosKernelOf(panel: NotebookPanel | null): Kernel | undefined {
+  return panel === null ? undefined : indicators.get(panel)?.kernel;
+}
+
+/** Adds the status button to a notebook's toolbar. The button shows only for NotebookOS kernels. */
+export function addStatusButton(lab: LabModules, app: Application, panel: NotebookPanel): Widget {
+  const indicator = new Indicator(lab, app, panel);
+  indicators.set(panel, indicator);
+  const { widget } = indicator;
+  const { toolbar } = panel;
+  if (!toolbar.insertAfter('spacer', 'notebookos', widget)) toolbar.addItem('notebookos', widget);
+  return widget;
+}
+
+/** The toolbar button of one notebook. It polls the kernel's status and opens the menu. */
+class Indicator {
+  readonly widget: Widget;
+  readonly #lab: LabModules;
+  readonly #app: Application;
+  readonly #panel: NotebookPanel;
+  readonly #button = document.createElement('button');
+  /** the notebook's kernel, once it is known to be a NotebookOS kernel */
+  #kernel: Kernel | undefined;
+  #status: NotebookStatus | undefined;
+  #reattachment: CellReattacher | undefined;
+  #isAsking = false;
+  /** the administrator's action that was announced last */
+  #announced = '';
+
+  constructor(lab: LabModules, app: Application, panel: NotebookPanel) {
+    this.#lab = lab;
+    this.#app = app;
+    this.#panel = panel;
+    this.widget = new lab.Widget();
+    this.widget.addClass('nbos-Indicator');
+    // Styled as a spacer, the widget takes only spare room and pushes no toolbar button out of
+    // view.
+    this.widget.addClass('jp-Toolbar-spacer');
+    this.widget.node.append(this.#button);
+    this.#button.type = 'button';
+    this.#button.setAttribute('aria-haspopup', 'menu');
+    this.#button.addEventListener('click', () => this.#open());
+    const follow = (): void => void this.#follow();
+    const poll = (): void => void this.#poll();
+    const { kernelChanged, statusChanged } = panel.sessionContext;
+    kernelChanged.connect(follow);
+    statusChanged.connect(poll);
+    const timer = setInterval(poll, POLL_MS);
+    this.widget.disposed.connect(() => {
+      clearInterval(timer);
+      this.#kernel?.iopubMessage.disconnect(this.#onMessage);
+      this.#reattachment?.close();
+      kernelChanged.disconnect(follow);
+      statusChanged.disconnect(poll);
+    });
+    follow();
+  }
+
+  get kernel(): Kernel | undefined {
+    return this.#kernel;
+  }
+
+  async #follow(): Promise<void> {
+    const current = (): Kernel | undefined =>
+      this.#panel.sessionContext.session?.kernel ?? undefined;
+    const kernel = current();
+    this.#kernel?.iopubMessage.disconnect(this.#onMessage);
+    this.#kernel = undefined;
+    this.#reattachment?.close();
+    this.widget.setHidden(true);
+    const info = await kernel?.info.catch(() => undefined);
+    if (kernel !== current() || info?.supported_features?.includes(KERNEL_INFO_FEATURE) !== true)
+      return;
+    this.#kernel = kernel;
+    kernel!.iopubMessage.connect(this.#onMessage);
+    this.#reattachment?.close();
+    this.#reattachment = new CellReattacher(this.#lab, this.#panel, kernel!);
+    await this.#poll();
+  }
+
+  /** A kernel that an administrator shuts down answers no further poll, so its last note counts. */
+  readonly #onMessage = (_: unknown, { metadata }: LabKernelMessage): void => {
+    const text = metadata?.['nbos_text'];
+    if (metadata?.['nbos_note'] === 'administrator' && typeof text === 'string')
+      this.#announce(text);
+  };
+
+  #announce(text: string): void {
+    if (text === this.#announced) return;
+    this.#announced = text;
+    const name = this.#panel.title.label;
+    // JupyterLab cuts a notification off after 140 characters.
+    const actions = [{ label: 'Read all', callback: () => showLabDialog(this.#lab, name, text) }];
+    this.#lab.Notification.warning(`${name}: ${text}`, { autoClose: false, actions });
+  }
+
+  async #poll(): Promise<void> {
+    const kernel = this.#kernel;
+    if (kernel === undefined || this.#isAsking || document.hidden || !this.#panel.isVisible) return;
+    this.#isAsking = true;
+    // `sendNotebookRequest` rejects if the kernel is dead or disposed; treat that like a missing
+    // reply.
+    const reply = await sendNotebookRequest(kernel, {}, ANSWER_MS).catch(() => undefined);
+    this.#isAsking = false;
+    if (kernel !== this.#kernel) return;
+    this.#show(reply?.status === 'ok' ? reply : undefined);
+    if (reply?.status === 'ok') await this.#reattachment?.update(reply).catch(console.warn);
+  }
+
+  #show(status: NotebookStatus | undefined): void {
+    this.#status = status;
+    if (status?.intervention) this.#announce(status.intervention.text);
+    const parts = status === undefined ? ['No response'] : statusButtonSegments(status);
+    const button = this.#button;
+    button.dataset['tone'] = status === undefined ? 'none' : statusDotKind(status);
+    button.title =
+      status === undefined ? 'NotebookOS is not responding.' : statusDetailLines(status).join('\n');
+    this.widget.setHidden(false);
+    if (parts.join('') === button.textContent) return;
+    button.replaceChildren(
+      ...parts.map((text) => Object.assign(document.createElement('span'), { textContent: text })),
+    );
+    const pinned = parts.indexOf(SAVING_LABELS.pinned);
+    if (pinned >= 0) button.children[pinned + 1]?.classList.add('nbos-Reason');
+  }
+
+  #open(): void {
+    if (this.#status === undefined) return;
+    const { left, bottom } = this.#button.getBoundingClientRect();
+    const { Notification, showErrorMessage } = this.#lab;
+    const fork = () => {
+      const text = 'Duplicating the notebook with its variables…';
+      const progress = Notification.emit(text, 'in-progress', { autoClose: false });
+      return duplicateWithVariables(this.#lab, this.#app, this.#panel, this.#kernel!)
+        .finally(() => Notification.dismiss(progress))
+        .catch(({ message }: Error) =>
+          showErrorMessage('The notebook was not duplicated', message),
+        );
+    };
+    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), {
+      duplicate: fork,
+      undo: (name) => runUndo(this.#lab, this.#kernel!, name),
+    });
+  }
+
+  async #change(request: NotebookRequest): Promise<void> {
+    const kernel = this.#kernel;
+    const reply =
+      kernel &&
+      (await sendNotebookRequest(kernel, request, KERNEL_CHANGE_TIMEOUT_MS).catch(() => undefined));
+    if (reply?.status === 'ok') this.#show(reply);
+    else
+      await this.#lab.showErrorMessage(
+        'NotebookOS',
+        reply?.evalue ?? 'The kernel did not respond.',
+      );
+  }
+}

@@ -1,0 +1,15 @@
+import { stateLabel } from '../core/status/state-labels.ts';
+import { selectedCell, selectedNotebookId } from './model/model.ts';
+import type { NotebookRow } from './rows.ts';
+
+/** A notebook's state. A symbol precedes the word, because colour alone is not accessible. */
+export function NotebookStateBadge({ state }: Pick<NotebookRow, 'state'>) {
+  const isLost = state.is === 'waiting' && (state.for === 'host' || state.for === 'replicas');
+  return <span class={`state ${isLost ? 'lost' : state.is}`}>{stateLabel(state)}</span>;
+}
+
+/** Selects a notebook and opens its details, or deselects it if it is already selected. */
+export function toggleNotebookSelection(id: string): void {
+  selectedCell.value = undefined;
+  selectedNotebookId.value = selectedNotebookId.value === id ? '' : id;
+}
