@@ -154,7 +154,7 @@ function gapsOf(versions: readonly Version[], base: NotebookFingerprints): Map<G
 
 /**
  * Interleaves the cells that two authors have put in one place. The cell that ran first comes
- * first, so that the notebook reruns. Otherwise the author's own cells stay where they are.
+ * first, so that the notebook reruns. Cells that have not run yet come last.
  */
 function inOrderOfRuns(mine: readonly Version[], theirs: readonly Version[]): MergedCell[] {
   const myCounts = nextCounts(mine);
@@ -162,7 +162,7 @@ function inOrderOfRuns(mine: readonly Version[], theirs: readonly Version[]): Me
   const cells: MergedCell[] = [];
   let taken = 0;
   for (const [index, { cell, at }] of mine.entries()) {
-    while ((theirCounts[taken] ?? Infinity) < (myCounts[index] ?? 0))
+    while ((theirCounts[taken] ?? Infinity) < (myCounts[index] ?? Infinity))
       cells.push({ cell: theirs[taken++]!.cell });
     cells.push({ cell, mineAt: at });
   }

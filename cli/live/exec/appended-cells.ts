@@ -1,4 +1,8 @@
-import { cellSourceText, type NotebookJsonEditor } from '../inspect/notebook-text.ts';
+import {
+  cellSourceText,
+  type NotebookCell,
+  type NotebookJsonEditor,
+} from '../inspect/notebook-text.ts';
 import { type AppendedCellEntry, type ExecJournal, isCellInEffect } from './cell-journal.ts';
 
 /** Keeps the cells that `--append` has added to a notebook in step with undos. */
@@ -24,12 +28,14 @@ export function isAppendedCellOutOfSync(
 
 /**
  * Adds and removes appended cells, so that the notebook has exactly the cells that are in effect
- * after the cell `now`. A cell that somebody has edited or deleted is left alone.
+ * after the cell `now`. A cell that somebody has edited or deleted is left alone. `counts`
+ * has the execution counts of the notebook's cells that this kernel has run, by cell id.
  */
 export function syncAppendedCells(
   notebook: NotebookJsonEditor,
   journal: ExecJournal,
   now: number,
+  counts: ReadonlyMap<string | undefined, number> = new Map(),
 ): AppendedCellChanges {
   const result: AppendedCellChanges = { appended: [], added: [], removed: 0, edited: 0 };
   for (const entry of journal.appended) {
@@ -45,7 +51,10 @@ export function syncAppendedCells(
         .filter((index) => index >= 0);
       // A command that was killed, or plain Jupyter, may have saved a version with the cell.
       if (at < 0) {
-        notebook.insert(Math.min(notebook.cells.length, ...later), entry.outside);
+        notebook.insert(
+          Math.min(endBeforeLaterCells(notebook, entry, counts), ...later),
+          entry.outside,
+        );
         result.added.push(entry);
       }
       result.appended.push({ ...entry, outside: undefined, lacksOutputs: undefined });
@@ -57,6 +66,20 @@ export function syncAppendedCells(
     }
   }
   return result;
+}
+
+/**
+ * The index for a new last cell. It goes above cells at the end that have run after it, and above
+ * empty ones, in which somebody may be about to type.
+ */
+function endBeforeLaterCells(
+  { cells }: NotebookJsonEditor,
+  { count }: AppendedCellEntry,
+  counts: ReadonlyMap<string | undefined, number>,
+): number {
+  const isEarlier = (cell: NotebookCell): boolean =>
+    cellSourceText(cell) !== '' && (counts.get(cell.id) ?? 0) <= count;
+  return cells.findLastIndex(isEarlier) + 1;
 }
 
 /** A cell without an id is found by its source and its execution count. */

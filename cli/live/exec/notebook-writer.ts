@@ -63,6 +63,8 @@ export class NotebookWriter {
   readonly #files = new Map<string, NotebookFile>();
   /** the outputs of this command's cells that are not written yet, by message id */
   readonly #held = new Map<string, readonly OutputForFile[] | undefined>();
+  /** the execution counts of the kernel's recent cells, by the cells' ids in the notebook */
+  #counts = new Map<string | undefined, number>();
   #trustAdvice: string | undefined;
 
   /** If `name` is undefined, the writer uses the notebook that is recorded in the journal. */
@@ -224,6 +226,7 @@ export class NotebookWriter {
     restartsOfOthers: number | undefined,
   ): Promise<Ended[]> {
     const records = journal.sent.length > 0 ? await this.#client.cells(this.#kernel) : [];
+    this.#counts = countsSinceRestart(records);
     const ended: Ended[] = [];
     for (const sent of [...journal.sent]) {
       const { id, code, place } = sent;
@@ -266,7 +269,7 @@ export class NotebookWriter {
     await this.#fetchLackingOutputs(journal, Infinity);
     const { notebook, arranged, displays, changed } = await file.change((notebook) => {
       const changed = ended.filter((cell) => cell.place && !setOutputs(notebook, cell));
-      const arranged = syncAppendedCells(notebook, journal, Infinity);
+      const arranged = syncAppendedCells(notebook, journal, Infinity, this.#counts);
       const displays = ended.reduce(
         (known, cell) => updateDisplays(notebook, known, cell),
         journal.displays ?? [],
@@ -320,6 +323,13 @@ export class NotebookWriter {
         `no earlier cell of ${name} makes ${names.join(', ')}, so the saved file will not rerun. If somebody has the notebook open, her next save may add that cell. Otherwise run %undo, and append the missing code first.`,
       );
   }
+}
+
+function countsSinceRestart(records: readonly CellRecord[]): Map<string | undefined, number> {
+  const ran = records.filter(({ count }) => count > 0);
+  const restartAt = ran.findLastIndex(({ count }, at) => count <= (ran[at - 1]?.count ?? 0));
+  const recent = ran.slice(Math.max(0, restartAt)).filter(({ cellId }) => cellId);
+  return new Map(recent.map(({ cellId, count }) => [cellId, count]));
 }
 
 /** What the user is told about an appended cell that did not simply succeed. */

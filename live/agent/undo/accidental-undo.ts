@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type CellSender, isSameClient, requestFlagsOf, senderOf } from '../../log/cell-sender.ts';
 import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
@@ -5,13 +6,21 @@ import { findTarget } from './target.ts';
 
 /** Refuses the undos that would take back something else than their user has meant. */
 
+/** A notebook page sends the cells of one run within a few ms, and their order is kept. */
+const FOLLOWING_CELLS_MS = 300;
+
 /**
  * A `%undo` or `%restore` cell that was left in a notebook would undo the corrected cell.
  * @throws NbosError request-refused if the running command is part of a run of several cells
  */
-export function refuseReplayedUndo(log: KernelLogStateMachine, command: string): void {
+export async function refuseReplayedUndo(
+  log: KernelLogStateMachine,
+  command: string,
+): Promise<void> {
   const { submit } = log.running!;
   const { isFromFile, isFromMenu } = requestFlagsOf(submit);
+  // The first cell of a run starts before the others have reached the log.
+  if (!isFromMenu && senderOf(submit).kind === 'notebook') await sleep(FOLLOWING_CELLS_MS);
   const isQueued = submit.followsCell || log.hasCellsQueuedBy(submit.session);
   if (!isFromFile && (isFromMenu || !isQueued)) return;
   const how = isFromFile ? "from the notebook's file" : 'together with other cells, as in Run All';
@@ -35,7 +44,7 @@ export function refuseOtherClientsCell(log: KernelLogStateMachine): void {
     `Nothing was undone, because the last cell came from ${client[head.sender.kind]}: [${head.count}] ${head.code}`,
     [
       ...(own === undefined ? [] : [ownCellHint(log, own.count, own.changed)]),
-      `To take back [${head.count}]: %undo ${head.count - 1}`,
+      `To take back [${head.count}]: %undo ${head.count - 1}, and delete that cell if the notebook has it`,
     ].join('\n'),
   );
 }
@@ -51,7 +60,12 @@ function ownCellHint(
   );
   if (!isKept) return `The state before your last cell, [${count}], is not kept.`;
   const names = [...findTarget(log, `${before}`).units.values()].flatMap((unit) => unit.names);
-  const restorable = changed.filter((name) => names.includes(name));
+  const { states, head } = log.history;
+  const later = [...states.map(({ label }) => label).filter(({ last }) => last > count), head];
+  const isChangedLater = later.some(
+    (cell) => cell.count > count && cell.changed.some((name) => changed.includes(name)),
+  );
+  const restorable = isChangedLater ? [] : changed.filter((name) => names.includes(name));
   return [
     ...(restorable.length === 0
       ? []

@@ -182,6 +182,8 @@ check('%undo and %restore are refused in a Run All and from --cells', async () =
     );
     assert.match(String(replies[2]!['evalue']), /together with other cells/);
   }
+  const [first] = await runAll('%undo', 'prices = 0');
+  assert.match(String(first!['evalue']), /together with other cells/);
   assert.match(await exec('--cells', 'all'), /%undo was sent from the notebook's file/);
   assert.is(await run('print(prices)'), '[60]');
   // JupyterLab's menu has asked whether to wait for the running cell.
@@ -219,6 +221,18 @@ check('%restore through nbos exec removes the appended cell that it takes back',
   await exec('--append', 'price += 1');
   assert.match(await exec('%restore price from 1'), /no cell of .* does what this %restore did/);
   assert.is(divisions(), 1);
+});
+
+check('--append puts a cell above an empty last cell, and above one that ran later', async () => {
+  const { client, exec } = await open('order.ipynb', 'print(w)', '');
+  await exec('--append', 'w = 1', '--detach');
+  await client.run('print(w)', { metadata: { cellId: 'c1' } });
+  await exec('--append', 'w = 2');
+  const { cells } = JSON.parse(readFileSync(join(workspace, 'order.ipynb'), 'utf8'));
+  assert.equal(
+    cells.map(({ source }: { source: string[] }) => [source].flat().join('')),
+    ['pass', 'w = 1', 'print(w)', 'w = 2', ''],
+  );
 });
 
 /** Like a molecule of RDKit, it leaves its properties out of its pickle. */

@@ -150,6 +150,21 @@ check('saving merges what reaches the file between its check and its request', a
   assert.match(storedSources()[1]!, /# later$/);
 });
 
+check('a cell that an editor saves over can be put back', async () => {
+  const earlier = readFileSync(path);
+  await editor('x = 1').click();
+  await ann.keyboard.press('Escape');
+  for (const key of ['b', 'Enter']) await ann.keyboard.press(key);
+  await ann.keyboard.type('precious = 1');
+  await save();
+  writeFileSync(path, earlier);
+  await editor('precious').waitFor({ state: 'detached' });
+  await ann.getByRole('button', { name: 'Put back' }).click();
+  await editor('precious').click();
+  await save();
+  assert.is(storedSources().at(-1), 'precious = 1');
+});
+
 check('cursor and cell stay on the screen when outputs appear above them', async () => {
   const sources = Array.from(
     { length: 30 },
@@ -182,6 +197,22 @@ check('damage to the file brings the dialog of JupyterLab, and Overwrite repairs
   await ann.getByRole('button', { name: 'Overwrite' }).click();
   await site.system.until('it is saved', async () => readFileSync(path, 'utf8').endsWith('}\n'));
   assert.equal(storedSources(), sources);
+});
+
+check('saving brings no dialog after a rename and an append', async () => {
+  await ann.locator('.jp-DirListing-item', { hasText: 'a.ipynb' }).click();
+  await ann.keyboard.press('F2');
+  await ann.keyboard.type('data');
+  await ann.keyboard.press('Enter');
+  path = join(site.work, 'ann/data.ipynb');
+  await site.system.until('it is renamed', async () => existsSync(path));
+  await agent('--append', 'print("renamed", 1)');
+  await editor('last = 10').click();
+  await output('renamed 1').waitFor({ state: 'attached' });
+  await ann.keyboard.press('End');
+  await ann.keyboard.type('0');
+  await save();
+  assert.is(storedSources().at(-2), 'last = 100');
 });
 
 test.run();

@@ -33,7 +33,7 @@ export interface NotebookModel {
 export interface DocumentContext {
   readonly path: string;
   readonly model: NotebookModel;
-  readonly contentsModel: { hash?: string } | null;
+  readonly contentsModel: { hash?: string; last_modified?: string } | null;
   readonly disposed: Signal;
 }
 

@@ -4,6 +4,7 @@ import type { Application, LabModules, NotebookPanel } from '../../jupyterlab.ts
 import { applyMerge } from './apply-merge.ts';
 import type { Contents, DocumentContext, FileModel } from './document.ts';
 import { NotebookFileSync } from './notebook-file-sync.ts';
+import { RemovedCellsNotifier } from './removed-cells.ts';
 
 const POLL_MS = 600;
 
@@ -43,9 +44,11 @@ export function mergeExternalChanges(lab: LabModules, app: Application): void {
   const follow = (context: DocumentContext): void => {
     const panels = (): NotebookPanel[] =>
       widgetsAt(context.path).filter((each) => followed.has(each.context!)) as NotebookPanel[];
+    const removedCells = new RemovedCellsNotifier(lab, context);
     const file = new NotebookFileSync(context, plain, (mine, merged) => {
       const current = panels().find((each) => each === app.shell.currentWidget) ?? panels()[0];
       showMerge(lab, context, current, mine, merged);
+      removedCells.afterMerge(mine, merged);
     });
     const { model } = context;
     const fromJSON = model.fromJSON.bind(model);

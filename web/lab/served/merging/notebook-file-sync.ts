@@ -76,14 +76,15 @@ export class NotebookFileSync {
   }
 
   /**
-   * Answers JupyterLab's check before a save. After a merge, the answer has the hash that
-   * JupyterLab expects, so that it shows no "File Changed" dialog.
+   * Answers JupyterLab's check before a save. After a merge, the answer has the hash and time that
+   * JupyterLab expects, so that it shows no "File Changed" dialog. It has no hash after a rename.
    */
   checkBeforeSave(): Promise<FileModel> {
     return this.#queue(async () => {
       const { file, isMerged } = await this.#check();
       this.#mayOverwrite = !isMerged;
-      return isMerged ? { ...file, hash: this.context.contentsModel?.hash } : file;
+      const { hash, last_modified = file.last_modified } = this.context.contentsModel ?? {};
+      return isMerged ? { ...file, hash, last_modified } : file;
     });
   }
 
