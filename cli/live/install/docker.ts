@@ -5,7 +5,8 @@ import { buildImageIfMissing } from '../image-actions.ts';
 import { resolveDockerSettings } from '../options/docker-options.ts';
 import type { Settings } from '../settings/settings.ts';
 
-const REACH = `made the Docker network ${DEFAULT_DOCKER_NETWORK}. Kernels cannot reach each other on it.
+const REACH = `\
+made the Docker network ${DEFAULT_DOCKER_NETWORK}. Kernels cannot reach each other on it.
   They do reach all that this machine reaches: the internet, your local network,
   a cloud's metadata service, and this machine's ports except on 127.0.0.1.
   To give kernels no network, run this on the first server: sudo nbos install --network none`;

@@ -17,7 +17,8 @@ import {
 
 /** The texts that `%undo`, `%restore`, `%keep` and `%states` print under their cell. */
 
-export const UNDO_USAGE_TEXT = `%undo               restore the variables as they were before the last cell
+export const UNDO_USAGE_TEXT = `\
+%undo               restore the variables as they were before the last cell
 %undo 12            as they were after cell [12]
 %undo NAME          as they were at "%keep NAME", or at a shutdown
 %restore x from 12  only x, as it was after cell [12], at "%keep NAME", or is in other.ipynb
