@@ -40,7 +40,7 @@ function isIn(folder: string): (source: Source) => boolean {
   return (source) => folderOf(source.path) === folder;
 }
 
-test('imports run one way', () => {
+test('top-level folders import only the folders in the layers below them', () => {
   const wrong = ALL.flatMap((source) =>
     importsOf(source)
       .filter((each) => each.ours)
@@ -62,7 +62,7 @@ test('traces take only data types from core', () => {
   assert.equal(wrong, []);
 });
 
-test('no file imports itself by way of others, types included', () => {
+test('no file is part of an import cycle, type imports included', () => {
   const graph = new Map(
     [...PRODUCT, ...HELPER].map((source) => [
       source.path,
@@ -121,7 +121,7 @@ test("imports run one way between the helper's folders", () => {
   );
 });
 
-test('one module of the helper touches raw memory', () => {
+test('only one module of the Python helper accesses raw memory', () => {
   const raw =
     /\b(from_address|string_at|memmove|memset|pythonapi|py_object|words_of|word_at)\b|(_bytes|_at|cast)\(id\(/;
   const files = HELPER.filter(({ text }) => raw.test(text)).map(({ path }) => path);
@@ -209,7 +209,7 @@ function uses(source: Source, words: RegExp): string[] {
 const IMPURE =
   /\b(async|await|Promise|Date|Math\.random|setTimeout|setInterval|setImmediate|queueMicrotask|performance|console|process|globalThis|require|fetch|crypto)\b(?!:)/;
 
-test('core is pure: no async, clock, chance, output, or import from elsewhere', () => {
+test('core is pure: no async code, clocks, randomness, I/O or third-party imports', () => {
   const core = ALL.filter(isIn('core'));
   assert.ok(core.length > 10);
   assert.equal(
@@ -275,7 +275,7 @@ test("each group of a kernel's fields has one writer", () => {
   assert.equal(wrong, []);
 });
 
-test('only its state machine writes the life and the replicas of a kernel', () => {
+test('only the state machine of a kernel writes its lifecycle and replica state', () => {
   const owners = String.raw`\b(life|rest|replica|member)`;
   const writes = new RegExp(
     String.raw`${owners}(\.\w+)+ (\|\||&&|\?\?)?= |Object\.assign\([\w.]*${owners}\b|` +
@@ -309,7 +309,7 @@ test("the supervisor's state machine does no I/O", () => {
   );
 });
 
-test('a replica leaves its process and its lease to the supervisor', () => {
+test('replica code never starts, parks or leases directly: the supervisor does', () => {
   const calls =
     /\b(runtime\??\.(start|stop|pause|resume)|(cards|cuda)\??\.(park|restore)|devices\.(take|release|suspend|reclaim|bind|unbind|forget))\(/;
   const files = ALL.filter(({ path }) => path.startsWith('live/agent/replica/'));
@@ -319,7 +319,7 @@ test('a replica leaves its process and its lease to the supervisor', () => {
   );
 });
 
-test('the simulator has no clock but its heap, and no chance but its draws', () => {
+test('the simulator uses no wall clock, timers or Math.random', () => {
   const wrong = ALL.filter(isIn('sim')).flatMap((source) =>
     uses(source, /\b(Date|Math\.random|setTimeout|setInterval)\b/),
   );
@@ -334,7 +334,7 @@ test('no program file draws from Math.random', () => {
   );
 });
 
-test('what the program imports is installed with it', () => {
+test('every package that the program imports is declared in package.json', () => {
   const manifest = JSON.parse(readFileSync(join(PROJECT_ROOT, 'package.json'), 'utf8'));
   // Examples import the package itself, as its users do.
   const own = manifest.name as string;

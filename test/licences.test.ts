@@ -35,7 +35,7 @@ function isFree(expression: string): boolean {
     .some((choice) => choice.split(/\s+AND\s+/).every((licence) => FREE.has(licence)));
 }
 
-test('licences of all that is installed let us pass it on', () => {
+test('the licences of all installed packages permit redistribution', () => {
   const lock = JSON.parse(readFileSync(join(PROJECT_ROOT, 'package-lock.json'), 'utf8'));
   const manifests = Object.keys(lock.packages)
     .filter((path) => path !== '')
@@ -58,7 +58,7 @@ test('licences of all that is installed let us pass it on', () => {
   );
 });
 
-test('expressions', () => {
+test('isFree evaluates SPDX licence expressions with AND and OR', () => {
   for (const free of ['MIT', '(MIT OR GPL-3.0)', 'MIT AND ISC']) assert.ok(isFree(free), free);
   for (const other of ['', 'GPL-3.0', 'MIT AND MPL-2.0', 'SEE LICENSE IN x'])
     assert.not(isFree(other), other);

@@ -18,7 +18,7 @@ function unused(list: object, ownFile: string, useOf: (entry: string) => string)
   });
 }
 
-test('every option is read', () => {
+test('every declared option is used somewhere in the source', () => {
   const mention = (name: string): string => `\\b${name}\\b`;
   assert.equal(unused(OPTIONS, 'core/config/options.ts', mention), []);
 });
@@ -30,13 +30,13 @@ test('every error code is thrown', () => {
 
 // A mention is not enough for reasons and refusals: core ranks the reasons in a second list, and
 // words such as 'draining' and 'prewarmed' also name states.
-test('every reason is given to some cell', () => {
+test('every code in DELAY_REASONS is assigned somewhere in the source', () => {
   const given = (code: string): string =>
     `(\\b(recordDelayReason|rejectExecution|giveUp|queueSuspendedCell)\\([^;]*|\\breason(:| =) |: DelayReason \\{((?!\\n\\})[^])*)'${code}'`;
   assert.equal(unused(DELAY_REASONS, 'core/reasons.ts', given), []);
 });
 
-test('every refusal is returned for some host', () => {
+test('every code in HOST_REFUSALS is returned somewhere in the source', () => {
   const returned = (code: string): string =>
     `: HostRefusal \\| null \\{((?!\\n\\})[^])*return '${code}'|\\brefusal = '${code}'`;
   assert.equal(unused(HOST_REFUSALS, 'core/reasons.ts', returned), []);

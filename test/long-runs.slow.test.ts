@@ -136,7 +136,7 @@ function askEverything({ state }: SchedulerCore): void {
   }
 }
 
-test('questions between events change nothing that is decided later', () => {
+test('querying the scheduler between events does not change its later decisions', () => {
   const effectsOf = (policy: Policy, seed: number, asks: boolean): string[] => {
     const lines: string[] = [];
     const after = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
@@ -177,7 +177,7 @@ class LongestHead implements SimulationObserver {
 
 // Whoever is first may reserve one host more for each `starvationMs`, so all of them in the end:
 // then the longest run, or the longest session, is all that is left to wait for.
-test('on a crowded cluster whoever is first is served before long', () => {
+test('on a crowded cluster, the head of the queue is served within a bounded time', () => {
   const hosts = 4;
   const starvationMs = 60_000;
   for (const policy of Object.values(POLICIES)) {

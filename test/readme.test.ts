@@ -93,7 +93,7 @@ test('the scripts that pages name are in package.json', () => {
       assert.ok(script! in scripts, `${page}: npm run ${script}`);
 });
 
-test('links and pictures of pages lead somewhere', () => {
+test('every link and image in the documentation has an existing target', () => {
   const wrong = [...PAGES].flatMap(([page, text]) =>
     [...text.matchAll(/\]\(([^):]+)\)|src="([^":]+)"/g)]
       .map(([, link, picture]) => link ?? picture!)

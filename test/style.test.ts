@@ -38,7 +38,7 @@ test('no object literal is spread only to keep its fields on one line', () => {
   assert.equal(wrong, []);
 });
 
-test('names say what a thing is', () => {
+test('no file or declaration has a vague name such as utils, helpers or manager', () => {
   const vague = /(^|[-_./])(utils?|helpers|common|manager|misc)([-_./]|$)/i;
   const vagueNames =
     /\b(?:class|function|interface|type|const|let)\s+(\w*(?:Utils?|Helpers?|Manager|Misc)|utils?|helpers?|misc)\b/;
@@ -52,14 +52,14 @@ test('names say what a thing is', () => {
   assert.equal(wrong, []);
 });
 
-test('an index.ts is a list', () => {
+test('an index.ts contains no functions, classes or conditions', () => {
   const wrong = ALL.filter(({ path }) => path.endsWith('/index.ts'))
     .filter(({ text }) => /=>|\bfunction\b|\bclass\b|\bif\b/.test(bareCode(text)))
     .map(({ path }) => path);
   assert.equal(wrong, []);
 });
 
-test('errors that people meet have a code', () => {
+test('product code throws no plain Error or TypeError, which have no error code', () => {
   const wrong = ALL.filter(({ path }) => !path.startsWith('test/')).flatMap(({ path, lines }) =>
     lines.flatMap((line, at) =>
       /throw (new )?(Error|TypeError)\(/.test(line) ? [`${path}:${at + 1}`] : [],
@@ -76,7 +76,7 @@ test('every top folder has a README', () => {
   );
 });
 
-test('test files end by running', () => {
+test('every test file ends with a call of run()', () => {
   const wrong = ALL.filter(({ path }) => path.endsWith('.test.ts'))
     .filter(({ text }) => !/\w+\.run\(\);\n$/.test(text))
     .map(({ path }) => path);

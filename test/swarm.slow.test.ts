@@ -80,17 +80,17 @@ test('a cell that had its share of a GPU before a suspension starts there', () =
 test('a cell keeps its reserved GPUs when its parked process ends for the suspension', () =>
   runAsNewSite(randomNewSiteRun(236_372_548)));
 
-test('a parked process moves rather than park a neighbour whose cell runs', () =>
+test('a parked process moves to another GPU rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
 
-test('a parked process that cannot move restarts rather than park such a neighbour', () =>
+test('a parked process that cannot move restarts rather than park a running neighbour', () =>
   runWithAgents(randomGpuRun(300072)));
 
-test('an idle process restarts rather than such a neighbour is parked', () => {
+test('an idle process is restarted rather than a running neighbour parked', () => {
   for (const seed of [300229, 300308]) runWithAgents(randomGpuRun(seed));
 });
 
-test('the runs with turns have suspended cells', () => {
+test('the random runs with time slices suspend at least one cell', () => {
   assert.ok(counts.suspensions > 0 || process.env['NBOS_SEED'] !== undefined);
 });
 

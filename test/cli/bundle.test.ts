@@ -16,7 +16,7 @@ test('the command runs from its bundle, and reports a bug with source files and 
   assert.match(source[Number(line) - 1]!, 'process.stdout.write');
 });
 
-test('a command that uses one name of the gateway does not load the gateway', () => {
+test('the bundle of nbos plan imports journal code without loading the whole gateway', () => {
   const folder = join(PROJECT_ROOT, 'dist', 'bundle');
   const loaded = new Set(readdirSync(folder).filter((name) => /^plan-\w+\.js$/.test(name)));
   let code = '';

@@ -15,7 +15,7 @@ async function namesIn(text: string | Buffer, column?: string): Promise<string[]
   }
 }
 
-test('the headings of a spreadsheet choose the column, and become no users', async () => {
+test('a class list is read from the column with the username heading, without the headings', async () => {
   for (const text of [
     'am12',
     '# the class\nam12\nAM12',
@@ -33,17 +33,17 @@ test('the headings of a spreadsheet choose the column, and become no users', asy
     assert.equal(await namesIn(text), ['am12'], text);
 });
 
-test("Excel's encodings are read", async () => {
+test('a class list is read in Latin-1 and UTF-16, and its names are Unicode-normalized', async () => {
   assert.equal(await namesIn(Buffer.from('Name;Login\r\nJ;jörg', 'latin1')), ['jörg']);
   assert.equal(await namesIn(Buffer.from('\ufeffName\tLogin\r\nJ\tjörg', 'utf16le')), ['jörg']);
   assert.equal(await namesIn('jörg'.normalize('NFD')), ['jörg']);
 });
 
-test('a user whose name is a heading hides nobody above', async () => {
+test('a username that looks like a heading does not drop the names above it', async () => {
   assert.equal(await namesIn('ann\nlogin\nbob'), ['ann', 'login', 'bob']);
 });
 
-test('an unclear list is refused with the cause', async () => {
+test('an ambiguous class list is refused with the reason', async () => {
   for (const [text, cause] of [
     ['Alpha, Sam;salpha\nBeta, Sam;sbeta', 'column 2: "salpha", "sbeta"'],
     ['Nachname;Vorname\nMiller;Ann', 'column 1: "Nachname", "Miller"'],
@@ -61,7 +61,7 @@ test('an unclear list is refused with the cause', async () => {
     assert.match(await namesIn(text!).then(String, String), cause!);
 });
 
-test('--column settles it', async () => {
+test('--column selects the username column by number or heading', async () => {
   assert.equal(await namesIn('Alpha, Sam;salpha\nBeta, Sam;sbeta', '2'), ['salpha', 'sbeta']);
   for (const column of ['konto', '2'])
     assert.equal(await namesIn('Nachname;Konto\nMiller;am12', column), ['am12']);

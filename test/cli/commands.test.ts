@@ -10,7 +10,7 @@ import { dataFile } from '../traces/scratch.ts';
 import { works } from './here.ts';
 import { ended, filesBelow, inFolder, nbos, start, TIRESIAS, works as worksAlone } from './nbos.ts';
 
-test('help lists every command, the version is that of the package', async () => {
+test('nbos --help --all lists every command, and --version prints the version', async () => {
   const help = await works(['--help', '--all']);
   for (const name of ['simulate', 'compare', 'trace', 'experiment', 'policy', 'report', 'explain'])
     assert.match(help, new RegExp(`nbos ${name}\\b`));
@@ -21,7 +21,7 @@ test('help lists every command, the version is that of the package', async () =>
   assert.match(await works(['simulate', '--help']), '--gpus-per-host');
 });
 
-test('the first help is a dozen of those commands, and numbers are shown as numbers', async () => {
+test('nbos --help lists twelve main commands, and numeric flags are typed as numbers', async () => {
   const all = await works(['--help', '--all']);
   const first = (await works(['--help'])).match(/^ {2}nbos \w+ /gm)!;
   assert.is(first.length, 12);
@@ -30,7 +30,7 @@ test('the first help is a dozen of those commands, and numbers are shown as numb
   assert.match(await works(['quota', '--help']), /--weight[^[]+\[number\]/);
 });
 
-test('completion knows commands and options', async () => {
+test('shell completion offers subcommands and options', async () => {
   assert.match(await works(['completion']), 'nbos completion');
   const offered = await works(['--get-yargs-completions', 'nbos', 'trace', '']);
   for (const name of ['import', 'check', 'describe', 'synthesize', 'sample'])
@@ -52,7 +52,7 @@ test('config lists internal options only with --all and --json', async () => {
   assert.equal(marked.sort(), [...INTERNAL_OPTIONS].sort());
 });
 
-test('config shows options, for people and for machines', async () => {
+test('nbos config prints the options as a table, or as JSON', async () => {
   const table = await works(['config', '--defaults']);
   assert.match(table, /^hosts\s+hosts\s+32\s+code\s+\(nbos up: 1\)/m);
   assert.match(table, /^maxCellMs .*0: never \(a whole number\s+from\s+0 ms\)$/m);
@@ -75,7 +75,7 @@ test('config shows options, for people and for machines', async () => {
   );
 });
 
-test('from a published trace to reports, and why a cell waited', () =>
+test('a published trace can be imported, checked, simulated, reported and explained', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     await works(['trace', 'import', 'mine.csv', '--sessions', 'gaps', '--out', 'native'], dir);
@@ -108,7 +108,7 @@ test('from a published trace to reports, and why a cell waited', () =>
     assert.match(text, /completed after .* of delay/);
   }));
 
-test('a run needs neither a folder nor a terminal: --json, --quiet', () =>
+test('simulate with --json or --quiet runs without an output folder and writes no files', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const words = ['simulate', '--trace', 'mine.csv', '--set', 'replicas=1', 'hosts=3'];
@@ -123,7 +123,7 @@ test('a run needs neither a folder nor a terminal: --json, --quiet', () =>
     assert.equal(filesBelow(dir), ['mine.csv']);
   }));
 
-test('the same seed gives the same bytes, another seed does not', () =>
+test('simulate writes identical reports for the same seed, and different ones for another', () =>
   inFolder(async (dir) => {
     await works(['trace', 'synthesize', '--sessions', '20', '--hours', '4', '--out', 't'], dir);
     const run = async (out: string, seed: string): Promise<string> => {
@@ -137,7 +137,7 @@ test('the same seed gives the same bytes, another seed does not', () =>
     assert.is.not(await run('c', '8'), await run('d', '7'));
   }));
 
-test('flags win over settings, settings over the file, the file over the policy', () =>
+test('simulate prefers flags to --set, and --set to the --config file', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     writeFileSync(join(dir, 'c.json'), '{"replicas": 5, "hosts": 9, "seed": 3}');
@@ -146,7 +146,7 @@ test('flags win over settings, settings over the file, the file over the policy'
     assert.equal([summary.replicas, summary.hosts_max, summary.seed], [5, 8, 4]);
   }));
 
-test('a node list gives the hosts of a run, all of them, unless --hosts says otherwise', async () => {
+test('simulate --nodes uses every host in the node list, unless --hosts is given', async () => {
   const words = ['simulate', '--trace', dataFile('openb-pods.csv'), '--json', '--quiet'];
   words.push('--nodes', dataFile('openb-nodes.csv'));
   const hostsMax = async (more: string[]): Promise<number> =>
@@ -191,7 +191,7 @@ test('compare shows policies side by side, with intervals over seeds', () =>
     assert.match(await works(['report', 'cmp'], dir), 'report.html');
   }));
 
-test('an experiment is checked, shown, run, and not repeated', () =>
+test('nbos experiment validates and runs a file, and --resume repeats no finished run', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const experiment = {
@@ -218,7 +218,7 @@ test('an experiment is checked, shown, run, and not repeated', () =>
     );
   }));
 
-test('a policy of a stranger is listed, checked and run by its path', () =>
+test('a custom policy file can be listed, checked and simulated by its path', () =>
   inFolder((dir) => {
     const policy = `export default {
       name: 'shortest-first', summary: 'Shortest job first, a container per execution.',
@@ -248,7 +248,7 @@ test('a policy of a stranger is listed, checked and run by its path', () =>
     assert.match(changed.stdout, /^From the record alone, because .*mine\.ts has changed/m);
   }));
 
-test('a reader that closes the pipe early is no error', async () => {
+test('nbos prints no error when the reader closes its output pipe early', async () => {
   const child = start(['config', '--json']);
   child.stdout!.once('data', () => child.stdout!.destroy());
   const { stderr } = await ended(child);

@@ -24,7 +24,7 @@ async function usersOf(path: string): Promise<string[]> {
   return (await loadTrace(path)).trace.users.filter((user) => user !== '').sort();
 }
 
-test('no CSV file has a formula, and our readers give the names back', () =>
+test('CSV reports escape names that look like formulas, and the readers unescape them', () =>
   inFolder(async (folder) => {
     const trace = await imported(folder);
     const [out, run] = [join(folder, 'out'), join(folder, 'out', 'run')];
@@ -42,7 +42,7 @@ test('no CSV file has a formula, and our readers give the names back', () =>
     assert.equal([...(await readReport(run, 'sessions.csv')).texts('user_id')].sort(), NAMES);
   }));
 
-test('a trace of an earlier release keeps its apostrophes', () =>
+test('reading a version 1 trace does not strip leading apostrophes from names', () =>
   inFolder(async (folder) => {
     const trace = await imported(folder);
     writeFileSync(join(trace, 'trace.json'), '{"format":"nbos-trace","version":1}');

@@ -44,7 +44,7 @@ test('timeline.csv covers a long run in few rows, and says so', () =>
     }
   }));
 
-test('a lack of memory is told without a stack, in the main process and in a worker', () =>
+test('running out of memory is reported without a stack trace, also from a worker', () =>
   inFolder((folder) => {
     const policy = join(folder, 'hungry.mjs');
     const complains = (greed: string, expected: RegExp, ...words: string[]): void => {

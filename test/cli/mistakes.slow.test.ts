@@ -61,7 +61,7 @@ test('unknown commands, options and keys come with a suggestion', async () => {
   );
 });
 
-test('missing, double and ill-formed options are named', async () => {
+test('missing, repeated and malformed options get a usage error that names them', async () => {
   await refuses([], /^usage: name a command/);
   await refuses(['trace'], /^usage: trace: name one of its commands/);
   await refuses(['sleep'], /^usage: <kernel> is missing: nbos sleep <kernel>\. Add --help/);
@@ -96,7 +96,7 @@ test('missing, double and ill-formed options are named', async () => {
   );
 });
 
-test('missing files are named', async () => {
+test('commands report a missing input file as file-not-found, with its path', async () => {
   await refuses(['simulate', '--trace', '/nowhere/x.csv'], /^file-not-found: .*\/nowhere\/x\.csv/);
   await refuses(
     ['simulate', '--trace', 'x', '--config', '/nowhere/c.json'],
@@ -111,7 +111,7 @@ test('missing files are named', async () => {
   await refuses(['explain', '/nowhere', '--session', 'a', '--cell', '0'], /^file-not-found: /);
 });
 
-test('a file where a folder is expected, and the reverse, is told apart', () =>
+test('commands refuse a file where a folder is expected, and the reverse', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const words = ['simulate', '--trace', 'mine.csv'];
@@ -128,7 +128,7 @@ test('a file where a folder is expected, and the reverse, is told apart', () =>
     await refuses(['report', 'mine.csv'], /^file-not-found: mine\.csv is a file/, dir);
   }));
 
-test('a table of no known format is told the flag that reads it', () =>
+test('the error for a table of unknown format suggests a --columns flag', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS.replace('num_gpu', 'gpus'));
     await refuses(
@@ -164,7 +164,7 @@ test('binary and truncated files are refused', async () => {
   );
 });
 
-test('time that runs backwards inside a session is refused', () =>
+test('simulate refuses a trace whose cells are out of time order within a session', () =>
   inFolder(async (dir) => {
     await works(['trace', 'synthesize', '--sessions', '5', '--hours', '2', '--out', 't'], dir);
     const meta = JSON.stringify({ format: 'nbos-trace', version: 1, name: 'x', timeUnit: 'ms' });
@@ -185,7 +185,7 @@ test('time that runs backwards inside a session is refused', () =>
     assert.not.ok(existsSync(join(dir, 'out')));
   }));
 
-test('a cell bigger than any host is refused, dropped or clipped as told', () =>
+test('simulate refuses a cell larger than any host, unless --oversize drops or clips it', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const words = ['simulate', '--trace', 'mine.csv', '--gpus-per-host', '4'];
@@ -216,7 +216,7 @@ test('trace check refuses what simulate refuses: cores, GPU types, and hosts of 
     assert.match(await failure(kernel), 'A kernel stays on one host');
   }));
 
-test('configuration and experiment files name file and key', () =>
+test('errors in configuration and experiment files name the file and the key', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const configured = async (text: string, expected: RegExp): Promise<void> => {
@@ -236,7 +236,7 @@ test('configuration and experiment files name file and key', () =>
     await refuses(['experiment', 'validate', 'e.json'], /^experiment-invalid: e\.json/, dir);
   }));
 
-test('an output that exists is not overwritten unasked', () =>
+test('simulate refuses to overwrite an existing output folder by default', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     const words = ['simulate', '--trace', 'mine.csv', '--out', 'run'];
@@ -252,7 +252,7 @@ test('an output that exists is not overwritten unasked', () =>
     );
   }));
 
-test('an output that cannot be written is named', () =>
+test('simulate reports an unwritable output folder as file-unwritable', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.csv'), TIRESIAS);
     writeFileSync(join(dir, 'file'), '');
@@ -319,7 +319,7 @@ else
     }),
   );
 
-test('Ctrl-C in the middle: exit 130, one line, nothing that passes for a result', () =>
+test('Ctrl-C during simulate exits with 130, prints one line and leaves no partial run', () =>
   inFolder(async (dir) => {
     await works(
       ['trace', 'synthesize', '--sessions', '300', '--hours', '240', '--out', 't', '--quiet'],

@@ -135,7 +135,7 @@ for (const release of RELEASES) {
       assert.match(await works([...plan, '--policies', 'notebookos']), '5 notebooks, 15 cells');
     }));
 
-  test(`${release}: a simulation that comes out differently is not shown as the run`, () =>
+  test(`${release}: a run that re-simulates differently is shown from its stored record`, () =>
     inFolder(async (dir) => {
       const run = copied(dir, release, 'simulated');
       edit(join(run, 'run.json'), /"hosts": 4/, '"hosts": 5');
@@ -155,7 +155,7 @@ for (const release of RELEASES) {
       assert.equal(unrecorded, ['hosts', 'notebooks']);
     }));
 
-  test(`${release}: a live run opens whether or not the scheduler repeats it`, () =>
+  test(`${release}: a live run opens whether or not replaying its journal gives the same result`, () =>
     inFolder(async (dir) => {
       const run = copied(dir, release, 'live');
       const { summary } = await readHistory(run);
@@ -209,7 +209,7 @@ for (const release of RELEASES) {
     }));
 }
 
-test('9af94fa: the page reads parts that begin with a snapshot, also one that it cannot restore', async () => {
+test('9af94fa: the dashboard reads journal parts even if a snapshot cannot be restored', async () => {
   const folder = dataFile('releases/9af94fa/recorded-parts');
   assert.ok(readdirSync(folder).length > 1);
   const { summary } = await readHistory(dataFile('releases/9af94fa/recorded-live'));
@@ -236,7 +236,7 @@ test('9af94fa: the page reads parts that begin with a snapshot, also one that it
   assert.is(view.notebooks.length, 5);
 });
 
-test('a run of this version is repeated, with or without cells.csv', () =>
+test('explain re-simulates a run of this version, with or without cells.csv', () =>
   inFolder(async (dir) => {
     const trace = dataFile('releases/9af94fa/recorded-trace');
     const run = join(dir, 'run');
@@ -283,7 +283,7 @@ for (const release of ['19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8'])
       assert.ok(Math.max(...inUse) > 0 && Math.max(...inUse) <= 1, String(inUse));
     }));
 
-test('the record of a run on shared GPUs does not count the GPUs that cells hold', () =>
+test('explain from the record of a shared-GPU run does not say how many GPUs cells hold', () =>
   inFolder(async (dir) => {
     const trace = join(dir, 'trace');
     const run = join(dir, 'run');

@@ -11,7 +11,7 @@ a2;ben;2024-05-01 09:03;10;1
 `;
 const COLUMNS = 'submit=submitted,duration=runtime:min,gpus=gpus,user=user,id=id';
 
-test('every command that takes a trace reads a table by its columns', () =>
+test('every command that takes a trace accepts --columns for a custom table', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'lab.csv'), LAB);
     const flags = ['--columns', COLUMNS];

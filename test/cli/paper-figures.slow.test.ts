@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { describeViewedRun } from '../../cli/simulate/view/run-description.ts';
 import { inFolder, refuses, TIRESIAS, works } from './nbos.ts';
 
-test('a comparison has chosen names in all figures, PDFs of a column, and one saving', () =>
+test('compare --name labels all figures, which export as PDFs and agree on the saving', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'jobs.csv'), TIRESIAS);
     const compare = ['compare', '--trace', 'jobs.csv', '--policies', 'reservation,notebookos'];

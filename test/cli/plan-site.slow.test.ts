@@ -45,7 +45,7 @@ async function plan(...words: string[]): Promise<SiteReport> {
   return JSON.parse(await works(['plan', '--json', '--seeds', '3', ...words]));
 }
 
-test('the plan takes servers and models from the metrics, and writes its page once', async () => {
+test('plan takes servers and model sizes from --gpu-metrics, and does not overwrite its page', async () => {
   const words = [...log, '--gpu-metrics', gpuMetrics, '--out', join(folder, 'plan')];
   const { gpuHours, policies, variations } = await plan(...words);
   assert.equal(gpuHours, { owned: 20, held: 20, used: 4 });
@@ -59,7 +59,7 @@ test('the plan takes servers and models from the metrics, and writes its page on
   await refuses(['plan', ...words], /--replace/);
 });
 
-test('notebooks that were never open together give no capacity', async () => {
+test('plan gives no answer for a trace whose notebooks were never open together', async () => {
   const table = put(join(folder, 'apart.csv'), 'at,run\n0,60\n90000,60\n200000,60\n');
   const flags = '--columns submit=at:s,duration=run:s --hosts 1 --gpus-per-host 1 --seeds 1';
   const text = await works(['plan', '--trace', table, ...flags.split(' ')]);
@@ -77,7 +77,7 @@ test('an imported folder gives the same plan as its originals', async () => {
   );
 });
 
-test('a default target that an idle server misses gives way to the daily wait', async () => {
+test('plan falls back to the daily wait target if even an idle server misses the default', async () => {
   const slow = [
     '--policies',
     'culling-saved',
@@ -91,7 +91,7 @@ test('a default target that an idle server misses gives way to the daily wait', 
   assert.match(warnings.join(), 'limits only the minutes waited');
 });
 
-test('the plan asks for what the files lack, and says when the target is missed', async () => {
+test('plan asks for flags that its input files cannot supply, and reports a missed target', async () => {
   await refuses(['plan', ...log], /--hosts and --gpus-per-host/);
   await refuses(['plan', '--gpu-metrics', gpuMetrics], /without --trace/);
   const flags = '--hosts 1 --gpus-per-host 4 --seeds 1 --target delay.p99<1ms'.split(' ');
@@ -102,7 +102,7 @@ test('the plan asks for what the files lack, and says when the target is missed'
   );
 });
 
-test('unassigned GPUs are owned too, on servers of different sizes', async () => {
+test('plan counts unassigned GPUs as owned, on servers of different sizes', async () => {
   const mixed = metrics(
     'mixed.json',
     podOf,
@@ -118,13 +118,13 @@ test('unassigned GPUs are owned too, on servers of different sizes', async () =>
   assert.equal([gpuHours.owned, policies[0]!.hosts], [25, 3]);
 });
 
-test('slices of one GPU need one server, whatever cores they are assumed to take', async () => {
+test('plan needs one server for slices of one GPU, whatever cores they are assumed to use', async () => {
   const sliced = metrics('sliced.json', (user) => ({ ...podOf(user), Hostname: 'n0' }));
   const { policies } = await plan(...log, '--gpu-metrics', sliced, '--policies', 'reservation');
   assert.is(policies[0]!.hosts, 1);
 });
 
-test('servers that other work fills are not given away', async () => {
+test('plan does not count servers that are busy with work outside the log as spare', async () => {
   const batch = ['a', 'b'].map((pod) => series({ Hostname: pod, gpu: '0', pod }, () => 90));
   const file = metrics('other.json', podOf, ...batch);
   const text = await works([
@@ -144,7 +144,7 @@ test('servers that other work fills are not given away', async () => {
   assert.match(text, '10 used by work outside the log');
 });
 
-test('compare uses the servers, and warns while the minimum of hosts decides', async () => {
+test('compare takes its servers from --gpu-metrics, and warns if minHosts decides the result', async () => {
   const words = ['compare', ...log, '--gpu-metrics', gpuMetrics, '--policies', 'reservation'];
   const { stdout, stderr } = await nbosHere([...words, '--json']);
   assert.is(Math.round(JSON.parse(stdout).runs[0].summary.paid_gpu_hours), 20);
@@ -152,7 +152,7 @@ test('compare uses the servers, and warns while the minimum of hosts decides', a
   assert.not.match((await nbosHere([...words, '--set', 'minHosts=1'])).stderr, 'minimum');
 });
 
-test("Slurm's jobs get their cells from the metrics, and work without a match is named", async () => {
+test('Slurm jobs get their cells from GPU metrics, and unmatched work is reported', async () => {
   const rows = [0, 1, 2, 9].map(
     (id) => `1${id}|u${id}|${START}|${START}|${END}|05:00:00|gres/gpu=1`,
   );
@@ -178,7 +178,7 @@ test('pods are matched by namespace and name', async () => {
   assert.equal([trace.sessions.ids, [...trace.cells.submitMs]], [['hub/jupyter-u1'], [7_200_000]]);
 });
 
-test('warnings name the series and a model that fits no GPU, and a lab sells nothing', async () => {
+test('compare and plan warn about odd metric series and a model that fits no GPU', async () => {
   const odd = metrics('odd.json', (user) => ({ ...podOf(user), modelName: 'A100-40GB', mps: '1' }));
   const words = [...log, '--gpu-metrics', odd, '--model-gb', '50'];
   const { stdout, stderr } = await nbosHere(['compare', ...words]);

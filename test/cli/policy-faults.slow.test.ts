@@ -17,7 +17,7 @@ const policy = (member: string): string => `export default {${TRAITS}\n${member}
 /** Cells of all GPUs, so that some wait and the policy's order is asked. */
 const CONTENDED = TIRESIAS.replaceAll(/^(\d+),\d+,\d+,/gm, '$1,8,0,');
 
-test('what a policy throws is told as its fault, with file and line', () =>
+test('an exception in a policy file is reported with its file and line', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
     writeFileSync(
@@ -34,7 +34,7 @@ test('what a policy throws is told as its fault, with file and line', () =>
     assert.match(stdout, /^FAIL {2}contention: .*mine\.ts:5:\d+: order\(\) threw TypeError/m);
   }));
 
-test('an order that is never called is reported, and a bare name suggests the file', () =>
+test('simulate warns if order() is never called, and suggests ./mine.ts for the name mine', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
     writeFileSync(
@@ -62,7 +62,7 @@ test('the check points to the list of fields when a policy reads an unknown one'
     );
   }));
 
-test('what a policy must not return is told too', () =>
+test('simulate reports an invalid return value of a policy function', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.csv'), CONTENDED);
     const words = ['simulate', '--trace', 'mine.csv', '--hosts', '1', '--policy', './mine.ts'];
@@ -83,7 +83,7 @@ test('what a policy must not return is told too', () =>
     }
   }));
 
-test('a policy that never returns is stopped, and what was checked before is told', () =>
+test('policy check stops a policy that never returns, and prints the earlier results', () =>
   inFolder((dir) => {
     writeFileSync(join(dir, 'mine.ts'), policy('order: () => { for (;;); },'));
     const { stdout, stderr } = nbos(['policy', 'check', './mine.ts', '--timeout', '5s'], dir);
@@ -93,7 +93,7 @@ test('a policy that never returns is stopped, and what was checked before is tol
     assert.match(stderr, /^policy-invalid: \.\/mine\.ts: 2 of \d+ checks failed/);
   }));
 
-test('time in which a policy does not get the CPU fails no check', () =>
+test('policy check does not count time without CPU use against --timeout', () =>
   inFolder((dir) => {
     const waits = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 4000);\n';
     writeFileSync(join(dir, 'mine.ts'), waits + policy('order: () => 0,'));

@@ -42,7 +42,7 @@ test('report --pdf exports the figures of demo --server', async () => {
   assert.match(await nbos('report server --pdf'), /day-auto\.pdf.*people-minutes\.pdf/s);
 });
 
-test('each figure of several seeds says which it shows, and the differences are unfolded', () => {
+test('figures of several seeds say which seeds they show, and the report shows differences', () => {
   assert.match(textOf('c/figures/overview.svg'), 'Means of 3 seeds, with 95 % intervals');
   assert.match(textOf('c/figures/steps.svg'), '± ');
   assert.match(textOf('c/figures/gpus.svg'), 'Only seed 1 of 3');

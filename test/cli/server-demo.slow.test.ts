@@ -34,7 +34,7 @@ test('the manual has the figures and pictures of `npm start`; `npm run figure` d
       );
   }));
 
-test("the page ends with a command that simulates the reader's server", () =>
+test('the report of demo --server ends with the command for the server given by the flags', () =>
   inFolder((dir) => {
     const flags =
       '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9 --ram-gb 64 --gpu-load 80';

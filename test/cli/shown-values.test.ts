@@ -5,7 +5,7 @@ import { compare } from '../../experiments/run/compare.ts';
 import { formatMeasure } from '../../sim/record/measures.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
 
-test('values are written for people in the unit of their column', () => {
+test('formatMeasure formats a value in the unit of its column', () => {
   assert.is(formatMeasure(-6054.4, 'cost'), '-$6,054');
   assert.is(formatMeasure(6054.4, 'revenue'), '$6,054');
   assert.is(formatMeasure(-11.456, 'margin'), '-1,145.6 %');
@@ -19,7 +19,7 @@ test('values are written for people in the unit of their column', () => {
   assert.is(formatMeasure('', 'margin'), '-');
 });
 
-test('differences keep the sign before the unit', async () => {
+test('comparisonText puts the minus sign before $, and gives share differences in points', async () => {
   const trace = synthesizeDemo({ seed: 3, capacityGpus: 40 });
   const text = comparisonText(
     await compare({ trace, policies: ['reservation', 'lcp'], seeds: 3, config: { hosts: 12 } }),

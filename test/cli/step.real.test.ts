@@ -31,7 +31,7 @@ function step(input: string): { stdout: string; stderr: string } {
   return spawnSync(process.execPath, words, { input, encoding: 'utf8' });
 }
 
-test('the same answers give the same lines, and the chosen GPU is taken', () => {
+test('nbos step is deterministic for the same answers, and allocates the chosen GPU', () => {
   const answers = `{"host":1,"gpus":[5]}\n${'null\n'.repeat(JOBS - 1)}`;
   const { stdout } = step(answers);
   assert.is(step(answers).stdout, stdout);
@@ -44,14 +44,14 @@ test('the same answers give the same lines, and the chosen GPU is taken', () => 
   assert.is(lines.at(-1).summary.completed, JOBS);
 });
 
-test('an invalid or missing answer names its step', () => {
+test('nbos step reports an invalid or missing answer with its step number', () => {
   assert.match(step('null\nhost 1\n').stderr, "step 2: found 'host 1'");
   assert.match(step('{"host":99}\n').stderr, /step 1: the answer names host 99.*\(0, 1\)/);
   assert.match(step('{"host":0,"gpus":[9]}\n').stderr, 'step 1: the answer names the GPUs [9]');
   assert.match(step('').stderr, 'step 1: found the end of the input');
 });
 
-test('under shared, the program chooses among the GPUs on offer', () => {
+test('nbos step lets the external program choose among the offered shared GPUs', () => {
   const words = [NBOS, 'step', '--trace', lesson, '--policy', 'auto', '--hosts', '1', '--fixed'];
   // A script would leave no process on its GPU.
   words.push('--set', 'scriptShare=0');
@@ -73,18 +73,23 @@ testWithPart(test, missing, "the Gymnasium example's return is the hours waited"
   assert.ok(result.waited_hours > 0 && Math.abs(result.return + result.waited_hours) < 1e-9);
 });
 
-testWithPart(test, missing, 'on shared GPUs, its return is the hours lost', async () => {
-  const example = join(PROJECT_ROOT, 'experiments/examples/placement_env.py');
-  const ended = await runProgram(JUPYTER_PYTHON, [
-    example,
-    '--shared',
-    lesson,
-    process.execPath,
-    NBOS,
-  ]);
-  assert.is(ended.status, 0, ended.output);
-  const result = JSON.parse(/^\{.*/m.exec(ended.output)![0]);
-  assert.ok(Math.abs(result.return / result.lost_hours + 1) < 0.01, ended.output);
-});
+testWithPart(
+  test,
+  missing,
+  'the return of placement_env.py on shared GPUs is minus the hours lost',
+  async () => {
+    const example = join(PROJECT_ROOT, 'experiments/examples/placement_env.py');
+    const ended = await runProgram(JUPYTER_PYTHON, [
+      example,
+      '--shared',
+      lesson,
+      process.execPath,
+      NBOS,
+    ]);
+    assert.is(ended.status, 0, ended.output);
+    const result = JSON.parse(/^\{.*/m.exec(ended.output)![0]);
+    assert.ok(Math.abs(result.return / result.lost_hours + 1) < 0.01, ended.output);
+  },
+);
 
 test.run();

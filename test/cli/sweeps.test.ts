@@ -11,7 +11,7 @@ import {
 import { tailJobOutputs } from '../../cli/live/jobs/remote-job.ts';
 import { shortenCommands } from '../../cli/live/jobs/table.ts';
 
-test('long commands show the words in which they differ', () => {
+test('shortenCommands keeps the words in which long commands differ', () => {
   const long = '--config configs/resnet50_imagenet_baseline.yaml';
   const grid = ['1 1', '1 2', '2 1', '2 2', '3 1', '3 2'].map((each) => each.split(' '));
   const commands = grid.map(
@@ -31,7 +31,7 @@ test('long commands show the words in which they differ', () => {
   assert.is(new Set(shortenCommands(others)).size, others.length);
 });
 
-test('parameters keep their types, and flags override the file', () => {
+test('notebook parameters keep their types, and flags override --parameters-file', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-sweep-'));
   const file = join(folder, 'p.json');
   writeFileSync(file, '{"a": 1.0, "b": [true, {"c,": null}], "d": 1}');
@@ -41,14 +41,14 @@ test('parameters keep their types, and flags override the file', () => {
   assert.equal(found, { a: '1.0', b: '[True,{"c,":None}]', d: '7', e: 'None', f: '"it\\"s"' });
 });
 
-test('memory needs a unit, and a variable without a value must exist', () => {
+test('--memory needs a unit, and --env without a value needs an existing variable', () => {
   assert.is(parseMemoryFlag({ memory: '1.5GiB' }), 1536);
   assert.throws(() => parseMemoryFlag({ memory: '16' }), /such as 500M/);
   assert.equal(parseEnvFlags({ env: ['PATH', 'A='] }), { PATH: process.env['PATH'], A: '' });
   assert.throws(() => parseEnvFlags({ env: 'NOT_SET_ANYWHERE' }), /no such variable/);
 });
 
-test('the last lines of a log span its pieces', () => {
+test('tailJobOutputs returns the last lines across output chunks', () => {
   const outputs = ['a\nb', 'c\nd\n', ''].map((text) => ({
     stream: 'stdout' as const,
     data: btoa(text),

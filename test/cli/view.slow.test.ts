@@ -21,7 +21,7 @@ function printed(child: ReturnType<typeof start>): Promise<string> {
   });
 }
 
-test('a simulated run is shown as it was, to who has the address only', () =>
+test('nbos view serves a simulated run only to those who have its full address', () =>
   inFolder(async (dir) => {
     const made = ['--profile', 'adobe-15s', '--sessions', '40', '--hours', '24', '--seed', '1'];
     works(['trace', 'synthesize', ...made, '--out', 'trace', '--quiet'], dir);
@@ -83,7 +83,7 @@ export default {
 `;
 const ORDER = 'export const shortest = (a: any, b: any): number => a.expectedMs - b.expectedMs;\n';
 
-test('a policy of the user goes to the page as one file', () =>
+test('nbos view bundles a custom policy and its imports into one module for the page', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'mine.ts'), MINE);
     writeFileSync(join(dir, 'order.ts'), ORDER);
@@ -106,7 +106,7 @@ test('a policy of the user goes to the page as one file', () =>
     await done;
   }));
 
-test('what is no run is refused with what there is', () =>
+test('nbos view refuses a missing path and a folder without a finished run', () =>
   inFolder((dir) => {
     refuses(['view', 'nothing'], /^file-not-found: /, dir);
     writeFileSync(join(dir, 'a.txt'), '');

@@ -11,12 +11,12 @@ const read = (content: object, metadata = {}) =>
     buildMessage({ header: newHeader('execute_request', 's'), content, metadata }),
   );
 
-test('VS Code is known by its connection file', () => {
+test('isVsCodeConnectionFile recognizes the connection file names of VS Code', () => {
   assert.ok(isVsCodeConnectionFile('/run/kernel-v3a1b2.json'));
   assert.not.ok(isVsCodeConnectionFile(`/run/kernel-${crypto.randomUUID()}.json`));
 });
 
-test('its setup code names a saved notebook', () => {
+test('the notebook path is read from the setup code that VS Code sends', () => {
   const setup = (code: string) => read({ code, store_history: false });
   assert.equal(setup('try:\n    import ipywidgets as _VSCODE_ipywidgets'), { kind: 'probe' });
   for (const [path, notebook] of [
@@ -30,7 +30,7 @@ test('its setup code names a saved notebook', () => {
     });
 });
 
-test('so does the id of a cell, which is all that other languages get', () => {
+test('the notebook path is read from the cell id that VS Code sends', () => {
   for (const server of ['', '//ssh-remote%2Bgpu']) {
     const cellId = `vscode-notebook-cell:${server}/a%20b/%C3%A9%23.ipynb#W0`;
     assert.equal(read({ code: '1' }, { cellId }), { kind: 'cell', notebook: '/a b/é#.ipynb' });

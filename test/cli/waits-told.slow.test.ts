@@ -10,7 +10,7 @@ import type { AdminClient } from '../../live/client/admin-client.ts';
 import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
 import { HOUR_MS, play, traceOf } from '../sim/fair-share-kit.ts';
 
-test('an explanation counts the time suspended', () => {
+test('formatExplanation reports the time for which a cell was suspended', () => {
   const trace = traceOf([
     { user: 'ann', gpus: 8, cells: [[0, 2 * HOUR_MS]] },
     { user: 'bob', gpus: 8, cells: [[HOUR_MS, 20_000]] },
@@ -25,7 +25,7 @@ test('an explanation counts the time suspended', () => {
   assert.match(text, /of delay and [\d.]+ s of suspension/);
 });
 
-test('the list of jobs explains few failures, and waits last', () => {
+test('jobReasonLines lists only a few failure reasons, and waiting jobs last', () => {
   const jobs = [...'abcdefg'].map((id, at) =>
     at < 2 ? { id, reason: 'waits', endedAt: null } : { id, reason: 'lost', endedAt: id },
   );
@@ -34,7 +34,7 @@ test('the list of jobs explains few failures, and waits last', () => {
   assert.equal(['a/b.py', "it's", ''].map(shellQuote), ['a/b.py', "'it'\\''s'", "''"]);
 });
 
-test('one request that timed out is not blamed on the gateway', async () => {
+test('RemoteJob prints no note about the gateway after a single timeout', async () => {
   let requests = 0;
   const json = async (): Promise<unknown> => {
     if (requests++ === 0) throw new Error('timeout');
@@ -47,7 +47,7 @@ test('one request that timed out is not blamed on the gateway', async () => {
   assert.equal(notes, []);
 });
 
-test('the check of a policy that always waits ends, and says so', async () => {
+test('runPolicyCheck terminates and reports a policy that always waits', async () => {
   const { fault } = await runPolicyCheck(
     { ...batchFcfsPolicy, place: () => 'wait' },
     policyChecks()[1]!,

@@ -11,7 +11,7 @@ for (const release of readdirSync(dataFile('releases'))) {
   const folder = dataFile(`releases/${release}/host`);
   if (!existsSync(folder)) continue;
 
-  test(`${release}: the verdicts of a host's trials are read`, async () => {
+  test(`${release}: readVerdicts reads the stored results of GPU trials`, async () => {
     const verdicts = await readVerdicts(folder);
     assert.equal(
       verdicts.map(({ model, state, reason }) => [model, state, reason]),
@@ -22,7 +22,7 @@ for (const release of readdirSync(dataFile('releases'))) {
     );
   });
 
-  test(`${release}: writes that found the disk full are read`, async () => {
+  test(`${release}: DiskFullOverflowFile reads the stored pending writes`, async () => {
     const overflow = await DiskFullOverflowFile.open(folder);
     overflow.close();
     assert.equal(overflow.operations, [

@@ -168,65 +168,80 @@ async function assertRentedMachine({ folder }: Site, host: string) {
 for (const release of readdirSync(RELEASES).filter((each) =>
   existsSync(join(RELEASES, each, 'live')),
 )) {
-  testWithPart(test, missingKernel, `the data directory of ${release} opens whole`, () =>
-    withSite(release, async (site) => {
-      const { system, kernels, token } = site;
-      if (site.closed !== undefined) listInNewFolder(site);
-      await system.start(upWords(site));
-      await assertVariables(site, system.token, kernels.admin);
-      await assertVariables(site, token, kernels.ann);
-      assert.match(await (await get(site, '/api/sessions')).text(), kernels.ann);
-      assert.is((await get(site, `/api/kernels/${kernels.admin}`)).ok, false);
-      const file = await (await get(site, `/api/contents/${site.file}`)).json();
-      assert.is((file as { content: string }).content, FILE_TEXT);
-      await system.untilAvailable('h4 is still drained', async () =>
-        (await system.status()).hosts.some(({ id, state }) => id === 'h4' && state === 'drained'),
-      );
+  testWithPart(
+    test,
+    missingKernel,
+    `the data directory of ${release} opens with its kernels, variables and tokens`,
+    () =>
+      withSite(release, async (site) => {
+        const { system, kernels, token } = site;
+        if (site.closed !== undefined) listInNewFolder(site);
+        await system.start(upWords(site));
+        await assertVariables(site, system.token, kernels.admin);
+        await assertVariables(site, token, kernels.ann);
+        assert.match(await (await get(site, '/api/sessions')).text(), kernels.ann);
+        assert.is((await get(site, `/api/kernels/${kernels.admin}`)).ok, false);
+        const file = await (await get(site, `/api/contents/${site.file}`)).json();
+        assert.is((file as { content: string }).content, FILE_TEXT);
+        await system.untilAvailable('h4 is still drained', async () =>
+          (await system.status()).hosts.some(({ id, state }) => id === 'h4' && state === 'drained'),
+        );
 
-      const isSaved = async () => (await system.kernel(kernels.admin)).store?.saved;
-      await system.untilAvailable('the store has the kernel', isSaved);
-      const surface = new Set(await surfaceOf(system, kernels.admin));
-      const before = readFileSync(join(RELEASES, release, 'live', 'surface.txt'), 'utf8');
-      const gone = before.split('\n').filter((entry) => entry !== '' && !surface.has(entry));
-      assert.equal(gone, []);
-      if (!site.hasUpkeep) return;
+        const isSaved = async () => (await system.kernel(kernels.admin)).store?.saved;
+        await system.untilAvailable('the store has the kernel', isSaved);
+        const surface = new Set(await surfaceOf(system, kernels.admin));
+        const before = readFileSync(join(RELEASES, release, 'live', 'surface.txt'), 'utf8');
+        const gone = before.split('\n').filter((entry) => entry !== '' && !surface.has(entry));
+        assert.equal(gone, []);
+        if (!site.hasUpkeep) return;
 
-      await assertVariables(site, system.token, kernels.archived!);
-      assert.match(await (await get(site, '/nbos/users')).text(), /"kernels":\{[^}]*"most":5/);
-      assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
-      const voter = await GatewayVoter.open(join(site.folder, 'voter'));
-      assert.equal(voter.kept(), VOTER_STATE);
-      if (site.closed !== undefined) await assertClosedNotebook(site, site.closed);
-      if (site.job !== undefined) await assertFormatsOfJobs(site);
-      if (site.single === undefined) return;
+        await assertVariables(site, system.token, kernels.archived!);
+        assert.match(await (await get(site, '/nbos/users')).text(), /"kernels":\{[^}]*"most":5/);
+        assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
+        const voter = await GatewayVoter.open(join(site.folder, 'voter'));
+        assert.equal(voter.kept(), VOTER_STATE);
+        if (site.closed !== undefined) await assertClosedNotebook(site, site.closed);
+        if (site.job !== undefined) await assertFormatsOfJobs(site);
+        if (site.single === undefined) return;
 
-      await assertPreferences(site);
-      await assertSingleHost(site, site.single);
-      if (site.rented !== undefined) await assertRentedMachine(site, site.rented);
-      if (!existsSync(join(system.data, 'gpu-costs.json'))) return;
+        await assertPreferences(site);
+        await assertSingleHost(site, site.single);
+        if (site.rented !== undefined) await assertRentedMachine(site, site.rented);
+        if (!existsSync(join(system.data, 'gpu-costs.json'))) return;
 
-      const { settings } = await system.json<EffectiveSettings>('/nbos/settings');
-      for (const [name, value] of Object.entries(GPU_COSTS))
-        assert.is(settings.find((each) => each.name === name)?.value, value, name);
-    }),
+        const { settings } = await system.json<EffectiveSettings>('/nbos/settings');
+        for (const [name, value] of Object.entries(GPU_COSTS))
+          assert.is(settings.find((each) => each.name === name)?.value, value, name);
+      }),
   );
 
-  testWithPart(test, missingKernel, `the store of ${release} alone brings a kernel back`, () =>
-    withSite(release, async (site) => {
-      const { system, kernels } = site;
-      rmSync(join(system.data, 'hosts'), { recursive: true });
-      if (site.hasUpkeep) {
-        const backup = join(site.folder, 'backup');
-        const restored = await system.nbos(['restore', backup, '--replace', '--data', system.data]);
-        assert.is(restored.status, 0, restored.stderr);
-      }
-      await system.start([...upWords(site), '--store', `file:${join(system.data, 'store')}`]);
-      const recover = () => system.nbos(['recover', kernels.ann, '--from', 'store']);
-      await system.until('the kernel is recovered', async () => (await recover()).status === 0);
-      // A backup has the names of secrets, but not their values.
-      const note = site.job === undefined ? '' : '.* API_KEY was removed, or lost in a restore.*\n';
-      await assertVariables(site, site.token, kernels.ann, note);
-    }),
+  testWithPart(
+    test,
+    missingKernel,
+    `a kernel of ${release} is restored from the store alone, without host data`,
+    () =>
+      withSite(release, async (site) => {
+        const { system, kernels } = site;
+        rmSync(join(system.data, 'hosts'), { recursive: true });
+        if (site.hasUpkeep) {
+          const backup = join(site.folder, 'backup');
+          const restored = await system.nbos([
+            'restore',
+            backup,
+            '--replace',
+            '--data',
+            system.data,
+          ]);
+          assert.is(restored.status, 0, restored.stderr);
+        }
+        await system.start([...upWords(site), '--store', `file:${join(system.data, 'store')}`]);
+        const recover = () => system.nbos(['recover', kernels.ann, '--from', 'store']);
+        await system.until('the kernel is recovered', async () => (await recover()).status === 0);
+        // A backup has the names of secrets, but not their values.
+        const note =
+          site.job === undefined ? '' : '.* API_KEY was removed, or lost in a restore.*\n';
+        await assertVariables(site, site.token, kernels.ann, note);
+      }),
   );
 }
 
@@ -257,7 +272,7 @@ testWithPart(
   },
 );
 
-test('a file of a later version stops the start, and stays as it is', () =>
+test('a data file with a newer format version stops startup, and is left unchanged', () =>
   withSite('9af94fa', async (site) => {
     const { data } = site.system;
     const files = ['cluster.json', 'keys/store.json', 'keys/tokens.json', 'hosts/h1/agent.json'];

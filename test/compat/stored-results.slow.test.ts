@@ -111,7 +111,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     assert.is((await loadTrace(bare)).trace.hash, hash);
   });
 
-  test(`${release}: every stored value of a run is read, and every present column`, async () => {
+  test(`${release}: readReport reads every stored value and every current column of a run`, async () => {
     const run = join(storedBy(release), 'run');
     for (const report of STORED_REPORTS) {
       const [table, stored] = [await readReport(run, report), rowsIn(join(run, report))];
@@ -190,7 +190,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     assert.not.match(page, /undefined|NaN/);
   });
 
-  test(`${release}: files of options and of experiments are understood`, async () => {
+  test(`${release}: stored option files and experiment files still load`, async () => {
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config every-option.json --out all', cwd);
     const { config } = jsonOf(cwd, 'all', 'run.json');
@@ -242,7 +242,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
   });
 }
 
-test('0d53d31: a run is read under the present names', async () => {
+test('0d53d31: readReport reads the columns of an old run under their current names', async () => {
   const cwd = storedBy('0d53d31');
   const read = async (run: string, report: ReportName, name: string) => [
     ...(await readReport(join(cwd, run), report, [name])).numbers(name),
@@ -296,7 +296,7 @@ test('replacing a run or a trace keeps the files of the user', async () => {
   assert.is((await loadTrace(join(cwd, 'trace'))).trace.sessions.count, 2);
 });
 
-test('results never overwrite a file of the user that has the name of one of theirs', async () => {
+test('compare and experiment run never overwrite a user file named like a result file', async () => {
   const cwd = storedBy('9af94fa');
   const line = `${COMPARE} --policies lcp --replace`;
   const mine = put(join(cwd, 'comparison', 'compare.json'), '{"runs":[]}');

@@ -4,7 +4,7 @@ import { assertOnlyGrows } from './snapshot.ts';
 import { SLOW_SURFACES, THIS_BUILD } from './surface.ts';
 
 for (const [name, entriesOf] of Object.entries(SLOW_SURFACES))
-  test(`nothing of the snapshot "${name}" is gone, and nothing new is missing from it`, () =>
+  test(`the public surface matches the snapshot "${name}"`, () =>
     inFolder(async (scratch) => assertOnlyGrows(name, await entriesOf(THIS_BUILD, scratch))));
 
 test.run();

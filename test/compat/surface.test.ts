@@ -7,10 +7,10 @@ import { assertOnlyGrows } from './snapshot.ts';
 import { SURFACES, THIS_BUILD } from './surface.ts';
 
 for (const [name, entriesOf] of Object.entries(SURFACES))
-  test(`nothing of the snapshot "${name}" is gone, and nothing new is missing from it`, () =>
+  test(`the public surface matches the snapshot "${name}"`, () =>
     inFolder(async (scratch) => assertOnlyGrows(name, await entriesOf(THIS_BUILD, scratch))));
 
-test('a snapshot refuses what is gone and what is new, and recording only adds', () =>
+test('assertOnlyGrows fails on removed or unrecorded entries, and recording only adds', () =>
   inFolder((folder) => {
     const check = (entries: string[], record: boolean) => () =>
       assertOnlyGrows('names', entries, { folder, record });

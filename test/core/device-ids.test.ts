@@ -33,20 +33,20 @@ function run(core: SchedulerCore, session: number, gpuMillis: number): number[] 
   return devices(effects);
 }
 
-test('cells that need a part of a GPU are told which', () => {
+test('cells that need a fraction of a GPU are given its device id', () => {
   const core = start(notebookosPolicy);
   assert.equal(run(core, 0, 500), [0b01]);
   assert.equal(run(core, 1, 700), [0b10]);
   assert.equal(run(core, 2, 300), [0b10]);
 });
 
-test('cells of a reservation are told the GPUs that it holds', () => {
+test('under reservation, a cell gets the device ids that its session has reserved', () => {
   const core = start(reservationPolicy);
   assert.equal(run(core, 0, 1000), [0b01]);
   assert.equal(run(core, 1, 1000), [0b10]);
 });
 
-test('an adopted cell keeps its part of a GPU, also beside another', () => {
+test('an adopted cell keeps its GPU fraction, also when another cell shares the device', () => {
   const core = start(notebookosPolicy);
   const adopt = (session: number, gpuMillis: number, held: number): number[] => {
     const need = vectorForGpus(gpuMillis);

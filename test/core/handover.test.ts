@@ -45,7 +45,7 @@ function plan(
   return steps.map(({ kind, of }) => `${kind} ${of.name}`).join(', ');
 }
 
-test('a neighbour is parked before it writes, and ended only after it has written', () => {
+test('a handover parks a neighbour before saving it, and ends one only after saving it', () => {
   assert.is(plan(NEW, [proc('a', 1)]), 'copy a, park a, save a, load me');
   assert.is(plan(NEW, [proc('a', 1, { canPark: false })]), 'copy a, save a, end a, load me');
   assert.is(plan(NEW, [proc('a', 1, { canPark: false, canRestart: false })]), 'blocked by a');
@@ -72,13 +72,13 @@ test('a running cell keeps what it was promised, and is never evicted', () => {
   assert.is(plan(NEW, [running]), 'blocked by a');
 });
 
-test('room to grow parks idle neighbours, but ends none and delays no cell', () => {
+test('spare memory for growth parks idle neighbours, but ends none and delays no cell', () => {
   assert.match(plan(NEW, [proc('a', 20)], claim(0, 8)), 'park a');
   assert.is(plan(NEW, [proc('a', 20, { canPark: false })], claim(0, 8)), 'load me');
   assert.is(plan(NEW, [proc('a', 20, { claim: claim(21) })], claim(0, 8)), 'load me');
 });
 
-test('a cell that has not started CUDA keeps nobody off a GPU', () => {
+test('a cell that has not started CUDA does not block other cells from its GPU', () => {
   assert.is(
     plan(NEW, [proc('a', 0, { state: 'unbound', claim: claim(0, 8) })], claim(24)),
     'load me',
@@ -92,7 +92,7 @@ test('an outside program only reduces the free memory', () => {
   assert.is(plan(NEW, [], claim(24), { gpus }), 'load me');
 });
 
-test('a GPU that is exclusive, or of unknown size, is cleared', () => {
+test('idle processes are evicted from a GPU that is exclusive or of unknown size', () => {
   for (const gpu of [
     { ...GPU, isExclusive: true },
     { ...GPU, memoryMb: 0 },

@@ -103,7 +103,7 @@ class Cluster {
   }
 }
 
-test('searches give what a scan of all hosts gives, whatever came and went', () => {
+test('host index searches match a scan of all hosts after random changes', () => {
   fc.assert(
     fc.property(fc.array(ACTION, { minLength: 40, maxLength: 200 }), (actions) => {
       const cluster = new Cluster();

@@ -54,7 +54,7 @@ function bits(mask: number): number {
   return mask === 0 ? 0 : 1 + bits(mask & (mask - 1));
 }
 
-test('leases, shares and exclusions add up; devices belong to one lease each', () => {
+test('host accounting stays consistent under random leases, shares and exclusions', () => {
   const property = fc.property(fc.array(ACTION, { maxLength: 80 }), (actions) => {
     const host = newHost(0, 0, TYPE, 0);
     let held: Held[] = [];
@@ -112,7 +112,7 @@ function checkState(host: ReturnType<typeof newHost>, held: readonly Held[]): vo
   }
 }
 
-test('a share goes to the fullest device with room, whole GPUs to free ones', () => {
+test('allocateOn puts a fraction on the fullest device with room, whole GPUs on free ones', () => {
   const host = newHost(0, 0, TYPE, 0);
   const lease = (): DeviceLease => ({ devices: 0, sharedDevice: -1 });
   const [a, b, c, d] = [lease(), lease(), lease(), lease()];

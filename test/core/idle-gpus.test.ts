@@ -9,7 +9,7 @@ import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { type Cell, notebooks, runCells } from '../sim/run-cells.ts';
 
-test('the subscription limit gives way to a cell where the cluster cannot grow', () => {
+test('the subscription limit is relaxed for a waiting cell if the cluster cannot grow', () => {
   // Four hosts take 28 kernels of 8 GPUs.
   const trace = notebooks(28_800, ...Array.from({ length: 28 }, () => []), [[2_400, 60, 8]]);
   const config = buildRunConfig(notebookosPolicy, { hosts: 4, fixed: true });
@@ -17,7 +17,7 @@ test('the subscription limit gives way to a cell where the cluster cannot grow',
   assert.ok(delayMs < 2 * config.scaleIntervalMs, `waited ${delayMs} ms`);
 });
 
-test('the limit gives way to a move, when only a host without a replica has idle GPUs', () => {
+test('the subscription limit is relaxed for a migration to the only host with idle GPUs', () => {
   const busy: Cell[] = [[100, 3_000, 8]];
   const trace = notebooks(4_000, busy, [], [[200, 60, 8]], []);
   const options = { hosts: 2, fixed: true, replicas: 1, maxSubscriptionRatio: 2 };
@@ -28,7 +28,7 @@ test('the limit gives way to a move, when only a host without a replica has idle
   assert.ok(answer.delayMs < 60_000, `waited ${answer.delayMs} ms`);
 });
 
-test('idle GPUs that are scattered over busy hosts are not the whole buffer', () => {
+test('idleBufferHosts keeps a whole host idle although busy hosts have scattered idle GPUs', () => {
   const builder = new TraceBuilder();
   for (const [at, gpus] of [1, 1, 1, 1, 8].entries()) {
     const session = builder.addSession({ id: `s${at}`, startMs: 900_000, endMs: 5_400_000 });
@@ -49,7 +49,7 @@ test('idle GPUs that are scattered over busy hosts are not the whole buffer', ()
   assert.is(waited(1), 0);
 });
 
-test('a host that a cell behind the head of a strict queue asked for does not come and go', () => {
+test('a host requested behind the head of a strict queue is not added and removed for ever', () => {
   const type = { cpuMillis: 8_000, memoryMb: 8_000, vramMb: 0, speed: 1, pricePerHour: 1 };
   const hostTypes = ['A100', 'V100'].map((name) => ({
     ...type,
@@ -78,7 +78,7 @@ test('a host that a cell behind the head of a strict queue asked for does not co
   assert.is(engine.replies, 3);
 });
 
-test('at the limit of hosts, empty ones make room for the type that a strict queue needs', () => {
+test('at the host limit, empty hosts are replaced by the type that a strict queue needs', () => {
   const type = { cpuMillis: 8_000, memoryMb: 8_000, vramMb: 0, speed: 1, pricePerHour: 1, gpus: 1 };
   const hostTypes = ['A100', 'V100'].map((name) => ({ ...type, name, gpuType: name, maxHosts: 1 }));
   const builder = new TraceBuilder();

@@ -55,7 +55,7 @@ for (const [idle, replicas, max] of [
   [0, 1, 11],
   [10, 3, 14],
 ] as const)
-  test(`small cells leave the idle buffer host alone: ${replicas} replicas, ${idle} large notebooks`, async () => {
+  test(`small cells do not make the cluster grow: ${replicas} replicas, ${idle} large notebooks`, async () => {
     const config = { ...SCENARIOS.cloud, replicas };
     const hosts = await measured(steady(idle), 'notebookos', 'hosts_peak', config);
     assert.ok(hosts <= max, `${hosts} hosts`);

@@ -14,7 +14,7 @@ import { simulateToFolder } from '../../sim/simulate.ts';
 import las from '../policies/las.policy.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
 
-test('each container start after a suspension has a draw of its own', () => {
+test('each container start after a suspension uses a distinct random key', () => {
   const config = buildRunConfig(las, { hosts: 1, gpusPerHost: 2, fixed: true });
   const trace = jobs(['a', 0, 400_000, 2], ['b', 5_000, 60_000, 2], ['c', 9_000, 60_000, 2]);
   const keys: string[] = [];
@@ -29,7 +29,7 @@ test('each container start after a suspension has a draw of its own', () => {
   assert.is(new Set(keys).size, keys.length, keys.join(', '));
 });
 
-test('standbys count while they are placed, not while their kernel waits for hosts', () => {
+test('standbyReplicas counts placed replicas, not those of a kernel that waits for hosts', () => {
   const core = SchedulerCore.create(
     buildRunConfig(notebookosPolicy, { hosts: 3, fixed: true }),
     notebookosPolicy,
@@ -42,7 +42,7 @@ test('standbys count while they are placed, not while their kernel waits for hos
   assert.is(core.state.totals.standbyReplicas, 3);
 });
 
-test('a host where the replica still starts is refused for that, not called free', () => {
+test('a host whose replica is still starting is refused with replica-starting', () => {
   const config = buildRunConfig(notebookosPolicy, { hosts: 3, fixed: true });
   const core = SchedulerCore.create(config, notebookosPolicy, {
     facts: true,

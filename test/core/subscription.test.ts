@@ -39,7 +39,7 @@ function hostOf(state: SchedulerState, subscribed: readonly number[]): Host {
 
 const FOUR = fc.array(fc.nat(2_000_000), { minLength: 4, maxLength: 4 });
 
-test('the ratio of a host is the largest over its dimensions; above the limit is refused', () => {
+test('the subscription ratio of a host is its largest per resource, and must fit the limit', () => {
   const property = fc.property(
     FOUR,
     FOUR,
@@ -99,13 +99,13 @@ test('the limit is the mean of the last samples, one for each round', () => {
   fc.assert(property, { seed: FIRST_SEED, numRuns: 300 });
 });
 
-test('without samples the limit is the maximum', () => {
+test('subscriptionLimitOf is the maximum without samples, and is clamped otherwise', () => {
   assert.is(subscriptionLimitOf([], 7), 7);
   assert.is(subscriptionLimitOf([0.1], 7), 1);
   assert.is(subscriptionLimitOf([50], 7), 7);
 });
 
-test('totals integrate whatever the steps', () => {
+test('GPU and host totals are the integrals over time, for any step sizes', () => {
   const step = fc.record({ ms: fc.nat(100_000), gpus: fc.nat(500), hosts: fc.nat(50) });
   const property = fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
     const totals = newTotals();

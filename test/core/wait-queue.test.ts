@@ -111,7 +111,7 @@ function ids(executions: readonly Execution[]): number[] {
 }
 
 for (const compare of [bySubmission, byExpectedTime]) {
-  test(`${compare.name}: a pass serves what a walk through a sorted list serves`, () => {
+  test(`${compare.name}: the wait queue serves in the same order as a sorted list`, () => {
     fc.assert(
       fc.property(fc.array(ACTION, { minLength: 30, maxLength: 150 }), (actions) => {
         const pair = new Pair(compare);

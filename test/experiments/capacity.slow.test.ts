@@ -13,7 +13,7 @@ import { greedy, HOUR_MS, traceOf } from '../sim/fair-share-kit.ts';
 
 const TRACE = synthesize({ profile: 'adobe-15s', sessions: 24, hours: 12, seed: 3 });
 
-test('a target names a measure, and a limit in its unit', () => {
+test('parseTarget reads a measure and a limit, and isTargetMet checks a summary against it', () => {
   const target = parseTarget('delay.p95<30s');
   assert.equal([target.column, target.isMost, target.value], ['delay_p95_ms', true, 30_000]);
   assert.is(formatTargetValue(target, 12_300), '12.3 s');
@@ -24,7 +24,7 @@ test('a target names a measure, and a limit in its unit', () => {
   assert.not.ok(isTargetMet(target, { delay_p95_ms: '', unfinished: 0 }), 'nothing was measured');
 });
 
-test('an unknown measure is refused with the one that was meant', () => {
+test('parseTarget refuses a malformed target with a hint', () => {
   for (const [text, message, hint] of [
     ['dealy.p95<30s', /no measure "dealy.p95"/, /Did you mean delay.p95/],
     ['delay.p95<30', /expected a duration/, /^$/],
@@ -42,7 +42,7 @@ test('an unknown measure is refused with the one that was meant', () => {
     }
 });
 
-test('a plan has the fewest hosts that meet the target, and says how sure that is', async () => {
+test('planHosts finds the fewest hosts that meet the target, with a value for each seed', async () => {
   const target = parseTarget('delay.p90<20s');
   const options = { trace: TRACE, policies: ['notebookos', 'reservation'], target };
   const [ours, reserved] = await planHosts({ ...options, config: {}, seeds: 2, max: 64 });
@@ -56,7 +56,7 @@ test('a plan has the fewest hosts that meet the target, and says how sure that i
   assert.is(summary['delay_p90_ms'], ours!.values[0]);
 });
 
-test('a record that is too small to plan by says what it lacks', () => {
+test('smallWorkloadWarning says what a workload lacks for reliable planning', () => {
   const enough = { notebooks: 30, cells: 200, ms: 7 * 86_400_000 };
   assert.is(smallWorkloadWarning(enough, parseTarget('delay.p95<30s')), '');
   assert.match(
@@ -70,7 +70,7 @@ test('a record that is too small to plan by says what it lacks', () => {
   );
 });
 
-test('a target that no number of hosts meets is told as such', async () => {
+test('planHosts gives no host count for a target that cannot be met', async () => {
   const target = parseTarget('delay.p50<1ms');
   const options = { trace: TRACE, policies: ['notebookos'], target, config: {}, seeds: 1 };
   const [plan] = await planHosts({ ...options, max: 20 });
@@ -81,7 +81,7 @@ test('a target that no number of hosts meets is told as such', async () => {
   assert.match(refused.message, /have 3 replicas, and need as many hosts/);
 });
 
-test('users who are added to a short record work when the recorded ones did', () => {
+test('withMoreUsers adds users to a short trace near the recorded working times', () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 'ann', startMs: 0, endMs: 2 * HOUR_MS });
   const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
@@ -90,7 +90,7 @@ test('users who are added to a short record work when the recorded ones did', ()
   assert.is(cells.submitMs.filter((ms) => Math.abs(ms - HOUR_MS) <= HOUR_MS / 6).length, 21);
 });
 
-test('users who are added join a peak at the very start of a record', () => {
+test('withMoreUsers adds users to a peak at the very start of a trace', () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 'ann', startMs: 0, endMs: 200 * HOUR_MS });
   const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
@@ -99,7 +99,7 @@ test('users who are added join a peak at the very start of a record', () => {
   assert.is(cells.submitMs.filter((ms) => ms <= 2 * HOUR_MS).length, 21);
 });
 
-test('a population has whole copies of users, shifted in time, and contains a smaller one', () => {
+test('resampleUsers makes time-shifted copies of users, and a larger sample extends a smaller', () => {
   const trace = traceOf([...greedy('ann', 2, 1, HOUR_MS)]);
   const [few, many] = [resampleUsers(trace, 2, 1), resampleUsers(trace, 5, 1)];
   assert.equal([sessionsByUser(many).length, many.cells.count], [5, 5 * trace.cells.count]);
@@ -107,7 +107,7 @@ test('a population has whole copies of users, shifted in time, and contains a sm
   assert.is(new Set(many.cells.submitMs).size, 5 * (trace.cells.count / 2));
 });
 
-test('as many users fit as can work without waiting longer than they may', async () => {
+test('planUsers finds the most users that stay within the limit on waiting', async () => {
   // Each keeps one GPU busy all the time, so five wait for a fifth of the week or more.
   const trace = traceOf(greedy('ann', 1, 1, HOUR_MS));
   const config = { gpusPerHost: 4 };

@@ -6,7 +6,7 @@ import { readExperiment } from '../../experiments/matrix/matrix.ts';
 import { planMatrices } from '../../experiments/matrix/plan.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 
-test('numbers say their unit in the name, and a name is the same in every report', () => {
+test('numeric columns have a unit in their name, and a name has one type in all reports', () => {
   const kinds = new Map<string, string>();
   for (const [report, columns] of Object.entries(REPORTS))
     for (const { name, kind } of columns) {

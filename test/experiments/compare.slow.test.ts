@@ -44,7 +44,7 @@ function twoPeople() {
   return builder.build({ name: 'two-people', source: 'test' });
 }
 
-test('with several seeds, the table counts those in which a policy fell behind', async () => {
+test('compare counts the seeds in which a policy did not keep up', async () => {
   const policies = ['reservation', 'batch-fcfs'];
   const compared = await compare({ trace: twoPeople(), policies, config: { hosts: 1 }, seeds: 2 });
   assert.equal(
@@ -53,7 +53,7 @@ test('with several seeds, the table counts those in which a policy fell behind',
   );
 });
 
-test('policies are compared for the same work, and who could not keep up is told', async () => {
+test('compare measures savings for the same work, and flags a policy that fell behind', async () => {
   const compared = await compare({
     trace: twoPeople(),
     policies: ['reservation', 'batch-fcfs'],
@@ -81,7 +81,7 @@ test('policies are compared for the same work, and who could not keep up is told
   assert.ok(verdict!.isSameWork);
 });
 
-test('policies are compared with the first, on the same draws', async () => {
+test('compare runs all policies on the same seeds, and reports differences to the first', async () => {
   const { policies: compared, runs } = await compare({ trace, policies, config, seeds: 3 });
   assert.equal(
     runs.map(({ policy, seed }) => `${policy} ${seed}`),
@@ -111,7 +111,7 @@ test('the first policy is the baseline, whichever it is', async () => {
   assert.ok(findComparedMeasure(compared[1]!, 'saved_share').value.mean < 0);
 });
 
-test('resampling varies the workload, and more than latencies do; both are said', async () => {
+test('compare with resample varies the workload, and gives wider intervals than without', async () => {
   const spread = async (resample: boolean) => {
     const one = await compare({ trace, policies: ['lcp'], config, seeds: 4, resample });
     assert.is(one.varies, resample ? 'workloads' : 'latencies');
@@ -131,7 +131,7 @@ test('savings are marked where the completed work differs by more than 1 %', asy
   assert.ok((await compare(both({}))).policies[1]!.isSameWork);
 });
 
-test('cells that no host can hold are told where they were left out', async () => {
+test('compare notes oversized cells that were dropped or spread, or else refuses them', async () => {
   const small = { trace, policies: ['lcp'], config: { ...config, gpusPerHost: 4 } };
   const { notes } = await compare({ ...small, config: { ...small.config, oversize: 'drop' } });
   assert.match(notes.join(), /^oversize-dropped: .* % of the GPU-hours .*\(\d+, first: cell /);
@@ -151,7 +151,7 @@ test('options that differ between the policies are named', async () => {
   assert.is(one.differingOptions, undefined);
 });
 
-test('a comparison with a folder is an experiment with one trace', async () => {
+test('compare with an output folder writes the files of a one-trace experiment', async () => {
   const native = join(SCRATCH, 'native');
   writeNativeTrace(trace, native, {});
   const asked = { trace: { path: native }, policies, config, seeds: 2 };
@@ -208,7 +208,7 @@ const WITHOUT_UNIT = new Set(
   ).split(' '),
 );
 
-test('a name means one unit in every file, and values are in that unit', async () => {
+test('a column name has the same unit and values in every file of a comparison', async () => {
   const out = join(SCRATCH, 'units');
   const { runs } = await compare({ trace, policies: ['reservation', 'lcp'], config, out });
   const columns = Object.values(REPORTS).flat();
@@ -233,7 +233,7 @@ test('a name means one unit in every file, and values are in that unit', async (
   assert.ok(found > 30, `${found} measures are columns of summary.csv`);
 });
 
-test('one run folder, and folders of runs without a description, get a page too', async () => {
+test('writeReport writes a page for one run folder, or for a plain folder of runs', async () => {
   const folder = join(SCRATCH, 'several');
   mkdirSync(folder);
   for (const policy of ['lcp', 'reservation'])
@@ -246,7 +246,7 @@ test('one run folder, and folders of runs without a description, get a page too'
   assert.match(page, trace.hash);
 });
 
-test('what is no result gets no page', async () => {
+test('writeReport refuses a missing, empty or damaged results folder', async () => {
   await refuses(() => writeReport(join(SCRATCH, 'absent')), 'file-not-found', /absent/);
   const empty = join(SCRATCH, 'empty');
   mkdirSync(empty);
@@ -260,7 +260,7 @@ test('what is no result gets no page', async () => {
   await refuses(() => writeReport(broken), 'run-incomplete', /neither/);
 });
 
-test('requests that make no sense are refused', async () => {
+test('compare refuses empty, repeated or unknown policies and invalid seeds', async () => {
   await refuses(() => compare({ trace, policies: [] }), 'usage', /no policy/);
   await refuses(() => compare({ trace, policies: ['lcp', 'lcp'] }), 'usage', /lcp is named twice/);
   await refuses(() => compare({ trace, policies: ['lpc'] }), 'policy-unknown', /lpc/);

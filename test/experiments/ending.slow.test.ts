@@ -21,7 +21,7 @@ process.stdout.write = function (...values) {
   return write.apply(this, values);
 };`;
 
-test('long runs come first, and the others keep their order', () => {
+test('longestFirst puts slow policies first, and keeps the order of the others', () => {
   const runs = ['lcp', 'fair', 'culling', 'ahead', '/own.ts'].map((policy) => ({ policy }));
   const ordered = longestFirst(runs).map(({ policy }) => policy);
   assert.equal(ordered, ['/own.ts', 'ahead', 'fair', 'lcp', 'culling']);

@@ -31,7 +31,7 @@ async function refuses(text: string, code: string, message: RegExp): Promise<voi
   assert.unreachable(`not refused: ${code}`);
 }
 
-test('a recorded journal gives the same effects again; a changed one does not', async () => {
+test('replayJournalPart matches a recorded journal, and detects a changed hash', async () => {
   const [part] = await parseJournal(JOURNAL, 'j');
   const { isSame, compared } = replayJournalPart(part!);
   assert.ok(isSame);
@@ -42,13 +42,13 @@ test('a recorded journal gives the same effects again; a changed one does not', 
   assert.not.ok(replayJournalPart(other!).isSame);
 });
 
-test('facts do not count: a replay that asks for them compares equal', async () => {
+test('replayJournalPart still matches when an observer asks for extra facts', async () => {
   const [part] = await parseJournal(JOURNAL, 'j');
   const silent = { watch: () => undefined, before: () => undefined, after: () => undefined };
   assert.ok(replayJournalPart(part!, silent).isSame);
 });
 
-test('a line cut off by a kill is left out; other damage is named by its line', async () => {
+test('parseJournal drops a truncated last line, and reports other damage by line number', async () => {
   const [part] = await parseJournal(JOURNAL.slice(0, -30), 'j');
   assert.ok(part!.events.length > 100);
   await refuses('', 'journal-invalid', /^j: it holds no journal/);
@@ -59,7 +59,7 @@ test('a line cut off by a kill is left out; other damage is named by its line', 
   await refuses(twice, 'journal-invalid', /event \d+ .* is refused/);
 });
 
-test('a run folder of a journal has the reports of the simulator', () =>
+test('writeRecordedRun turns a journal into the same reports as the simulator writes', () =>
   inFolder(async (dir) => {
     const folder = join(dir, 'live');
     const run = { folder, replace: false, journal: JOURNAL, name: 'small', provenance: {} };
@@ -76,7 +76,7 @@ test('a run folder of a journal has the reports of the simulator', () =>
     assert.equal(durations, cells.numbers('run_ms'));
   }));
 
-test('a simulated run passes for itself: fitted latencies come out again', () =>
+test('measureFidelity finds that a simulated run matches its own fitted simulation', () =>
   inFolder(async (dir) => {
     const folder = join(dir, 'live');
     const run = { folder, replace: false, journal: JOURNAL, name: 'small', provenance: {} };
@@ -101,7 +101,7 @@ test('a simulated run passes for itself: fitted latencies come out again', () =>
     assert.match(text, /interactivity delay, median .* ms/);
   }));
 
-test('a folder without a journal is said', () =>
+test('measureFidelity reports file-not-found for a folder without a journal', () =>
   inFolder(async (dir) => {
     writeFileSync(join(dir, 'run.json'), '{"format":"nbos-run","version":1}');
     const told = await measureFidelity(dir, { seeds: 1 }).catch((error: unknown) => error);

@@ -141,7 +141,7 @@ test('every series is named, and every text begins and ends inside its panel', (
   }
 });
 
-test('the same data give the same bytes, whatever was drawn before', () => {
+test('figures are byte-identical for the same data, in any drawing order', () => {
   const once = all();
   assert.equal(all().reverse(), once.reverse());
 });
@@ -154,7 +154,7 @@ test('a run without a single completed cell can be drawn', () => {
   for (const { panels } of figures) assert.not.match(panels[0]!, /NaN/);
 });
 
-test('a thinned series keeps its integral', () => {
+test('downsampleMeans preserves the integral of a series', () => {
   const { timeMs, provisionedGpus } = RUNS[0]!.timeline;
   const thin = downsampleMeans(timeMs, provisionedGpus, 100);
   assert.ok(thin.length <= 101);
@@ -165,7 +165,7 @@ test('a thinned series keeps its integral', () => {
   assert.ok(Math.abs(whole.at(-1)! - kept.at(-1)!) < 1e-6 * whole.at(-1)!);
 });
 
-test('numbers and durations are short', () => {
+test('formatThreeDigits and durationLabel give short labels', () => {
   assert.equal([0, 0.5, 12.345, 999.5, 12_345.6, 123_456, 2_500_000].map(formatThreeDigits), [
     '0',
     '0.5',

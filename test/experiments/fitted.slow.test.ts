@@ -88,7 +88,7 @@ const TAIL: LatencyQuantiles = [
   [100, 200],
 ];
 
-test('a kernel of one replica keeps the tail of its starts and commits', async () => {
+test('fitting recovers the start and commit latency tails of single-replica kernels', async () => {
   const soloCommitMs: LatencyQuantiles = [
     [0, 1],
     [50, 8],
@@ -144,7 +144,7 @@ function movingJournal(): string {
   });
 }
 
-test('three replicas: the last executor again and another one are told apart', async () => {
+test('fitting separates elections that keep the executor from those that change it', async () => {
   const journal = movingJournal();
   const samples = await samplesOf(journal);
   assert.ok(samples.election.length > 100 && samples.executorChange.length > 100);
@@ -157,7 +157,7 @@ test('three replicas: the last executor again and another one are told apart', a
   near(fidelity, 'immediate_share', 0.1);
 });
 
-test('moves, starts and the state they read come back', async () => {
+test('fitting recovers the latencies of migrations, container starts and state reads', async () => {
   const samples = await samplesOf(movingJournal());
   const ofMoves = (name: keyof StepSamples) => [...new Set(samples[name])];
   assert.ok(samples.migration.length > 10);
@@ -199,7 +199,7 @@ function asLive(journal: string): string {
   return `${lines.map((line) => JSON.stringify(line)).join('\n')}\n`;
 }
 
-test("a moved replica's process counts to its start, what it takes in to the move", async () => {
+test('fitting splits a live migration into process start and state read', async () => {
   const before = await samplesOf(movingJournal());
   const samples = await samplesOf(asLive(movingJournal()));
   assert.equal([...new Set(samples.migration)], [0]);
@@ -213,7 +213,7 @@ test("a moved replica's process counts to its start, what it takes in to the mov
   assert.equal(samples.election, before.election);
 });
 
-test('policies that read and write state around each cell: both come back', async () => {
+test('fitting recovers state read and write latencies under batch-fcfs and lcp', async () => {
   const options: PartialConfig = {
     gpusPerHost: 4,
     requestHopMs: HOPS,
@@ -242,7 +242,7 @@ test('policies that read and write state around each cell: both come back', asyn
   }
 });
 
-test('pool containers that are made anew after another session come back', async () => {
+test('fitting recovers the renewal time of pool containers', async () => {
   const options: PartialConfig = {
     gpusPerHost: 2,
     requestHopMs: HOPS,
@@ -263,7 +263,7 @@ test('pool containers that are made anew after another session come back', async
   assert.equal((await samplesOf(recordedJournal(trace, 'lcp', options))).renewal, []);
 });
 
-test('when containers are ready again is told by who found them ready, and who did not', () => {
+test('prewarmRenewalSamples infers renewal times from whether containers were found ready', () => {
   // Ready again after 500 … 1,499 ms, all equally likely.
   const taken = Array.from({ length: 2_000 }, (_, index) => {
     const idleMs = (index * 7) % 2_000;
@@ -278,7 +278,7 @@ test('when containers are ready again is told by who found them ready, and who d
   assert.equal(prewarmRenewalSamples([{ idleMs: 5, isReady: false }]), [5]);
 });
 
-test('only the sessions that are asked for are looked at', async () => {
+test('latency samples come only from the sessions that pass the filter', async () => {
   const journal = movingJournal();
   const none = await samplesOf(journal, () => false);
   assert.equal(none.requestHop, []);
@@ -287,7 +287,7 @@ test('only the sessions that are asked for are looked at', async () => {
   assert.is(some.requestHop.length, 300);
 });
 
-test('a cell that returns to a pool container which its session had left starts slowly', async () => {
+test('returning to a former pool container is sampled as an executor change', async () => {
   const journal = recordedJournal(busyTrace(10, 40), 'lcp', {
     gpusPerHost: 4,
     soloStartMs: [[50, 5]],
@@ -299,7 +299,7 @@ test('a cell that returns to a pool container which its session had left starts 
   assert.equal([new Set(soloStart), new Set(executorChange)], [new Set([5]), new Set([700])]);
 });
 
-test('the times to park and restore come back', async () => {
+test('fittedLatencies recovers parkMs and unparkMs', async () => {
   const times = { parkMs: 300, unparkMs: 120 };
   const options = { ...times, gpuMemory: 'kept', replicas: 1, hosts: 1 } as const;
   const journal = recordedJournal(busyTrace(10, 10), 'notebookos', options);

@@ -28,7 +28,7 @@ function timesOf(cell: PastCell): string {
   return [cell.session, cell.cell, cell.steps[CELL_STEP_INDEX.run], cell.endedAt].join();
 }
 
-test('recorded decisions give each cell as the scheduler had it', async () => {
+test('journalPartHistory gives the same cells as a replay of the scheduler', async () => {
   const part = await partOf('notebookos', FAULTS, true);
   const { cells } = journalPartHistory(part);
   let replies = 0;
@@ -61,7 +61,7 @@ for (const policy of ['notebookos', 'reservation', 'batch-fcfs', 'lcp'])
     assert.is(uncertain, 0);
   });
 
-test('after losses, such a journal says how many runs may belong to another cell', async () => {
+test('without recorded decisions, journalPartHistory counts the cells that are uncertain', async () => {
   const options = { ...FAULTS, hosts: 10 };
   const truth = journalPartHistory(await partOf('notebookos', options, true)).cells;
   const { cells, uncertain, missing } = journalPartHistory(
@@ -75,7 +75,7 @@ test('after losses, such a journal says how many runs may belong to another cell
   assert.match(missing, /cells without an outcome: \d+/);
 });
 
-test('a repetition stands for the record only when every event is confirmed', async () => {
+test('whyReplayDiverges accepts a replay only if every event is confirmed', async () => {
   const [old, now] = [await partOf('lcp', {}, false), await partOf('lcp', {}, true)];
   const unhashed = (part: typeof old) => ({
     ...part,
@@ -90,7 +90,7 @@ test('a repetition stands for the record only when every event is confirmed', as
   assert.is(whyReplayDiverges({ ...now, lines }), REPLAY_DIVERGED_TEXT);
 });
 
-test("a live page shows an earlier gateway's part from its record, if it must", async () => {
+test('the dashboard falls back to the record for a journal part that cannot be replayed', async () => {
   const { start, lines, config } = await partOf('notebookos', {}, true);
   const epochMs = start.epochMs + 1_000 * 3_600_000;
   const shown = async (earlier: typeof start) => {

@@ -13,7 +13,7 @@ function parse(changes: Record<string, unknown>) {
   return parseExperiment({ ...DEMO, ...changes }, 'x.json', SCRATCH);
 }
 
-test('the product is complete and in order: seeds fastest, traces slowest', () => {
+test('matrixPoints lists every combination, varying seeds fastest and traces slowest', () => {
   const points = matrixPoints(
     parse({
       traces: [{ demo: {} }, { path: 't.csv', label: 'file' }],
@@ -37,7 +37,7 @@ test('the product is complete and in order: seeds fastest, traces slowest', () =
   assert.is(points[47]!.options.config.starvationMs, 3_600_000);
 });
 
-test('only runs of the first seed keep their cells unless told otherwise', () => {
+test('by default only runs of the first seed write cells.csv', () => {
   const kept = (cells: string) =>
     matrixPoints(parse({ seeds: 3, cells })).map((point) => point.reports.includes('cells.csv'));
   assert.equal(kept('first-seed'), [true, false, false]);
@@ -45,7 +45,7 @@ test('only runs of the first seed keep their cells unless told otherwise', () =>
   assert.equal(kept('all'), [true, true, true]);
 });
 
-test('paths are relative to the file', () => {
+test('readExperiment resolves paths relative to the experiment file', () => {
   const file = put(
     join(SCRATCH, 'sub', 'e.json'),
     JSON.stringify({ ...DEMO, traces: [{ path: 't.csv.gz' }], policies: ['./p.ts'] }),
@@ -56,7 +56,7 @@ test('paths are relative to the file', () => {
   assert.is(policies[0]!.label, 'p');
 });
 
-test('mistakes are named with their place, and misspelt keys with what was meant', async () => {
+test('errors in an experiment file give their location, and suggest misspelt keys', async () => {
   const cases: [Record<string, unknown>, RegExp, string][] = [
     [
       { policies: undefined, polices: [] },
@@ -121,7 +121,7 @@ test('mistakes are named with their place, and misspelt keys with what was meant
   );
 });
 
-test('planning refuses what no run could do, naming the run', async () => {
+test('planMatrices refuses unknown policies, invalid options and missing traces', async () => {
   const plan = (changes: Record<string, unknown>) => planMatrices([parse(changes)]);
   const unknown = await refuses(() => plan({ policies: ['lpc'] }), 'policy-unknown', /"lpc"/);
   assert.is(unknown.hint, 'Did you mean lcp?');
@@ -133,7 +133,7 @@ test('planning refuses what no run could do, naming the run', async () => {
   await refuses(() => plan({ traces: [{ path: 'no.csv' }] }), 'file-not-found', /no\.csv/);
 });
 
-test('a key names what the result depends on, and nothing else', async () => {
+test('the cache key of a run changes only with inputs that affect its result', async () => {
   const trace = put(join(SCRATCH, 't.csv'), 'a,b\n1,2\n');
   const keysOf = async (changes: Record<string, unknown>) =>
     (await planMatrices([parse({ traces: [{ path: trace }], seeds: 2, ...changes })])).map(
@@ -170,7 +170,7 @@ test("a policy file's content is part of the key", async () => {
   assert.is.not(await keyOf(), one);
 });
 
-test('runs of one trace and seed stand together, so that a worker loads it once', async () => {
+test('distinctRunsOf groups runs by trace and seed, so that a worker loads a trace once', async () => {
   const runs = distinctRunsOf(await planMatrices([matrix()]));
   assert.equal(
     runs.map((run) => `${run.seed} ${run.policy}`),

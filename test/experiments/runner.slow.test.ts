@@ -46,7 +46,7 @@ test('results do not depend on the number of jobs', async () => {
   assert.equal(finalFiles(out), files);
 });
 
-test('results that are there already are used again', async () => {
+test('a second experiment in the same folder reuses finished runs', async () => {
   const out = folder();
   await run(study(matrix({ seeds: 2 })), out);
   const more = await run(study(matrix({ seeds: 3 })), out);
@@ -56,14 +56,14 @@ test('results that are there already are used again', async () => {
   assert.equal(finalFiles(out), await expected(study(matrix({ seeds: 3 }))));
 });
 
-test('a run that two products share is performed once', async () => {
+test('a run that two matrices share is performed once', async () => {
   const out = folder();
   const outcome = await run(study(matrix(), matrix({ name: 'again' })), out);
   assert.equal([outcome.runs, outcome.performed], [6, 6]);
   assert.is(finalFiles(out)['results.csv']!.trimEnd().split('\n').length, 1 + 12);
 });
 
-test('shards that share a folder give the files of one process, the last one writes them', async () => {
+test('shards in one folder give the same files as one process, written by the last shard', async () => {
   const what = study(matrix());
   const out = folder();
   for (const index of [3, 1]) {
@@ -110,7 +110,7 @@ test('an experiment killed with kill -9 resumes to the same bytes', async () => 
   assert.equal(readdirSync(join(out, '.tmp')), []);
 });
 
-test('--resume wants the experiment that was begun', async () => {
+test('--resume refuses a missing or changed experiment', async () => {
   const out = folder();
   await refuses(
     () => run(study(matrix()), out, { resume: true }),
@@ -147,7 +147,7 @@ test('a worker that dies fails its run and no other', async () => {
   assert.is(readdirSync(join(out, 'runs')).length, 2);
 });
 
-test('a run does not take longer than its limit', async () => {
+test('a run that exceeds timeoutMs fails, and the other run is kept', async () => {
   const out = folder();
   const what = study(matrix({ options: [{}, { queueLimit: HANGS }], policies: ['lcp'], seeds: 1 }));
   const limit = { timeoutMs: 8_000 };
@@ -171,7 +171,7 @@ test('an interruption ends the workers and leaves nothing half-done', async () =
   assert.not(existsSync(join(out, 'results.csv')));
 });
 
-test('a damaged result and an output that is no folder are said, not taken', async () => {
+test('a corrupt result.json and an output path that is a file are reported as errors', async () => {
   const out = folder();
   await run(study(matrix({ seeds: 1 })), out);
   const [key] = readdirSync(join(out, 'runs'));

@@ -12,7 +12,7 @@ const errorOf = (call: () => Promise<unknown>): Promise<string> =>
     ({ message, hint }) => `${message} ${hint}`,
   );
 
-test('simulate takes options as a file writes them', async () => {
+test('simulate accepts options in config file syntax, such as duration strings', async () => {
   const { trace } = await loadTrace(file, { columns });
   const config = { reclaimAfterMs: '10min', hostTypes: [{ name: 'spot', gpus: 8 }] };
   const { summary } = await simulate({ trace, policy: 'culling', config } as never);

@@ -17,7 +17,7 @@ function allSentences(verdicts: readonly Verdict[]): string[] {
   return [...findings, ...caveats];
 }
 
-test('a comparison is told in two sentences', () => {
+test('the summary of a comparison has one sentence on GPU-hours and one on delays', () => {
   assert.equal(allSentences([BASE, verdict('notebookos', 0.579, 216)]), [
     'notebookos needed 58 % fewer GPU-hours than reservation for the same work.',
     'Half of the cells started within 3 ms under reservation and 0.22 s under notebookos.',
@@ -28,7 +28,7 @@ test('a comparison is told in two sentences', () => {
   ]);
 });
 
-test('several traces or clusters are told as a range', () => {
+test('the summary gives a range for several traces or clusters', () => {
   const twice = [BASE, verdict('a', 0.4, 100), BASE, verdict('a', 0.67, 200)];
   assert.equal(allSentences(twice), [
     'a needed 40 to 67 % fewer GPU-hours than reservation for the same work.',
@@ -40,7 +40,7 @@ test('several traces or clusters are told as a range', () => {
   );
 });
 
-test('GPU-hours for other work are not compared', () => {
+test('the summary states no saving for a policy that did not do the same work', () => {
   const sentences = allSentences([BASE, { ...verdict('a', 0.9, 100), isSameWork: false }]);
   assert.not.match(sentences.join(' '), /90 %/);
   assert.match(sentences.join(' '), 'a did not do the same work as reservation');
@@ -53,7 +53,7 @@ test('GPU-hours for other work are not compared', () => {
   assert.not.match(elsewhere.join(' '), 'did not do');
 });
 
-test('of many policies the best and the slowest are told', () => {
+test('the summary of many policies names only the best and the slowest', () => {
   const many = [1, 2, 3, 4, 5, 6].map((i) => verdict(`p${i}`, i / 10, i * 1000));
   assert.equal(allSentences([BASE, ...many]), [
     'p6 needed the fewest GPU-hours: 60 % fewer than reservation for the same work.',
@@ -61,7 +61,7 @@ test('of many policies the best and the slowest are told', () => {
   ]);
 });
 
-test('a run alone is told by itself, and an experiment without verdicts has no sentence', () => {
+test('the summary describes a single run on its own, and is empty without verdicts', () => {
   assert.equal(allSentences([BASE]), [
     'reservation needed 1,234 GPU-hours, and cells ran in 60 % of them.',
     'Half of the cells started within 3 ms.',
@@ -69,7 +69,7 @@ test('a run alone is told by itself, and an experiment without verdicts has no s
   assert.equal(allSentences([]), []);
 });
 
-test('the largest difference comes first, whichever measure it is in', () => {
+test('the summary opens with the measure that differs most', () => {
   const base = { ...BASE, p95DelayMs: 7_000_000, p99DelayMs: 7_200_000 };
   const quick = { ...verdict('a', 0.004, 3), p95DelayMs: 3, p99DelayMs: 26_000 };
   assert.equal(allSentences([base, quick]).slice(0, 2), [
@@ -80,19 +80,19 @@ test('the largest difference comes first, whichever measure it is in', () => {
   assert.match(allSentences([base, cheap])[0]!, 'a needed 60 % fewer');
 });
 
-test('different numbers never look alike', () => {
+test('the summary adds digits until different numbers print differently', () => {
   assert.equal(allSentences([BASE, verdict('a', 0.579, 216), verdict('b', 0.582, 224)]), [
     'a needed 57.9 % fewer GPU-hours than reservation for the same work and b 58.2 % fewer.',
     'Half of the cells started within 3 ms under reservation, 0.216 s under a and 0.224 s under b.',
   ]);
 });
 
-test('a policy that knows the future is named', () => {
+test('the summary says when a policy knew run times in advance', () => {
   const sentences = allSentences([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
   assert.match(sentences.at(-1)!, "a knew each cell's run time or peak memory");
 });
 
-test('a tie is not told as a saving of 0 %', () => {
+test('the summary words a tie as equal GPU-hours, not as a saving of 0 %', () => {
   const first = (...others: Verdict[]): string => allSentences([BASE, ...others])[0]!;
   const tied = verdict('a', 0, 3);
   assert.is(
@@ -111,7 +111,7 @@ function losing(policy: string, minutes: number, tied: string[] = []): Verdict {
   return { ...verdict(policy, 0, 3), ...lost, seeds: 5, ties: { dailyLostMinutes: tied } };
 }
 
-test('inWords opens with a tie if the interval includes zero, and names the best policy', () => {
+test('the summary opens with a tie if the interval includes zero, and names the best policy', () => {
   const [first] = allSentences([
     losing('reservation', 145, ['a', 'b']),
     losing('a', 135, ['reservation', 'b']),
@@ -121,7 +121,7 @@ test('inWords opens with a tie if the interval includes zero, and names the best
   assert.not.match(first!, /against|1[0-4]5/);
 });
 
-test('inWords opens with the best policy, wherever it is listed', () => {
+test('the summary opens with the best policy, wherever it is listed', () => {
   const first = (...verdicts: Verdict[]): string => allSentences(verdicts)[0]!;
   assert.is(
     first(losing('reservation', 145, ['a']), losing('a', 135, ['reservation']), losing('b', 15)),
@@ -134,7 +134,7 @@ test('inWords opens with the best policy, wherever it is listed', () => {
   assert.match(first(losing('reservation', 14_528), losing('a', 2_000)), '2000 minutes in all');
 });
 
-test('inWords opens with the setting in which the policies differ most', () => {
+test('the summary opens with the setting in which the policies differ most', () => {
   const at = (setting: string, ...verdicts: Verdict[]): Verdict[] =>
     verdicts.map((each) => ({ ...each, setting }));
   const [first] = allSentences([
@@ -144,7 +144,7 @@ test('inWords opens with the setting in which the policies differ most', () => {
   assert.match(first!, /15 minutes a day.*against 145.*heavy/);
 });
 
-test('inWords states no saving and no delay whose interval includes zero', () => {
+test('the summary states no saving and no delay whose interval includes zero', () => {
   const ties = { gpuHours: ['reservation'], p99DelayMs: ['reservation'] };
   const own = { ...verdict('a', 0.022, 3), p99DelayMs: 26_000, ties };
   const sentences = allSentences([{ ...BASE, p99DelayMs: 7_200_000 }, own]);
@@ -152,7 +152,7 @@ test('inWords states no saving and no delay whose interval includes zero', () =>
   assert.not.match(sentences.join(' '), /fewer|26 s/);
 });
 
-test('inWords warns that one seed has no interval', () => {
+test('summarizeVerdicts warns that one seed gives no interval', () => {
   const { caveats } = summarizeVerdicts([{ ...BASE, seeds: 1 }, verdict('a', 0.5, 3)]);
   assert.match(caveats.join(), 'One seed gives no interval');
 });

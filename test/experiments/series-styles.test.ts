@@ -89,7 +89,7 @@ test('colours of policies, also of three of the user, differ for every kind of c
         }
 });
 
-test('they stand out from the paper, white or dark', () => {
+test('series colours have a contrast of at least 3 on light and dark backgrounds', () => {
   for (const { color } of seriesStylesOf([...SHIPPED, ...OWN]).values())
     for (const shown of [(same: string) => same, darkModeColor])
       assert.ok(contrast(shown(color), shown(BACKGROUND_COLOR)) >= 3, shown(color));
@@ -104,7 +104,7 @@ test('no two policies of a report share a style, however many there are', () => 
   assert.is(new Set(dashes).size, SHIPPED.length + OWN.length);
 });
 
-test('a policy that comes with the program looks the same in every report', () => {
+test('a built-in policy has the same style in every report', () => {
   assert.equal(seriesStylesOf(['mine', 'lcp']).get('lcp'), seriesStylesOf(SHIPPED).get('lcp'));
 });
 

@@ -4,19 +4,19 @@ import * as assert from 'uvu/assert';
 import { runsOfShard, shardOf } from '../../experiments/run/shard.ts';
 import { refuses } from '../traces/scratch.ts';
 
-test('i/n is read as it is written', () => {
+test('shardOf parses i/n into an index and a count', () => {
   assert.equal(shardOf('2/5', {}), { index: 2, count: 5 });
   assert.is(shardOf(undefined, {}), undefined);
 });
 
-test('what is no shard is refused', async () => {
+test('shardOf refuses a malformed or out-of-range shard', async () => {
   await refuses(() => shardOf('0/5', {}), 'shard-invalid', /part 0 of 5 does not exist/);
   await refuses(() => shardOf('6/5', {}), 'shard-invalid', /part 6 of 5/);
   await refuses(() => shardOf('half', {}), 'shard-invalid', /expected i\/n, found "half"/);
   await refuses(() => shardOf('auto', {}), 'shard-invalid', /neither a Slurm array nor/);
 });
 
-test('a Slurm array tells the shard, wherever its numbers begin', () => {
+test('shardOf derives the shard from a Slurm array, whatever its first index', () => {
   const base = {
     SLURM_ARRAY_TASK_ID: '14',
     SLURM_ARRAY_TASK_MIN: '10',
@@ -35,7 +35,7 @@ test('a Slurm array tells the shard, wherever its numbers begin', () => {
   assert.equal(shardOf(undefined, plain), { index: 1, count: 8 });
 });
 
-test('an array that is no range is refused', async () => {
+test('shardOf refuses a Slurm array that is not a regular range', async () => {
   const odd = {
     SLURM_ARRAY_TASK_ID: '15',
     SLURM_ARRAY_TASK_MIN: '10',
@@ -53,7 +53,7 @@ test('an array that is no range is refused', async () => {
   await refuses(() => shardOf(undefined, text), 'shard-invalid', /SLURM_ARRAY_TASK_ID/);
 });
 
-test('an indexed job of Kubernetes tells the shard', async () => {
+test('shardOf derives the shard from a Kubernetes indexed job', async () => {
   const job = { JOB_COMPLETION_INDEX: '0', JOB_COMPLETIONS: '6' };
   assert.equal(shardOf(undefined, job), { index: 1, count: 6 });
   await refuses(
@@ -63,14 +63,14 @@ test('an indexed job of Kubernetes tells the shard', async () => {
   );
 });
 
-test('a shard that is written wins over the environment', () => {
+test('shardOf prefers an explicit shard to environment variables', () => {
   assert.equal(shardOf('1/2', { JOB_COMPLETION_INDEX: '5', JOB_COMPLETIONS: '6' }), {
     index: 1,
     count: 2,
   });
 });
 
-test('shards divide any list, each member once, sizes within one', () => {
+test('runsOfShard assigns each run to one shard, and shard sizes differ by at most one', () => {
   fc.assert(
     fc.property(fc.nat(200), fc.integer({ min: 1, max: 40 }), (length, count) => {
       const list = Array.from({ length }, (_, i) => i);

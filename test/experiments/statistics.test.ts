@@ -13,7 +13,7 @@ function near(actual: number, expected: number, tolerance: number, what: string)
   assert.ok(Math.abs(actual - expected) <= tolerance, `${what}: ${actual} instead of ${expected}`);
 }
 
-test('a t interval is the textbook one', () => {
+test('tInterval matches a textbook example', () => {
   // mean 3, s = 1.5811, t(4) = 2.7764: half width 1.9632
   const interval = tInterval([1, 2, 3, 4, 5]);
   near(interval.mean, 3, 1e-12, 'mean');
@@ -21,13 +21,13 @@ test('a t interval is the textbook one', () => {
   near(interval.high, 3 + 1.96324, 1e-4, 'high');
 });
 
-test('one value has no interval, none has no mean', () => {
+test('tInterval gives NaN bounds for one value, and a NaN mean for none', () => {
   assert.ok(Number.isNaN(tInterval([4]).low));
   assert.is(tInterval([4]).mean, 4);
   assert.ok(Number.isNaN(tInterval([]).mean));
 });
 
-test('tInterval ends where its measure cannot go, and skips runs without a value', () => {
+test('tInterval clamps its bounds to the range of the measure, and skips NaN values', () => {
   assert.is(tInterval([0, 1, 9], measureRangeOf('daily_lost_minutes')).low, 0);
   const { low, high } = tInterval([0.1, 0.9], measureRangeOf('immediate_share'));
   assert.equal([low, high], [0, 1]);
@@ -73,7 +73,7 @@ for (const [name, [draw, mean, least]] of Object.entries(DISTRIBUTIONS))
       assert.ok(differences >= 0.94 * TRIALS && differences <= 0.985 * TRIALS, found);
     });
 
-test('a thinned distribution keeps its ends, its order and its values', () => {
+test('downsampledCdf keeps the end points, the order and the tail', () => {
   const sorted = Float64Array.from({ length: 10_000 }, (_, i) => i);
   const points = downsampledCdf(sorted, 200);
   assert.ok(points.length <= 202 && points.length > 150);

@@ -18,7 +18,7 @@ import { finalFiles } from './fakes.ts';
 const SCRATCH = scratchFolder();
 const WORKLOAD = { profile: 'adobe-15s', sessions: 20, hours: 6 } as const;
 
-test('jobs and shards give the files of one process, with the simulator too', async () => {
+test('with the real simulator, parallel jobs and shards give the same files as one process', async () => {
   const matrix = parseExperiment(
     {
       name: 'small',
@@ -48,7 +48,7 @@ test('jobs and shards give the files of one process, with the simulator too', as
   assert.equal(finalFiles(shards), files);
 });
 
-test('every experiment that comes with the program can be planned', async () => {
+test('every built-in experiment can be planned', async () => {
   for (const name of Object.keys(STUDIES)) {
     const study = findStudy(name, { seeds: 2 });
     const points = await planMatrices(study.matrices);
@@ -57,14 +57,14 @@ test('every experiment that comes with the program can be planned', async () => 
   }
 });
 
-test('paper runs over at least 20 resampled seeds and every cut of sessions', () => {
+test('the paper experiment has at least 20 resampled seeds and every way to split sessions', () => {
   const { matrices } = findStudy('paper');
   const excerpt = matrices.find(({ name }) => name === 'excerpt')!;
   assert.ok(excerpt.seeds.length >= 20 && excerpt.resample);
   assert.is(matrices.find(({ name }) => name === 'cuts')!.traces.length, 4 * 3 * 2);
 });
 
-test('the workloads of paper can be made, with and without cuts of sessions', async () => {
+test('the workloads of the paper experiment build, with and without split sessions', async () => {
   for (const { name, traces, resample } of findStudy('paper').matrices)
     for (const { label, spec } of new Set([traces[0]!, traces.at(-1)!])) {
       const { cells } = await buildTrace(spec, 1, resample);
@@ -81,7 +81,7 @@ function onFewCells(study: Study): Study {
   return { ...study, matrices };
 }
 
-test('paper prints the figures of the paper beside ours', async () => {
+test('the paper experiment prints the published figures beside the simulated ones', async () => {
   const out = join(SCRATCH, 'paper');
   const study = onFewCells(findStudy('paper', { seeds: 1 }));
   const { remarks } = await runExperiment(study, { out, jobs: 2 });
@@ -98,7 +98,7 @@ test('paper prints the figures of the paper beside ours', async () => {
   assert.is(savings.length, 1 + 24 * 2 * 3);
 });
 
-test('frontier marks exactly the settings that no other of their policy beats', async () => {
+test('the frontier experiment marks exactly the Pareto-optimal settings of each policy', async () => {
   const study = findStudy('frontier', { seeds: 1 });
   const traces = [{ label: 'small', spec: { synthesize: { ...WORKLOAD, sessions: 12 } } }];
   const out = join(SCRATCH, 'frontier');
@@ -143,7 +143,7 @@ test('scenarios compares each policy with culling-saved on the same cluster', as
   assert.throws(() => findStudy('models', { scenario: 'cloud' }), /belongs to the experiment/);
 });
 
-test('the map shows wins and losses, and auto chooses for each cluster', async () => {
+test('the map experiment reports the winner or a tie for each cluster', async () => {
   // In a class this small, chance decides a single day.
   const study = findStudy('map', { seeds: 8 });
   const spec = { synthesize: { profile: 'class', sessions: 6, hours: 2 } } as const;
@@ -200,7 +200,7 @@ test('the study of sharing judges its goals, and reports a miss', async () => {
   assert.match(text, /^pair 3, the driver cannot park +1 +\d/m);
 });
 
-test('every doubtful default is varied on both sides, and nothing else', () => {
+test('sensitivityVariations varies each uncertain default up and down, and no other option', () => {
   const variations = sensitivityVariations();
   for (const [name, option] of Object.entries(OPTIONS)) {
     const mine = variations.filter((variation) => variation.option === name);
@@ -220,7 +220,7 @@ test('every doubtful default is varied on both sides, and nothing else', () => {
   );
 });
 
-test('what is no experiment is refused, with what was meant', async () => {
+test('findStudy refuses an unknown experiment with a suggestion, and misplaced flags', async () => {
   const wrong = await refuses(() => findStudy('papr'), 'experiment-invalid', /"papr"/);
   assert.is(wrong.hint, 'Did you mean paper?');
   await refuses(() => findStudy('no/such.json'), 'file-not-found', /no\/such\.json/);

@@ -17,7 +17,7 @@ async function settingsOf(fields: object): Promise<string[]> {
   );
 }
 
-test('a scenario is named for the file, or in any set of options, and other options win', async () => {
+test('an experiment can set scenario at any level, and explicit options override it', async () => {
   const [lab, cloud, paper] = ['true 15000 5000', 'false 300000 5000', 'false 15000 100'];
   const clusters = [{ hosts: 4 }, { scenario: 'paper' }, { stateMedianMb: 7 }];
   assert.equal(await settingsOf({ scenario: 'lab', clusters }), [lab, paper, 'true 15000 7']);

@@ -97,7 +97,7 @@ async function liveHere(day: Day): Promise<Site> {
   return site;
 }
 
-test('a day that fits as plain processes is left alone, and in any other everybody finishes', async () => {
+test('random GPU workloads run undisturbed if they fit, and otherwise still finish', async () => {
   const failures: string[] = [];
   const reached = new Map<string, number>();
   // The seeds that have found faults are extreme days, so they come first and count for no cap.

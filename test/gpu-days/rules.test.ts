@@ -35,7 +35,7 @@ async function server(gpusMb = [8_192], canPark = true, policy: Policy = sharedP
   return { site, train, ann: await site.open(), bob: await site.open() };
 }
 
-test('a spike that was freed books nothing', async () => {
+test('a freed memory spike reserves no GPU memory', async () => {
   const { site, train, ann, bob } = await server();
   await train(ann, [load(200), batch(7_400), EMPTY]);
   assert.ok(await bob.run([load(6_000)]));
@@ -50,7 +50,7 @@ test('a training that fills the GPU is suspended once for a newcomer, and return
   assert.equal(site.seen, ['wait 1', 'suspend 0', 'park 1']);
 });
 
-test('an idle cache is emptied first, and its owner waits for it rather than fail', async () => {
+test('an idle cache is emptied first, and its owner later waits for memory instead of failing', async () => {
   const { site, train, ann, bob } = await server([8_192], false);
   await ann.run([load(200), batch(6_000)]);
   const stop = await train(bob, [load(3_000)]);
@@ -62,7 +62,7 @@ test('an idle cache is emptied first, and its owner waits for it rather than fai
   assert.equal(site.seen, ['trim 0', 'wait 0', 'end 1']);
 });
 
-test('where allocations can wait, a small cell does not wait for the cache that it gave', async () => {
+test('where allocations can wait, a small cell starts without getting its cache back', async () => {
   const { site, train, ann, bob } = await server();
   await ann.run([load(200), batch(6_000)]);
   const stop = await train(bob, [load(3_000)]);
@@ -71,7 +71,7 @@ test('where allocations can wait, a small cell does not wait for the cache that 
   await stop();
 });
 
-test('the cache of an oversized batch is not owed, and a smaller batch is an ordinary cell', async () => {
+test('the cache of an oversized batch is not reserved again for the next, smaller batch', async () => {
   const { site, train, ann, bob } = await server([8_192], false);
   await ann.run([load(200), batch(9_000)]);
   await train(bob, [load(3_000)]);
@@ -89,7 +89,7 @@ test('an allocation waits for a neighbour that takes seconds to exit, and ends n
   assert.equal(site.seen, ['end 0']);
 });
 
-test('a newcomer is capped at what a running cell books', async () => {
+test('a new cell cannot allocate the GPU fraction that a running cell has reserved', async () => {
   const { site, train, ann, bob } = await server();
   await train(ann, [load(200)], { need: vectorForGpus(500) });
   assert.not.ok(await bob.run([load(5_000)]));
@@ -143,7 +143,7 @@ test('a failed allocation waits for a short cell, and an abort ends that wait', 
   assert.equal(site.seen, ['park 0']);
 });
 
-test('without asking for room, one repeat gets all that idle neighbours have', async () => {
+test('a cell that cannot ask for memory fails once, and its rerun evicts idle neighbours', async () => {
   for (const [canPark, seen] of [
     [true, ['error 1', 'park 0']],
     [false, ['error 1', 'end 0']],
@@ -172,7 +172,7 @@ test('a running cell keeps a reserve, from caches first, and no process is ended
   }
 });
 
-test('of two threads that ask for room together, one is refused and gives way', async () => {
+test('of two threads that call makeRoom at once, one succeeds and one is refused', async () => {
   const { site, ann, bob } = await server();
   for (const each of [ann, bob]) await each.run([load(2_500)]);
   const { signal } = new AbortController();
@@ -210,7 +210,7 @@ test('no allocation fails for a neighbour that has not started CUDA', async () =
   assert.ok(await ann.run([load(7_700)]));
 });
 
-test('a repeat gets its turn, although a neighbour trains', async () => {
+test('the rerun of a cell that ran out of memory suspends a training neighbour', async () => {
   const { site, train, ann, bob } = await server();
   const stop = await train(ann, [load(3_000)]);
   bob.asksForRoom = false;
@@ -219,7 +219,7 @@ test('a repeat gets its turn, although a neighbour trains', async () => {
   assert.equal(site.seen.slice(0, 3), ['error 1', 'wait 1', 'suspend 0']);
 });
 
-test('only the same code is a repeat, and after an unknown error only at once', () => {
+test('GpuFailureHistory matches only the same code, and an unknown error only on the next run', () => {
   const repeats = new GpuFailureHistory();
   for (const [outcome, later] of [
     ['lacked-memory', 'lacked-memory'],
@@ -234,7 +234,7 @@ test('only the same code is a repeat, and after an unknown error only at once', 
   }
 });
 
-test('repeating a mistake with tensors earns no turn, but repeating a check of memory does', () => {
+test('mayBeOutOfMemoryError is false for tensor mistakes, and true for failed memory checks', () => {
   const mistakes = [
     "shape '[7, 13]' is invalid for input of size 100",
     'mat1 and mat2 shapes cannot be multiplied (2x3 and 4x5)',
@@ -263,7 +263,7 @@ test('an allocation beside a training waits for its turn, and the training is su
   assert.equal(site.seen.slice(0, 2), ['queue 1', 'suspend 0']);
 });
 
-test('a cell at a prompt gives way to an allocation at once', async () => {
+test('a cell that waits for user input yields its memory to an allocation at once', async () => {
   const { site, ann } = await server();
   let isAnswered = false;
   const asking = (await site.open({ idlesInCell: true })).run([load(5_000)], () => isAnswered);
@@ -285,7 +285,7 @@ test('without parking, an allocation waits until the training ends', async () =>
   assert.equal(site.seen, ['queue 1', 'end 0']);
 });
 
-test('of two half-grown cells, one is parked, or else one gets the error', async () => {
+test('of two growing cells that cannot both fit, one is parked, or fails without parking', async () => {
   for (const canPark of [true, false]) {
     const { site, ann, bob } = await server([8_192], canPark);
     const cells = [ann, bob].map((each) => each.run([load(3_000), batch(200), batch(3_000)]));
@@ -328,7 +328,7 @@ test('a batch size finder takes one turn, and the training continues', async () 
   assert.equal(site.seen, ['queue 1', 'suspend 0']);
 });
 
-test('a newcomer prefers room beside a training to a calm GPU that is small or full', async () => {
+test('a new notebook shares with a training rather than take a small or full idle GPU', async () => {
   for (const [gpusMb, idleMb] of [
     [[2_048, 24_576], 0],
     [[4_096, 4_096], 1_900],
@@ -341,7 +341,7 @@ test('a newcomer prefers room beside a training to a calm GPU that is small or f
   }
 });
 
-test("a host follows a policy file's GPU and order of giving way, and measures loads", async () => {
+test('a host obeys gpu() and giveWay() of a policy, and reports GPU loads to it', async () => {
   let loads: number[] = [];
   const { site, train, ann, bob } = await server([8_192, 8_192], true, {
     ...sharedPolicy,
@@ -362,7 +362,7 @@ test("a host follows a policy file's GPU and order of giving way, and measures l
   assert.equal([site.seen, loads[0]], [['park 1'], BUSY_PERCENT / 100]);
 });
 
-test('a whole GPU is the large one, and a notebook that outgrows the small one gets there', async () => {
+test('a whole-GPU cell gets the larger GPU, and a notebook that outgrows the small one moves', async () => {
   const { train, ann, bob } = await server([2_048, 24_576]);
   const stop = await train(ann, [load(3_000)], { wholeGpus: true });
   await bob.run([load(100)]);
@@ -394,7 +394,7 @@ test('a sweep adds jobs as they are measured, and only while they fit', async ()
   }
 });
 
-test("a sweep is one user's runs of one program", () => {
+test('parameterSweepKey is equal for runs of one program by one user', () => {
   const keyOf = (line: string, id = 'ann'): string =>
     parameterSweepKey({ user: { id, admin: false }, kind: 'command', command: line.split(' ') });
   assert.is(keyOf('python train.py --lr 0.1'), keyOf('python train.py model=vit'));

@@ -34,7 +34,7 @@ print(button.model_id)`);
   return () => notebook.client.follow(notebook.client.send('shell', 'comm_msg', click), 600_000);
 }
 
-onPretend(test, 'a callback shares the GPU, and gets it back after parking', async () => {
+onPretend(test, 'a widget callback shares the GPU, and gets it back after parking', async () => {
   const ann = await lab.notebook(100);
   const bob = await lab.notebook(100);
   const click = await button(ann, 'tiny.step()');
@@ -84,14 +84,18 @@ onPretend(
   },
 );
 
-onPretend(test, 'a callback does not fall back to the CPU', async () => {
-  const ann = await lab.notebook();
-  await ann.printed('import torch');
-  const click = await button(ann, 'torch.cuda.is_available()');
-  await lab.untilShown(click(), /^NotebookOS: this callback had no GPU. Use the widget again/);
-  await lab.untilShown(click(), /clicked True/);
-  assert.is(await ann.printed('torch.cuda.is_available()'), 'True');
-});
+onPretend(
+  test,
+  'a widget callback without a GPU reports that instead of falling back to the CPU',
+  async () => {
+    const ann = await lab.notebook();
+    await ann.printed('import torch');
+    const click = await button(ann, 'torch.cuda.is_available()');
+    await lab.untilShown(click(), /^NotebookOS: this callback had no GPU. Use the widget again/);
+    await lab.untilShown(click(), /clicked True/);
+    assert.is(await ann.printed('torch.cuda.is_available()'), 'True');
+  },
+);
 
 onPretend(test, 'a thread says that it waits, and continues when there is room', async () => {
   const ann = await lab.notebook(100);

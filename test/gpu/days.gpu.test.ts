@@ -146,7 +146,7 @@ while not os.path.exists('${join(folder, `${end}`)}'): time.sleep(0.1)`;
 for (const seed of seedsWith(seedCount(2, 2), []))
   onPretend(
     test,
-    `the day of NBOS_SEED=${seed} is no worse here than as plain processes`,
+    `the random workload of NBOS_SEED=${seed} does no worse than on plain processes`,
     async () => {
       const day = randomDay(seed, { maxPeople: 3, cells: 8 });
       const fits = await fitsPlainly(day);

@@ -64,7 +64,7 @@ async function doctorUntil(last: RegExp, bin: Record<string, string> = {}) {
   }
 }
 
-test('after Ctrl-C the doctor cleans up, and reports what it has measured', async () => {
+test('after Ctrl-C nbos doctor cleans up, and reports what it has measured', async () => {
   const { text, report, isParkingOff } = await doctorUntil(/trials +sharing/);
   assert.match(text, /ok .*two notebooks used one GPU at once/);
   assert.match(text, IS_CONTAINED ? /ok .*behind its cgroup/ : /ok .*CUDA finds it there/);
@@ -78,7 +78,7 @@ test('after Ctrl-C the doctor cleans up, and reports what it has measured', asyn
 });
 
 if (!IS_CONTAINED)
-  test('the doctor notices that CUDA finds another GPU', async () => {
+  test('nbos doctor reports a problem if CUDA finds a different GPU than expected', async () => {
     const renaming = `#!/bin/sh\nPATH='${process.env['PATH']}' nvidia-smi "$@" | sed s/GPU-/GPU-0/\n`;
     const { text } = await doctorUntil(/trials +lease/, { 'nvidia-smi': renaming });
     assert.match(text, /PROBLEM .*CUDA found GPU-\S+ instead of GPU-0/);

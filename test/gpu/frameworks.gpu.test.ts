@@ -50,7 +50,7 @@ onPretend(test, 'TensorFlow starts beside a training, and later gets the whole G
 
 onPretend(
   test,
-  'a traceback gives up the arrays of JAX and TensorFlow for a neighbour',
+  'JAX and TensorFlow arrays held by a traceback are freed for a neighbour',
   async () => {
     const tensorflow = `import tensorflow as tf
 def put(mb):
@@ -93,7 +93,7 @@ test.run();
 
 const picky = suite('a driver that cannot restore exportable memory');
 
-onPretend(picky, 'only a process with such memory is not parked', async () => {
+onPretend(picky, 'only a process with exportable memory is excluded from parking', async () => {
   setMachine({ loses_exportable: 1 });
   lab = await Lab.up();
   try {

@@ -48,35 +48,40 @@ class Slow:
 held = [Slow() for _ in range(20_000)]
 open('hold', 'w').close()`;
 
-ifParking(test)('the write of a model gives way to cells, and keeps no outdated copy', async () => {
-  const options = ['saveWithCellMs=1', 'saveShare=0.001', 'saveIdleMs=1h'];
-  const host = await OneHost.up(options, 1, []);
-  try {
-    const ann = await host.notebook();
-    const folder = await ann.printed('import os, torch; print(os.getcwd())');
-    const untilSaving = async (): Promise<void> => {
-      rmSync(join(folder, 'saving'), { force: true });
-      await host.system.until('a write has begun', async () => existsSync(join(folder, 'saving')));
-    };
-    await ann.printed(`w = torch.zeros(1 << 20).cuda()\n${HELD}`);
-    await untilSaving();
-    await ann.printed('w.copy_(torch.ones(1 << 20)); pass');
-    await host.evict();
-    await untilSaving();
-    await ann.printed('step = 2');
-    // The parked process has kept its copies, so the write begins again.
-    await untilSaving();
-    rmSync(join(folder, 'hold'));
-    assert.is((await host.system.nbos(['sleep', ann.id])).status, 0);
-    assert.is(await ann.printed('print(step, w.is_cuda, w.cpu().min().item())'), '2 True 1.0');
-  } finally {
-    await host.stop();
-  }
-});
+ifParking(test)(
+  'a new cell interrupts the saving of a model, and no outdated copy is kept',
+  async () => {
+    const options = ['saveWithCellMs=1', 'saveShare=0.001', 'saveIdleMs=1h'];
+    const host = await OneHost.up(options, 1, []);
+    try {
+      const ann = await host.notebook();
+      const folder = await ann.printed('import os, torch; print(os.getcwd())');
+      const untilSaving = async (): Promise<void> => {
+        rmSync(join(folder, 'saving'), { force: true });
+        await host.system.until('a write has begun', async () =>
+          existsSync(join(folder, 'saving')),
+        );
+      };
+      await ann.printed(`w = torch.zeros(1 << 20).cuda()\n${HELD}`);
+      await untilSaving();
+      await ann.printed('w.copy_(torch.ones(1 << 20)); pass');
+      await host.evict();
+      await untilSaving();
+      await ann.printed('step = 2');
+      // The parked process has kept its copies, so the write begins again.
+      await untilSaving();
+      rmSync(join(folder, 'hold'));
+      assert.is((await host.system.nbos(['sleep', ann.id])).status, 0);
+      assert.is(await ann.printed('print(step, w.is_cuda, w.cpu().min().item())'), '2 True 1.0');
+    } finally {
+      await host.stop();
+    }
+  },
+);
 
 onPretend(
   ifParking(test),
-  'a new site saves a model in a pause, and a slow one seldom',
+  'a model is saved between cells, and less often if saving it is slow',
   async () => {
     const host = await OneHost.up(
       ['slowSaveMs=1', 'saveShare=0', 'saveIdleMs=1h', 'collectAfterMs=1'],

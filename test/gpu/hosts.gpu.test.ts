@@ -61,7 +61,7 @@ async function executorOf(kernel: string) {
   return replicas.find(({ id }) => id === executor)!;
 }
 
-test('hosts that join have the cards of their machine', async () => {
+test('a joined host reports the GPUs of its machine', async () => {
   const { hosts } = await system.status();
   for (const { gpus, unguardedGpus } of hosts) {
     assert.is(gpus, devices.length);
@@ -69,7 +69,7 @@ test('hosts that join have the cards of their machine', async () => {
   }
 });
 
-test('a cell sees the cards of its lease, and a cell without a lease sees none', async () => {
+test('a cell sees only its leased GPUs, and none without a lease', async () => {
   const { client } = await system.notebook({ KERNEL_GPUS: '1' });
   const probeCode =
     'import os, torch; print(os.environ["CUDA_VISIBLE_DEVICES"], torch.cuda.is_available())';
@@ -115,7 +115,7 @@ time.sleep(${CELL_MS / 1000})`,
     assert.is(await printed(fair.client, pid), before, 'a card that it was given may be kept');
   });
 
-test('a tensor leaves its card with its host, and is on a card of the next host', async () => {
+test('a CUDA tensor is restored on a GPU of the next host when its kernel moves', async () => {
   const { id, client } = await system.notebook({ KERNEL_GPUS: '1' });
   const probeCode = 'print(x.device, x.cpu().sum().item(), part.device, part.tolist())';
   const made = await printed(

@@ -40,7 +40,7 @@ random.seed(1)`);
 });
 test.after(() => host.stop());
 
-test('they wait for the first lease, also past cells without a GPU', async () => {
+test('after hibernation, imports that probe the GPU are deferred until the first GPU lease', async () => {
   const idle = "# nbos: gpus=0\nprint(copier.SIZE > 0, 'quanti' + 'zer' in sys.modules)";
   await hibernate();
   await notebook.printed('# nbos: gpus=0\nimport colorsys');
@@ -53,7 +53,7 @@ test('they wait for the first lease, also past cells without a GPU', async () =>
   assert.is(await notebook.printed('print(random.random() == random.Random(1).random())'), 'True');
 });
 
-test('a process that has imported one without a GPU is replaced', async () => {
+test('a process that imported a GPU-probing module without a GPU is replaced', async () => {
   await hibernate();
   const hidden = "# nbos: gpus=0\nprint(__import__('quanti' + 'zer').HAS_GPU)";
   assert.is(await notebook.printed(hidden), 'False');

@@ -14,7 +14,7 @@ cards = [torch.cuda.get_device_properties(at) for at in range(torch.cuda.device_
 print(json.dumps([[card.name, card.total_memory >> 20] for card in cards]))
 `;
 
-test('the cards are those that torch sees, in the same order and with the same memory', async () => {
+test('findGpus lists the same GPUs as torch, in the same order and with the same memory', async () => {
   const { kind, gpus } = await findGpus({ devices: [], count: undefined });
   assert.is(kind, 'nvidia');
   const env = { ...process.env, CUDA_DEVICE_ORDER: 'PCI_BUS_ID' };
@@ -31,7 +31,7 @@ test('the cards are those that torch sees, in the same order and with the same m
   }
 });
 
-test('kernels share a card as long as its memory holds what they have booked', async () => {
+test('DeviceGuard lets kernels share a GPU while their reserved memory fits', async () => {
   const access = new HostGpuAccess(await findGpus({ devices: [], count: undefined }), log);
   const guard = new DeviceGuard(access.count, access, log);
   const vramMb = Math.floor(access.memoryMb[0]! * 0.4);

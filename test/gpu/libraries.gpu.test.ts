@@ -33,7 +33,7 @@ class Array:
 const LOSE_RECORD =
   "__import__('nbos').save.__globals__['write_record'].__globals__['forget_captured']()";
 
-test('arrays of an unknown library wait for a lease, and outlive a neighbour', async () => {
+test('GPU arrays of an unknown library wait for a lease to load, and survive eviction', async () => {
   const host = await OneHost.up();
   try {
     const notebook = await host.notebook();

@@ -33,7 +33,7 @@ withMoves('with parkedMoves (driver 580) a parked process continues on another c
 });
 
 onTwoGpus(
-  'a large state lags, is saved before a move or undo; a crash names its cells',
+  'saving a large state lags, but finishes before a move or undo; a crash names unsaved cells',
   async () => {
     const host = await OneHost.up(LAGGING, 2);
     try {

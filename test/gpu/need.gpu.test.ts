@@ -52,7 +52,7 @@ test.before(async () => {
 });
 test.after(() => host.stop());
 
-test('a missed cell that looks for a GPU stops, and has one when it is run again', async () => {
+test('a cell misjudged as CPU-only stops when it looks for a GPU, and gets one on rerun', async () => {
   await notebook.printed(`import numpy as np, os, time, torch
 with open('call.npy', 'wb') as file: file.write(b'c__main__\\nhidden\\n)R.')
 def hidden(): return 'cuda' if torch.cuda.is_available() else 'cpu'`);
@@ -67,7 +67,7 @@ def hidden(): return 'cuda' if torch.cuda.is_available() else 'cpu'`);
   assert.is(await notebook.printed(PID), pid, 'no cell has started CUDA without a GPU');
 });
 
-test('a missed cell that catches the error of CUDA does not use the CPU in silence', async () => {
+test('a cell misjudged as CPU-only that catches the CUDA error does not silently use the CPU', async () => {
   const fresh = await host.notebook();
   await fresh.printed('import torch');
   const pid = await fresh.printed(PID);
@@ -83,7 +83,7 @@ except ${kind}: m = torch.nn.Linear(2, 2); print('CPU')`;
   await host.system.json(`/api/kernels/${fresh.id}`, { method: 'DELETE' });
 });
 
-test('plain cells run while all GPUs are taken, and a missed one waits and continues', async () => {
+test('CPU cells run while all GPUs are taken, and an unforeseen CUDA call waits for one', async () => {
   await notebook.printed(`x = torch.arange(2.).cuda(); runs = []
 def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
   const pid = await notebook.printed(PID);
@@ -109,7 +109,7 @@ def hidden(): return x.copy_(torch.tensor([3., 4.])).tolist()`);
   assert.is(await notebook.printed(`print(runs); ${PID}`), `[1]\n${pid}`);
 });
 
-test('a missed call that keeps the GIL gets its GPU too', async () => {
+test('an unforeseen CUDA call that holds the GIL still gets a GPU', async () => {
   await notebook.printed(`import ctypes
 def hidden(): return ctypes.PyDLL('libcuda.so.1').cuDeviceGetCount(ctypes.byref(ctypes.c_int()))`);
   await host.evict();
@@ -137,7 +137,7 @@ test('a long cell without a GPU goes on while its process is saved and parked', 
   assert.match(await lastReason(), 'not loaded through x');
 });
 
-test('with a GPU as its default, all of PyTorch needs one', async () => {
+test('when the default device of PyTorch is CUDA, any torch call gets a GPU', async () => {
   for (const [call, gpu, cpu] of [
     ['set_default_tensor_type', 'torch.cuda.FloatTensor', 'torch.FloatTensor'],
     ['set_default_device', "'cuda'", 'None'],

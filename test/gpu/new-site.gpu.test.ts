@@ -19,7 +19,7 @@ const test = suite('a new site');
 
 onPretend(
   test,
-  'a newcomer runs beside a training, gives way, and waits for its turn',
+  'on a new site, a second notebook runs beside a training, yields and waits its turn',
   async () => {
     // With a time slice of an hour, a cell that ends beside a training has run at the same time.
     const lab = await Lab.up(1, ['timeSliceMs=1h']);
@@ -75,20 +75,24 @@ async function onNewHost(
   }
 }
 
-onPretend(test, "a new host's trials cost its first cell nothing", async () => {
-  // A slow start of CUDA makes the trials outlast the start of the notebook.
-  setMachine({ start_ms: 500 });
-  await onNewHost([], async (system) => {
-    const ann = new Notebook(await system.notebook({ KERNEL_GPUS: '1' }));
-    // `load` cannot ask for room, and the GPU has none for a second process beside this one.
-    const printed = await ann.printed(`import subprocess, tiny
+onPretend(
+  test,
+  'the GPU self-tests of a new host leave the whole GPU to its first cell',
+  async () => {
+    // A slow start of CUDA makes the trials outlast the start of the notebook.
+    setMachine({ start_ms: 500 });
+    await onNewHost([], async (system) => {
+      const ann = new Notebook(await system.notebook({ KERNEL_GPUS: '1' }));
+      // `load` cannot ask for room, and the GPU has none for a second process beside this one.
+      const printed = await ann.printed(`import subprocess, tiny
 programs = subprocess.getoutput('nvidia-smi --query-compute-apps=pid --format=csv,noheader')
 tiny.load(7700); print(programs.split(), 'gpu-room.so' in open('/proc/self/maps').read())`);
-    assert.is(printed, '[] True');
-    const [host] = (await system.status()).hosts;
-    assert.equal([host!.parking?.state, host!.whyNoRoom], ['on', undefined]);
-  }).finally(() => setMachine({ start_ms: 0 }));
-});
+      assert.is(printed, '[] True');
+      const [host] = (await system.status()).hosts;
+      assert.equal([host!.parking?.state, host!.whyNoRoom], ['on', undefined]);
+    }).finally(() => setMachine({ start_ms: 0 }));
+  },
+);
 
 onPretend(
   test,
@@ -110,7 +114,7 @@ onPretend(
   },
 );
 
-onPretend(test, 'the probe of a rented container finds its own pid on driver 580', async () => {
+onPretend(test, 'driverUsesLocalPids is true for driver 580', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-driver-'));
   try {
     writeFileSync(join(folder, 'version'), 'NVRM version: 580.65.06');

@@ -43,7 +43,7 @@ test.before(async () => {
 });
 test.after(() => host.stop());
 
-test('an idle kernel is parked for a neighbour, and finds everything as it was', async () => {
+test('an idle kernel is parked for a neighbour, and resumes with its GPU state intact', async () => {
   pid = await notebook
     .printed(`import torch, nbos
 ${RAW}
@@ -143,16 +143,21 @@ with tempfile.NamedTemporaryFile(prefix='nccl-', dir='/dev/shm') as file:
   await notebook.printed('del file, shared');
 });
 
-onPretend(test, 'only a cell that names a tensor copies it, once', async () => {
-  const copied = async (): Promise<number> => Number(await notebook.printed(`print(${COPIED_MB})`));
-  const before = await copied();
-  await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
-  assert.is((await copied()) - before, 32);
-  for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
-  assert.is((await copied()) - before, 32);
-  await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
-  assert.is((await copied()) - before, 64);
-});
+onPretend(
+  test,
+  'a tensor is copied off the GPU once, and only after a cell that refers to it',
+  async () => {
+    const copied = async (): Promise<number> =>
+      Number(await notebook.printed(`print(${COPIED_MB})`));
+    const before = await copied();
+    await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
+    assert.is((await copied()) - before, 32);
+    for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
+    assert.is((await copied()) - before, 32);
+    await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
+    assert.is((await copied()) - before, 64);
+  },
+);
 
 onPretend(test, 'a process with managed memory is not parked, but rebuilt', async () => {
   await notebook.printed("allocate('cuMemAllocManaged', 1);");

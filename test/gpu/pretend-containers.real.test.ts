@@ -8,7 +8,7 @@ import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 testWithPart(
   test,
   missingMachine || missingEngines || missingDevices,
-  'the tests of real cards pass in containers with enforced leases',
+  'the tests for real GPUs pass on the fake driver in containers with enforced leases',
   () =>
     passOnPretendMachine(
       [

@@ -12,8 +12,11 @@ testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
   passOnPretendMachine(['gpu/two-shared'], { gpuMb: [4_096, 8_192] }),
 );
 
-testWithPart(test, missingMachine, 'random days pass on a driver that cannot park', () =>
-  passOnPretendMachine(['gpu/days.gpu'], { driver: 550 }),
+testWithPart(
+  test,
+  missingMachine,
+  'the random GPU workload tests pass on a fake driver that cannot park',
+  () => passOnPretendMachine(['gpu/days.gpu'], { driver: 550 }),
 );
 
 testWithPart(test, missingMachine, 'the tutorial on sharing works on a GPU of 2 GB', () =>

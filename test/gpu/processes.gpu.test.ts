@@ -173,7 +173,7 @@ del file; ${PID}`);
   assert.not.match(await notebook.printed(PID), pid);
 });
 
-test('a write that marks no page, as a GPU makes it, is saved', async () => {
+test('an array change that dirties no page, as a write by a GPU, is still saved', async () => {
   await notebook.printed("import numpy; gpu.allocate(1); result = numpy.ones(1 << 22, 'uint8')");
   await notebook.printed(`def write_unmarked(array):
     array[1 << 21] = 7
@@ -195,14 +195,18 @@ test('no checkpoint is tried on a kernel with managed memory', async () => {
   await evicted;
 });
 
-onPretend(parking, "a job's failed checkpoint restores the kernel, which is warned", async () => {
-  await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocUnseen')}`);
-  const evicted = host.evict();
-  await untilStatusHas('"stuck"');
-  const code = `# nbos: gpus=0\nassert gpu.cuda.cuCtxSynchronize() == 0; ${finish('managed')}
+onPretend(
+  parking,
+  'after the checkpoint of a child job fails, the kernel is restored with a warning',
+  async () => {
+    await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocUnseen')}`);
+    const evicted = host.evict();
+    await untilStatusHas('"stuck"');
+    const code = `# nbos: gpus=0\nassert gpu.cuda.cuCtxSynchronize() == 0; ${finish('managed')}
 while os.path.exists(f"/proc/{open('managed.began').read()}/exe"): gpu.time.sleep(0.02)`;
-  assert.match(await notebook.printed(code), 'may have damaged');
-  await evicted;
-});
+    assert.match(await notebook.printed(code), 'may have damaged');
+    await evicted;
+  },
+);
 
 test.run();

@@ -22,7 +22,7 @@ test.before(async () => {
 });
 test.after(() => host.stop());
 
-test('a backward pass without a lease does not cost the notebook its GPU', async () => {
+test('a backward pass without a GPU lease does not stop later cells from using CUDA', async () => {
   await notebook.printed(`# nbos: gpus=0
 import torch
 torch.manual_seed(77)
@@ -38,7 +38,7 @@ torch.ones(2, requires_grad=True).sum().backward()`);
   }
 });
 
-test('tensors, results, generators, seeds and the default device return to their card', async () => {
+test('a rebuilt process has its tensors, generators, seeds and default device on the GPU again', async () => {
   const before = await notebook.printed(`${PID}
 torch.manual_seed(1234)
 part = x[1:3]
@@ -73,7 +73,7 @@ torch.set_default_device('cpu')`);
   assert.equal((await host.system.kernel(notebook.id)).pinned, []);
 });
 
-test('a CUDA error costs its cell, and nothing that was saved', async () => {
+test('a CUDA error fails its cell, and the variables return to their state before it', async () => {
   const failure = await notebook.failure(
     'plain = 0; torch._assert_async(torch.tensor(False).cuda())',
   );

@@ -28,7 +28,7 @@ const CELLS = [
   ['yes', 'small = torch.ones(2).cuda()'],
 ] as const;
 
-test('the recorder logs an ordinary kernel without showing in it, and plan reads the log', async () => {
+test('the trace recorder logs a plain kernel invisibly, and nbos plan reads the log', async () => {
   const HOME = scratchFolder();
   const startup = join(HOME, '.ipython/profile_default/startup/nbos_cells.py');
   put(startup, await works(['trace', 'recorder'], HOME));

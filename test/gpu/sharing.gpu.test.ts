@@ -26,15 +26,19 @@ async function statesOf(...notebooks: Notebook[]): Promise<unknown[]> {
   return Promise.all(notebooks.map(async (each) => (await lab.kept(each))?.state));
 }
 
-onPretend(test, 'a cell that never starts CUDA costs nothing, and keeps nobody off', async () => {
-  const hours = async () => (await lab.host.system.json<UserUsage[]>('/nbos/users'))[0]!.gpuHours;
-  const ann = await lab.notebook();
-  await lab.untilShown(lab.start(ann, '!echo begun; sleep 3600'), /begun/);
-  assert.is((await hours()).used, 0);
-  await lab.notebook(7_000);
-  assert.ok((await hours()).used > 0);
-  await lab.interrupt(ann);
-});
+onPretend(
+  test,
+  'a cell that never starts CUDA is not charged, and does not block other notebooks',
+  async () => {
+    const hours = async () => (await lab.host.system.json<UserUsage[]>('/nbos/users'))[0]!.gpuHours;
+    const ann = await lab.notebook();
+    await lab.untilShown(lab.start(ann, '!echo begun; sleep 3600'), /begun/);
+    assert.is((await hours()).used, 0);
+    await lab.notebook(7_000);
+    assert.ok((await hours()).used > 0);
+    await lab.interrupt(ann);
+  },
+);
 
 onPretend(test, 'small models run at once, and the status shows their memory', async () => {
   const ann = await lab.notebook(100);
@@ -74,33 +78,41 @@ onPretend(
   },
 );
 
-onPretend(test, 'a cell that does not fit is told the sizes, and chores do not wait', async () => {
-  const bob = await lab.notebook(3_000);
-  await bob.printed('%load_ext autoreload\n%autoreload 2');
-  const ann = await lab.notebook();
-  await ann.printed('%%gpus 1\nmodel = tiny.load(6000)');
-  const stop = await lab.train(ann);
-  for (const chore of ['1 + 1', '!ls', '%pip --version', '!nvidia-smi --query-gpu=name'])
-    await bob.printed(chore);
-  const cell = lab.start(bob, 'tiny.step()');
-  await lab.untilShown(
-    cell,
-    /It needs 3\.\d GB of GPU memory, and others leave it 1\.\d GB of 8.0 GB/,
-  );
-  await stop();
-  assert.is((await cell.done)['status'], 'ok');
-});
+onPretend(
+  test,
+  'a cell that does not fit is told the memory sizes, and non-GPU cells do not wait',
+  async () => {
+    const bob = await lab.notebook(3_000);
+    await bob.printed('%load_ext autoreload\n%autoreload 2');
+    const ann = await lab.notebook();
+    await ann.printed('%%gpus 1\nmodel = tiny.load(6000)');
+    const stop = await lab.train(ann);
+    for (const chore of ['1 + 1', '!ls', '%pip --version', '!nvidia-smi --query-gpu=name'])
+      await bob.printed(chore);
+    const cell = lab.start(bob, 'tiny.step()');
+    await lab.untilShown(
+      cell,
+      /It needs 3\.\d GB of GPU memory, and others leave it 1\.\d GB of 8.0 GB/,
+    );
+    await stop();
+    assert.is((await cell.done)['status'], 'ok');
+  },
+);
 
-onPretend(test, 'an error that sharing has caused says so, and the next run has room', async () => {
-  const ann = await lab.notebook(3_000);
-  const bob = await lab.notebook();
-  await bob.printed('runs = 0');
-  const code = 'runs += 1; model = tiny.load(6000); print(runs)';
-  assert.match(await bob.failure(code), 'it shared. Others had used or reserved 3.3 GB');
-  assert.is(await bob.printed(code), '2');
-  await lab.untilState(ann, 'parked');
-  assert.not.match(await bob.failure(code), 'shared', 'this error is its own');
-});
+onPretend(
+  test,
+  'an out-of-memory error caused by sharing says so, and the rerun gets the memory',
+  async () => {
+    const ann = await lab.notebook(3_000);
+    const bob = await lab.notebook();
+    await bob.printed('runs = 0');
+    const code = 'runs += 1; model = tiny.load(6000); print(runs)';
+    assert.match(await bob.failure(code), 'it shared. Others had used or reserved 3.3 GB');
+    assert.is(await bob.printed(code), '2');
+    await lab.untilState(ann, 'parked');
+    assert.not.match(await bob.failure(code), 'shared', 'this error is its own');
+  },
+);
 
 onPretend(test, 'a tensor that is larger than the GPU is not blamed on neighbours', async () => {
   await lab.notebook(500);
@@ -112,7 +124,7 @@ onPretend(test, 'a tensor that is larger than the GPU is not blamed on neighbour
 
 onPretend(
   test,
-  'a restart forgets the size, so a small cell leaves its neighbour alone',
+  'a kernel restart resets its known memory need, so a small cell parks no neighbour',
   async () => {
     const bob = await lab.notebook(7_000);
     await lab.host.system.json(`/api/kernels/${bob.id}/restart`, { method: 'POST' });
@@ -125,7 +137,7 @@ onPretend(
 
 onPretend(
   test,
-  'the same code gets room after any error, and no error is blamed on the GPU',
+  'rerunning a failed cell parks idle neighbours, and unrelated errors do not blame the GPU',
   async () => {
     const ann = await lab.notebook(3_000);
     const bob = await lab.notebook(10);
@@ -142,29 +154,38 @@ onPretend(
   },
 );
 
-onPretend(test, "an idle notebook gives PyTorch's cache, and gets the room back", async () => {
-  const step = "len([torch.empty(500 << 20, dtype=torch.uint8, device='cuda') for _ in range(12)])";
-  const ann = await lab.notebook();
-  await ann.printed(`import torch; ${step}`);
-  await lab.until('its cache is known', async () => (await lab.kept(ann))?.cacheMb === 6_000);
-  const bob = await lab.notebook();
-  await bob.printed('%%gpus 0.5\nmodel = tiny.load(3000)');
-  await lab.until('it is emptied', async () => (await lab.kept(ann))?.keptMb === 414);
-  assert.equal(await statesOf(ann), ['resident']);
-  await ann.printed(step);
-  await lab.untilState(bob, 'parked');
-});
+onPretend(
+  test,
+  'the PyTorch cache of an idle notebook is emptied for a neighbour, and can grow again',
+  async () => {
+    const step =
+      "len([torch.empty(500 << 20, dtype=torch.uint8, device='cuda') for _ in range(12)])";
+    const ann = await lab.notebook();
+    await ann.printed(`import torch; ${step}`);
+    await lab.until('its cache is known', async () => (await lab.kept(ann))?.cacheMb === 6_000);
+    const bob = await lab.notebook();
+    await bob.printed('%%gpus 0.5\nmodel = tiny.load(3000)');
+    await lab.until('it is emptied', async () => (await lab.kept(ann))?.keptMb === 414);
+    assert.equal(await statesOf(ann), ['resident']);
+    await ann.printed(step);
+    await lab.untilState(bob, 'parked');
+  },
+);
 
-onPretend(test, 'a script that has ended holds nothing, although its cell goes on', async () => {
-  const ann = await lab.notebook();
-  const script = `import tiny; tiny.load(7000); tiny.train_until('measured')`;
-  lab.start(ann, `import sys\n!{sys.executable} -c "${script}"; sleep 3600`);
-  await lab.until('it is measured', async () => (await lab.kept(ann))?.keptMb === 7_414);
-  await (await lab.notebook()).printed("%%gpus 0\nopen('measured', 'w').close()");
-  await lab.untilState(ann, undefined);
-  await lab.notebook(7_000);
-  await lab.interrupt(ann);
-});
+onPretend(
+  test,
+  'a finished script holds no GPU memory, although its cell is still running',
+  async () => {
+    const ann = await lab.notebook();
+    const script = `import tiny; tiny.load(7000); tiny.train_until('measured')`;
+    lab.start(ann, `import sys\n!{sys.executable} -c "${script}"; sleep 3600`);
+    await lab.until('it is measured', async () => (await lab.kept(ann))?.keptMb === 7_414);
+    await (await lab.notebook()).printed("%%gpus 0\nopen('measured', 'w').close()");
+    await lab.untilState(ann, undefined);
+    await lab.notebook(7_000);
+    await lab.interrupt(ann);
+  },
+);
 
 onPretend(
   test,

@@ -54,26 +54,34 @@ onPretend(test, 'expandable segments get the memory of an idle notebook', async 
   await lab.untilState(ann, 'parked');
 });
 
-onPretend(test, 'idle memory counts as free, and a running cell does not', async () => {
-  const ann = await lab.notebook(3_000);
-  const bob = await lab.notebook();
-  assert.is(Number(await bob.printed(`${TORCH}\n${FREE}`)), ALONE_MB);
-  const script = `import torch; print(torch.accelerator.get_memory_info()[0] >> 20)`;
-  assert.is(Number(await bob.printed(`!python -c "${script}"`)), ALONE_MB - 414);
-  assert.is((await lab.kept(ann))?.state, 'resident');
+onPretend(
+  test,
+  'PyTorch reports the memory of idle notebooks as free, but not that of running cells',
+  async () => {
+    const ann = await lab.notebook(3_000);
+    const bob = await lab.notebook();
+    assert.is(Number(await bob.printed(`${TORCH}\n${FREE}`)), ALONE_MB);
+    const script = `import torch; print(torch.accelerator.get_memory_info()[0] >> 20)`;
+    assert.is(Number(await bob.printed(`!python -c "${script}"`)), ALONE_MB - 414);
+    assert.is((await lab.kept(ann))?.state, 'resident');
 
-  const stop = await lab.train(ann);
-  assert.is(Number(await bob.printed(FREE)), ALONE_MB - 3_414);
-  await stop();
-  await bob.printed('mb((torch.cuda.mem_get_info()[0] >> 20) - 2);');
-  await lab.untilState(ann, 'parked');
-});
+    const stop = await lab.train(ann);
+    assert.is(Number(await bob.printed(FREE)), ALONE_MB - 3_414);
+    await stop();
+    await bob.printed('mb((torch.cuda.mem_get_info()[0] >> 20) - 2);');
+    await lab.untilState(ann, 'parked');
+  },
+);
 
-onPretend(test, 'caught errors do not end waiting', async () => {
-  await lab.notebook(3_000);
-  const loop = 'for _ in range(70):\n    try: mb(9000)\n    except torch.OutOfMemoryError: pass';
-  await (await lab.notebook()).printed(`${TORCH}\n${loop}\nmb(6000);`);
-});
+onPretend(
+  test,
+  'after many caught out-of-memory errors, an allocation still gets memory from neighbours',
+  async () => {
+    await lab.notebook(3_000);
+    const loop = 'for _ in range(70):\n    try: mb(9000)\n    except torch.OutOfMemoryError: pass';
+    await (await lab.notebook()).printed(`${TORCH}\n${loop}\nmb(6000);`);
+  },
+);
 
 onPretend(test, 'two cells that wait with the GIL take turns', async () => {
   const notebooks = [await lab.notebook(), await lab.notebook()];
@@ -94,24 +102,28 @@ mark = torch.tensor([${at}]).cuda(); compiled(); print('mark', mark.item())`,
   }
 });
 
-onPretend(test, 'a smaller batch gets the memory of the one that was too large', async () => {
-  const ann = await lab.notebook();
-  assert.match(await ann.failure(`${TORCH}\nweights = mb(10); step(9000)`), 'OutOfMemoryError');
-  await ann.printed('print(weights.shape)');
-  assert.match(await debug(ann), /^\(38, 'kept'\)$/m);
-  await ann.printed('step(6000)');
-  assert.match(
-    await debug(ann),
-    /are gone, because a later cell needed.*\(38, <GPU tensor of shape/s,
-  );
-  await ann.failure('step(9000)');
-  await ann.printed('alias: object = weights');
-  assert.match(await debug(ann), /are gone, because a later cell needed/);
-});
+onPretend(
+  test,
+  'a failed oversized batch is freed from its traceback when a later cell needs memory',
+  async () => {
+    const ann = await lab.notebook();
+    assert.match(await ann.failure(`${TORCH}\nweights = mb(10); step(9000)`), 'OutOfMemoryError');
+    await ann.printed('print(weights.shape)');
+    assert.match(await debug(ann), /^\(38, 'kept'\)$/m);
+    await ann.printed('step(6000)');
+    assert.match(
+      await debug(ann),
+      /are gone, because a later cell needed.*\(38, <GPU tensor of shape/s,
+    );
+    await ann.failure('step(9000)');
+    await ann.printed('alias: object = weights');
+    assert.match(await debug(ann), /are gone, because a later cell needed/);
+  },
+);
 
 onPretend(
   test,
-  'a traceback loses nothing while memory suffices, and then only tensors',
+  'a traceback keeps its variables while memory suffices, and then loses only tensors',
   async () => {
     const ann = await lab.notebook();
     await lab.notebook(5_000);
@@ -159,7 +171,7 @@ time.sleep(1.1); print('change', torch.cuda.mem_get_info()[0] - before >> 20)`;
 
 onPretend(
   test,
-  'a cell that refuses for too little free memory gets a note and a turn',
+  'a cell that fails its own free-memory check gets a hint, and memory on its rerun',
   async () => {
     const bob = await lab.notebook();
     await bob.printed(`${TORCH}\nmb(1);`);
@@ -204,7 +216,7 @@ onPretend(test, 'a neighbour gets the memory of an interrupted cell', async () =
 
 onPretend(
   test,
-  'a traceback stays if it holds little, and spares a suspended generator',
+  'a traceback that holds little memory is kept, and a suspended generator survives',
   async () => {
     const ann = await lab.notebook();
     const failing = 'def fail(layers): 1 / 0\ndef outer(layers): fail(layers)';

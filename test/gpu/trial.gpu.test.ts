@@ -8,26 +8,30 @@ import { Lab } from './lab.ts';
 import { onPretend } from './one-host.ts';
 import { setMachine } from './pretend-machine.ts';
 
-onPretend(test, 'a driver that parks but cannot restore costs no training', async () => {
-  setMachine({ restore_failures: 100 });
-  const lab = await Lab.up(1, ['timeSliceMs=1s']);
-  const { system } = lab.host;
-  try {
-    const verdict = /parking.* is off: its trial failed: the driver did not restore it/;
-    assert.match((await system.nbos(['status'])).stdout, verdict);
-    assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, verdict);
+onPretend(
+  test,
+  'parking is turned off if its self-test cannot restore, so no training is suspended',
+  async () => {
+    setMachine({ restore_failures: 100 });
+    const lab = await Lab.up(1, ['timeSliceMs=1s']);
+    const { system } = lab.host;
+    try {
+      const verdict = /parking.* is off: its trial failed: the driver did not restore it/;
+      assert.match((await system.nbos(['status'])).stdout, verdict);
+      assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, verdict);
 
-    const stop = await lab.train(await lab.notebook(300));
-    const cell = lab.start(await lab.notebook(), '%%gpus 1\ntiny.step()');
-    await lab.untilLogged('a cell cannot be suspended');
-    await stop();
-    assert.is((await cell.done)['status'], 'ok');
-    assert.not.match(await lab.journal(), 'parked"');
-  } finally {
-    setMachine({ restore_failures: 0 });
-    await lab.stop();
-  }
-});
+      const stop = await lab.train(await lab.notebook(300));
+      const cell = lab.start(await lab.notebook(), '%%gpus 1\ntiny.step()');
+      await lab.untilLogged('a cell cannot be suspended');
+      await stop();
+      assert.is((await cell.done)['status'], 'ok');
+      assert.not.match(await lab.journal(), 'parked"');
+    } finally {
+      setMachine({ restore_failures: 0 });
+      await lab.stop();
+    }
+  },
+);
 
 onPretend(
   test,
@@ -51,23 +55,27 @@ onPretend(
   },
 );
 
-onPretend(test, 'without a compiler, all say that asking for room is off', async () => {
-  const folder = scratchFolder();
-  const path = process.env['PATH'];
-  writeFileSync(join(folder, 'cc'), '#!/bin/sh\necho none >&2; exit 1\n', { mode: 0o755 });
-  process.env['PATH'] = `${folder}:${path}`;
-  const lab = await Lab.up();
-  const { system } = lab.host;
-  try {
-    const reason = /asking for room is off.* its library was not compiled: none/i;
-    assert.match((await system.nbos(['status'])).stdout, reason);
-    assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, reason);
-    await lab.notebook(3_000);
-    assert.match(await (await lab.notebook()).failure('tiny.malloc(6000)'), reason);
-  } finally {
-    process.env['PATH'] = path;
-    await lab.stop();
-  }
-});
+onPretend(
+  test,
+  'if its library does not compile, status, doctor and errors say asking for room is off',
+  async () => {
+    const folder = scratchFolder();
+    const path = process.env['PATH'];
+    writeFileSync(join(folder, 'cc'), '#!/bin/sh\necho none >&2; exit 1\n', { mode: 0o755 });
+    process.env['PATH'] = `${folder}:${path}`;
+    const lab = await Lab.up();
+    const { system } = lab.host;
+    try {
+      const reason = /asking for room is off.* its library was not compiled: none/i;
+      assert.match((await system.nbos(['status'])).stdout, reason);
+      assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, reason);
+      await lab.notebook(3_000);
+      assert.match(await (await lab.notebook()).failure('tiny.malloc(6000)'), reason);
+    } finally {
+      process.env['PATH'] = path;
+      await lab.stop();
+    }
+  },
+);
 
 test.run();

@@ -19,7 +19,7 @@ function stable(text: string): string {
   return text.replaceAll(/(\d+ min )?\d+(\.\d+)?( ?(s|min)\b)?/g, 'N');
 }
 
-onPretend(test, 'the tutorial on sharing a GPU does what it says', async () => {
+onPretend(test, 'the tutorial on sharing a GPU gives the output that it shows', async () => {
   const workspace = mkdtempSync(join(tmpdir(), 'nbos-tutorial-'));
   const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
   const place = ['--workspace', workspace, '--python', await pythonWithTorch()];

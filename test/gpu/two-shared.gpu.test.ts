@@ -25,23 +25,27 @@ onPretend(test, 'Run All begins on the largest GPU, and stays in its process', a
   assert.is(GPUS[cards[0]!]!.memoryMb, Math.max(...GPUS.map(({ memoryMb }) => memoryMb)));
 });
 
-onPretend(test, 'an idle notebook leaves a long cell, unless it would lose a value', async () => {
-  const holder = await lab.host.hold();
-  const ann = await lab.notebook(10);
-  const bob = await lab.notebook(10);
-  await ann.printed('saved = 7');
-  await bob.printed('begun = (n for n in range(3)); next(begun)');
-  const { cards } = (await lab.kept(ann))!;
-  const stop = await lab.train(await lab.notebook(10));
-  await holder.end();
-  const hasLeft = async () => (await lab.journal()).includes('"gpu-vacated"');
-  await lab.host.system.until('Ann leaves', hasLeft, CELL_MS);
-  assert.is(await ann.printed('tiny.step(); print(saved)'), '7');
-  assert.not.equal((await lab.until('she is back', () => lab.kept(ann))).cards, cards);
-  assert.is(await bob.printed('tiny.step(); print(next(begun))'), '1');
-  assert.equal((await lab.kept(bob))?.cards, cards);
-  await stop();
-});
+onPretend(
+  test,
+  'an idle notebook moves off the GPU of a long cell, unless it would lose a variable',
+  async () => {
+    const holder = await lab.host.hold();
+    const ann = await lab.notebook(10);
+    const bob = await lab.notebook(10);
+    await ann.printed('saved = 7');
+    await bob.printed('begun = (n for n in range(3)); next(begun)');
+    const { cards } = (await lab.kept(ann))!;
+    const stop = await lab.train(await lab.notebook(10));
+    await holder.end();
+    const hasLeft = async () => (await lab.journal()).includes('"gpu-vacated"');
+    await lab.host.system.until('Ann leaves', hasLeft, CELL_MS);
+    assert.is(await ann.printed('tiny.step(); print(saved)'), '7');
+    assert.not.equal((await lab.until('she is back', () => lab.kept(ann))).cards, cards);
+    assert.is(await bob.printed('tiny.step(); print(next(begun))'), '1');
+    assert.equal((await lab.kept(bob))?.cards, cards);
+    await stop();
+  },
+);
 
 onPretend(test, 'after a cell with two GPUs, an ordinary cell suspends nobody', async () => {
   const cat = await lab.notebook();

@@ -36,17 +36,21 @@ onPretend(
   },
 );
 
-onPretend(test, 'an error names the idle neighbours that cannot give way', async () => {
-  const lab = await Lab.up(1, ['parking=false']);
-  try {
-    const ann = await lab.notebook(3_000);
-    await ann.printed('begun = (n for n in range(3)); next(begun)');
-    await lab.untilState(ann, 'stuck');
-    const error = await (await lab.notebook()).failure('tiny.malloc(6000)');
-    assert.match(error, 'But 3.3 GB stay with idle notebooks');
-  } finally {
-    await lab.stop();
-  }
-});
+onPretend(
+  test,
+  'an out-of-memory error says how much memory unparkable idle notebooks hold',
+  async () => {
+    const lab = await Lab.up(1, ['parking=false']);
+    try {
+      const ann = await lab.notebook(3_000);
+      await ann.printed('begun = (n for n in range(3)); next(begun)');
+      await lab.untilState(ann, 'stuck');
+      const error = await (await lab.notebook()).failure('tiny.malloc(6000)');
+      assert.match(error, 'But 3.3 GB stay with idle notebooks');
+    } finally {
+      await lab.stop();
+    }
+  },
+);
 
 test.run();

@@ -23,7 +23,7 @@ function runMatrix(): Promise<{ hasPassed: boolean; output: string; errors: stri
 testWithPart(
   test,
   missing,
-  'objects of libraries move unchanged, or pin with a reason',
+  'library objects survive a kernel move unchanged, or pin the kernel with a reason',
   async () => {
     const { hasPassed, output, errors } = await runMatrix();
     const report = output.replaceAll(/^(equal|pinned): .*\n/gm, '');

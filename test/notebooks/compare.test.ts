@@ -8,17 +8,17 @@ import { normal, shownBy } from './shown.ts';
 const message = (msg_type: string, content: object) =>
   ({ header: { msg_type }, content }) as Message;
 
-test('cells begin with their marks', () => {
+test('cellsOf splits a script at its # %% markers', () => {
   assert.equal(cellsOf('# %%\na\n\n# %% title\nb\n'), ['a', 'b']);
 });
 
-test('what differs on every run is made equal, the rest is not', () => {
+test('output normalization hides addresses, timings and progress bars, and keeps other numbers', () => {
   assert.is(normal('<A at 0x7f00aa11> in 3.1 ms'), normal('<A at 0x7f00bb22> in 12 ms'));
   assert.is(normal(' 10%|#  | 1/9\r100%|###| 9/9'), normal('100%|###| 9/9 [00:01]'));
   assert.is.not(normal('12 of 13'), normal('11 of 13'));
 });
 
-test('a note tells of a difference where the cell uses the name', () => {
+test('an output difference is matched to a NotebookOS notice only if the cell uses that name', () => {
   const text = 'NotebookOS: `rows` stays behind\n';
   const noted = shownBy([message('stream', { name: 'stderr', text: `${text}hm\n` })], {});
   assert.equal(noted.notes, [text.trim()]);

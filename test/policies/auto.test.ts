@@ -17,7 +17,7 @@ test.before(async () => {
   await works(['trace', 'synthesize', '--profile', 'class', '--users', '3', '--out', trace]);
 });
 
-test('a simulation says what auto chose, and a fixed site sells nothing', async () => {
+test('simulate prints the policy that auto chose, and no revenue with --fixed', async () => {
   for (const [flag, chosen] of [
     ['--fixed', 'shared'],
     ['--hosts=1', 'shared'],

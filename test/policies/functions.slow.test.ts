@@ -56,7 +56,7 @@ test('one policy file places, runs, moves and hibernates in the simulator', asyn
   assert.equal(policyState['delays'], [0, config.rebuildMs]);
 });
 
-test('… and does the same in a gateway', async () => {
+test('the same policy file behaves the same in a live gateway', async () => {
   const { policy } = await resolvePolicy(FILE);
   const kit = startKit({ policy, hosts: 4, config: OPTIONS });
   try {
@@ -89,7 +89,7 @@ test('a policy sets the number of hosts, within the bounds, and drains one', () 
   assert.equal(hostsAt(100, drains), [2, 3, 4]);
 });
 
-test('a timer of an earlier release can copy its view, and rests while nothing runs', () => {
+test('onTimer can copy its view, and is not called while nothing runs', () => {
   const copies: ClusterView[] = [];
   const onTimer = (view: ClusterView) => {
     copies.push({ ...view });
@@ -102,7 +102,7 @@ test('a timer of an earlier release can copy its view, and rests while nothing r
   );
 });
 
-test('what a policy does wrong is told as its own fault', () => {
+test('invalid actions and options of a policy are reported as errors of that policy', () => {
   const fails = (parts: object, words: RegExp): void => {
     const value = { ...notebookosPolicy, name: 'wrong', ...parts };
     const run = () => stateAt(engineOf(ONE_CELL, guardPolicy(checkPolicy(value, 'f'), 'f')), 900);

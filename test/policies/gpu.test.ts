@@ -76,7 +76,7 @@ test('a cell that the policy lets wait starts once its GPU is calm', async () =>
   assert.ok(Number(summary['delay_max_ms']) > 790_000);
 });
 
-test('cells on one host do not retry a cell that waits on another', async () => {
+test('cells on one host do not cause gpu() to be called again for a cell waiting on another', async () => {
   const asksBeside = async (length: number): Promise<number> => {
     let asks = 0;
     const busy = Array.from({ length }, (_, cell) => at(200 + 10 * cell, 1));
@@ -91,7 +91,7 @@ test('cells on one host do not retry a cell that waits on another', async () => 
   assert.is(await asksBeside(50), await asksBeside(5));
 });
 
-test('idle notebooks give way in the order of the policy', async () => {
+test('idle notebooks are parked in the order of giveWay()', async () => {
   const trace = notebooks(9000, [at(100, 1), at(500, 1)], [at(200, 1)], [at(300, 1)], [at(400, 1)]);
   const parkings = async (parts: Partial<PolicyParts>) =>
     (await run(parts, { gpusPerHost: 1 }, trace)).summary['parkings'];
@@ -101,7 +101,7 @@ test('idle notebooks give way in the order of the policy', async () => {
   );
 });
 
-test('a file that calls the two functions of shared decides as shared does', async () => {
+test('a policy that delegates gpu() and giveWay() to shared gives the same results', async () => {
   const trace = synthesize({ profile: 'class-run-all', sessions: 12, hours: 24, seed: 1 });
   const options = { stayingShare: 0.3, peakShare: 0.3 };
   const { summary } = await run({}, options, trace);
@@ -117,7 +117,7 @@ test('a file that calls the two functions of shared decides as shared does', asy
   assert.equal(copy.summary, summary);
 });
 
-test("a bad choice is reported as the policy's", async () => {
+test('an invalid return value of gpu() is reported as an error of the policy', async () => {
   const errorOf = (choice: unknown) => run({ gpu: () => choice as undefined }).catch(String);
   assert.match(String(await errorOf({ host: 0, gpu: 7 })), 'chose GPU 7 of host 0, which was not');
   assert.match(String(await errorOf(1)), 'gpu() returned 1');

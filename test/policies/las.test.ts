@@ -49,7 +49,7 @@ test('two-queue LAS from a file meets the schedule computed by hand', async () =
   }
 });
 
-test('it is a file of at most 100 lines that imports nothing but types', () => {
+test('the LAS policy file has at most 100 lines and imports only types', () => {
   const text = readFileSync(FILE, 'utf8');
   assert.ok(text.split('\n').length <= 100);
   for (const line of text.split('\n')) {

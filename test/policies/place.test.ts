@@ -41,7 +41,7 @@ const onlyOn = (name: string): Policy =>
     return host === undefined ? 'wait' : { host: host.id };
   });
 
-test('a policy chooses GPUs, and sees what is left of each', async () => {
+test('place() can choose GPUs, and sees the free share of each', async () => {
   const seen: string[] = [];
   const policy = placing(([host]) => {
     seen.push(`${host!.freeGpuMillis} ${host!.idleCpuMillis}`);
@@ -51,7 +51,7 @@ test('a policy chooses GPUs, and sees what is left of each', async () => {
   assert.equal(seen, ['1000,1000 16000', '1000,700 12000', '800,700 8000']);
 });
 
-test('a host or GPU that cannot serve the cell is the fault of the policy', async () => {
+test('place() fails with policy-failed if it names a host or GPU that cannot serve the cell', async () => {
   const gpus = [[], [0], [0, 1], [2], [-1]].map((each) => ({ host: 0, gpus: each }));
   for (const answer of [...gpus, { host: 7 }, { host: 0, gpu: 1 }, 0, null]) {
     const policy = placing(() => answer as Place);
@@ -64,7 +64,7 @@ test('a cell can wait for a type of host, and waiting for ever ends the run', as
   assert.is((await run(onlyOn('none'), [2000], {}))['unfinished'], 1);
 });
 
-test('each type of host has its own power and rate of loss', async () => {
+test('each host type has its own power draw and failure rate', async () => {
   const power = [
     { idleWatts: 100, busyWatts: 500 },
     { idleWatts: 50, busyWatts: 900 },
@@ -80,7 +80,7 @@ test('each type of host has its own power and rate of loss', async () => {
   assert.ok(Number(safe['hosts_lost']) > 0);
 });
 
-test('the examples keep room for a large job, or make a long job give way', async () => {
+test('the example policies bestFit, fgd and tiresias schedule as intended', async () => {
   assert.is((await run(bestFit, [1000, 1000, 4000], { gpus: 4 }, {}))['waited_hours'], 0);
   // The first two jobs fit on one GPU, but would leave a share that no job can use.
   assert.is((await run(fgd, [400, 500, 300, 300, 500], { cpuMillis: 64_000 }))['waited_hours'], 0);

@@ -19,7 +19,7 @@ function host(name: string, speed: number): HostType {
   return { name, gpus: 1, ...room, gpuType: '', speed, maxHosts: 1, pricePerHour: 1 };
 }
 
-test('shortest job first is one line', () => {
+test('queueOrder sjf runs the shortest waiting job first', () => {
   const sjf = { ...batchFcfsPolicy, name: 'sjf', defaults: { queueOrder: 'sjf' } } satisfies Policy;
   const config = buildRunConfig(sjf, ZERO_OVERHEAD_OPTIONS, {
     hosts: 1,
@@ -71,7 +71,7 @@ test('suspended at half-time and resumed at twice the speed: 0.75 of the duratio
 });
 
 // b shares the host with a from 10 s to 20 s, at half speed for both: each loses 5 s.
-test('the rate changes with the co-runners, and the ends with it', () => {
+test('rate() is applied again when co-runners change, which moves the end times', () => {
   const shared: Policy = {
     ...batchFcfsPolicy,
     name: 'shared',

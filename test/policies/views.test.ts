@@ -22,7 +22,7 @@ async function summaryOf(policy: Policy): Promise<RunSummary> {
 }
 
 for (const policy of [aheadPolicy, fairPolicy])
-  test(`${policy.name} decides the same on copies as on windows`, async () => {
+  test(`${policy.name} gives the same results with copied views as with live views`, async () => {
     assert.equal(await summaryOf(guardPolicy(policy, 'a file')), await summaryOf(policy));
   });
 
@@ -75,7 +75,7 @@ test('a policy that has only place() sees the notebooks', async () => {
   assert.equal([...seen], [true]);
 });
 
-test('reading a share neither changes nor creates it', () => {
+test('currentUserShare does not change the state of the scheduler', () => {
   const core = SchedulerCore.create(resolveConfig(fairPolicy.defaults), fairPolicy);
   refreshUserShare(core.state, 0).charged = 1000;
   core.state.now = 60_000;

@@ -37,7 +37,7 @@ function finds(name: RegExp, act: (safety: Safety) => void): void {
   assert.unreachable(`${name} is found`);
 }
 
-test('each safety property is seen to be broken', () => {
+test('the Safety checker detects a violation of each Raft safety property', () => {
   finds(/election safety/, (safety) => {
     safety.observe(member(1, 'leader', 2, [1]));
     safety.observe(member(2, 'leader', 2, [1]));
@@ -85,7 +85,7 @@ test('each safety property is seen to be broken', () => {
   });
 });
 
-test('what is sound is not complained about', () => {
+test('the Safety checker accepts valid Raft states', () => {
   const safety = new Safety();
   safety.observe(member(1, 'leader', 2, [1, 2], 2));
   // A leader of an older term, elected late, need not have what a newer term committed.
@@ -161,7 +161,7 @@ test('the check of linearizability agrees with a search through all orders', () 
 const SABOTAGES: readonly Sabotage[] = ['send-before-write', 'forget-vote', 'forget-entries'];
 
 for (const sabotage of SABOTAGES)
-  test(`the simulator finds what is broken: ${sabotage}`, () => {
+  test(`the Raft simulation detects the injected bug ${sabotage}`, () => {
     for (let seed = 1; seed <= 60; seed++) {
       try {
         new Simulation(planOf(seed), sabotage).run();

@@ -35,11 +35,11 @@ function samples(): RaftMessage[] {
   ];
 }
 
-test('what members send passes as a message', () => {
+test('isMessage accepts every kind of message that members send', () => {
   for (const message of samples()) assert.ok(isMessage(message), message.type);
 });
 
-test('a message with any field missing or of another kind does not pass', () => {
+test('isMessage rejects a message with a missing or mistyped field', () => {
   for (const message of samples())
     for (const field of Object.keys(message))
       for (const wrong of [undefined, null, -1, 1.5, 'x', {}, [{}], 2 ** 53])
@@ -49,7 +49,7 @@ test('a message with any field missing or of another kind does not pass', () => 
         );
 });
 
-test('entries with holes, falling terms or terms of the future do not pass', () => {
+test('isMessage rejects entries with index gaps, decreasing terms or future terms', () => {
   const [append] = samples() as [Extract<RaftMessage, { type: 'append' }>];
   const [entry, change] = append.entries;
   for (const entries of [
@@ -67,7 +67,7 @@ test('entries with holes, falling terms or terms of the future do not pass', () 
     assert.not.ok(isMessage({ ...append, entries }), JSON.stringify(entries));
 });
 
-test('nothing whatever makes the check throw', () => {
+test('isMessage never throws, whatever its input', () => {
   fc.assert(
     fc.property(fc.anything(), (value) => {
       isMessage(value);
@@ -115,7 +115,7 @@ const ANY_MESSAGE = fc.record({
   }),
 });
 
-test('lies that pass as messages end in an outcome or in a named violation', () => {
+test('arbitrary well-formed messages are handled, or throw invariant-violated', () => {
   const lies = fc.array(ANY_MESSAGE, { maxLength: 40 });
   fc.assert(
     fc.property(lies, fc.boolean(), (messages, leads) => {
@@ -135,7 +135,7 @@ test('lies that pass as messages end in an outcome or in a named violation', () 
   );
 });
 
-test('what concerns another, or comes from itself, is not taken', () => {
+test('step rejects messages for another member, from itself, or with an impossible commit', () => {
   const { node } = Group.of(3).at(1);
   const heartbeat = { type: 'heartbeat', term: 1, commit: 0, round: 1, rest: false } as const;
   assert.is(node.step({ ...heartbeat, from: 2, to: 3 }), 'not-for-me');
@@ -169,7 +169,7 @@ function throws(act: () => unknown, code: string, text: RegExp): void {
   assert.unreachable(`${code} is thrown`);
 }
 
-test('an option out of bounds is named', () => {
+test('RaftNode refuses an out-of-range option by name', () => {
   const start = (options: Partial<RaftOptions>): RaftNode => {
     const storage = MemoryStorage.forGroup(CONFIG);
     return new RaftNode({ id: 1, storage, random: () => 0, ...options });
@@ -196,7 +196,7 @@ test('messages beyond maxOutbox are dropped and counted, and the group goes on',
   assert.is(group.node(1).committed, 1);
 });
 
-test('applied entries are handed out again only after the applied index', () => {
+test('ready() hands out only committed entries after the applied index', () => {
   const storage = storageWith(CONFIG, [1, 1, 1], 1, 3);
   const node = new RaftNode({ id: 1, storage, random: () => 0, applied: 2 });
   assert.equal(
@@ -205,7 +205,7 @@ test('applied entries are handed out again only after the applied index', () => 
   );
 });
 
-test('two Readies are never out at once, and an advance needs one', () => {
+test('ready() throws while a Ready is outstanding, and advance() throws without one', () => {
   const { node } = Group.of(1).at(1);
   throws(() => node.advance(), 'invariant-violated', /Ready/);
   node.campaign();

@@ -19,7 +19,7 @@ test('any two majorities meet', () => {
   }
 });
 
-test('what a quorum reached is the largest number that a majority has', () => {
+test('reachedByQuorum returns the largest number that a majority has reached', () => {
   const numbers = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 1, maxLength: 7 });
   fc.assert(
     fc.property(numbers, (reached) => {
@@ -37,7 +37,7 @@ test('what a quorum reached is the largest number that a majority has', () => {
   );
 });
 
-test('an election is decided exactly when open votes cannot change it', () => {
+test('tallyVotes decides exactly when the outstanding votes cannot change the result', () => {
   const votes = fc.array(fc.constantFrom(true, false, undefined), { minLength: 1, maxLength: 7 });
   fc.assert(
     fc.property(votes, (given) => {
@@ -54,7 +54,7 @@ test('an election is decided exactly when open votes cannot change it', () => {
   );
 });
 
-test('votes of strangers and learners do not count', () => {
+test('tallyVotes ignores the votes of non-members and learners', () => {
   const votes = new Map([
     [1, true],
     [4, true],
@@ -71,7 +71,7 @@ const CHANGES = fc.array(
   { maxLength: 30 },
 );
 
-test('each change leaves a sound configuration whose majorities meet those before it', () => {
+test('applyConfigChange gives a valid configuration that differs by at most one voter', () => {
   fc.assert(
     fc.property(CHANGES, (changes) => {
       let config = configurationOf([1, 2, 3]);
@@ -90,7 +90,7 @@ test('each change leaves a sound configuration whose majorities meet those befor
   );
 });
 
-test('a change that makes no sense is named', () => {
+test('applyConfigChange returns an error code for an invalid change', () => {
   const config = configurationOf([1], [2]);
   const cases: [ConfigChange['type'], number, number, string][] = [
     ['add-learner', 1, 9, 'already-member'],

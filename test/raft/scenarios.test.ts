@@ -20,7 +20,7 @@ for (const file of FILES) {
   });
 }
 
-test('a scenario is written as it was read', () => {
+test('writeSteps reproduces the scenario text that readSteps parsed', () => {
   const text = '# a comment\ntick 1 3\n----\n\nwork\n----\na\n  b\n\n';
   assert.is(writeSteps(readSteps(text)), text);
 });

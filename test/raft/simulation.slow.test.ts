@@ -7,7 +7,7 @@ import { type Exercise, Simulation } from './simulation/simulation.ts';
 
 const COUNT = seedCount(500);
 
-test(`${COUNT} groups under faults from seed ${FIRST_SEED}`, () => {
+test(`${COUNT} simulated Raft groups stay safe under faults, from seed ${FIRST_SEED}`, () => {
   const failures: string[] = [];
   const total: Record<keyof Exercise, number> = {
     terms: 0,

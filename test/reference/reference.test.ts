@@ -46,7 +46,7 @@ test('every column of every report has a row with its meaning', () => {
   }
 });
 
-test('a route without a description fails, and so does a description without a route', () => {
+test('describedRoutes throws for an undocumented route, and for a stale description', () => {
   const more = registeredRoutes().set('GET /nbos/new', 'user');
   assert.throws(() => describedRoutes(more), /lacks GET \/nbos\/new$/);
   const fewer = registeredRoutes();
@@ -79,7 +79,7 @@ test('the response types that the reference names exist', () => {
       assert.match(types, `export interface ${returns.replace('[]', '')} `);
 });
 
-test('a versioned format without a description fails', () => {
+test('formatsPage throws for a versioned format without a description', () => {
   const added = { path: 'live/new.ts', text: 'const NEW_FORMAT = 1;\n', lines: [] };
   assert.throws(() => formatsPage([...sources(), added]), /lacks live\/new\.ts$/);
 });

@@ -37,7 +37,7 @@ function visitsPerJob(name: string, jobs: number): number {
   return visits / jobs;
 }
 
-test('the work per job of a crowded log has not risen', () => {
+test('the scheduler work per job on a crowded trace stays within its recorded counts', () => {
   const counts: Record<string, number> = {};
   for (const name of ['batch-fcfs', 'reservation', 'notebookos'])
     for (const jobs of [500, 5_000]) counts[`${name}, ${jobs} jobs`] = visitsPerJob(name, jobs);

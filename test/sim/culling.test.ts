@@ -164,7 +164,7 @@ test('the hours that are paid for are split by what the GPUs did', async () => {
   assert.equal(hours, [4, 16, 8, 12, 0, 3.6, 39.6]);
 });
 
-test('a policy that reads how long a cell will run is marked', async () => {
+test('knows_future is set for a policy that reads the expected run time', async () => {
   const ordered = (order: NonNullable<Policy['order']>) =>
     guardPolicy({ ...reservationPolicy, order }, 'mine.ts');
   for (const [policy, queueOrder, marked] of [

@@ -31,7 +31,7 @@ async function eachCut(
   }
 }
 
-test('the reports of a run that was cut agree with each other', () =>
+test('the reports of a run that is stopped at untilMs agree with each other', () =>
   eachCut(5_000_001, async (folder, summary, policy) => {
     assert.is(summary['done_ms'], 5_000_001, policy);
     const hosts = await readReport(folder, 'hosts.csv');
@@ -51,7 +51,7 @@ test('the reports of a run that was cut agree with each other', () =>
     assert.ok(near(busy, Number(summary['busy_gpu_hours'])), `${policy}: busy ${busy}`);
   }));
 
-test('a cut after everything has ended changes nothing', () =>
+test('an untilMs after the end of the run leaves nothing unfinished', () =>
   eachCut(1e12, (_, summary, policy) => {
     assert.is(summary['sessions'], trace.sessions.count, policy);
     assert.is(summary['unfinished'], 0, policy);

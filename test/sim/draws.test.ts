@@ -34,7 +34,7 @@ function near(value: number, expected: number, standardError: number, what: stri
   assert.ok(errors < 5, `${what}: ${value}, expected ${expected}, ${errors} standard errors off`);
 }
 
-test('pinned: a change of any of these changes every result ever published', () => {
+test('random draws match pinned values, on which all published results depend', () => {
   assert.is(uniform(1, RANDOM_STREAMS.gatewayHop, 0, 0, 0), 0.10387850075494498);
   assert.is(uniform(1, RANDOM_STREAMS.coldStart, 12, 3, 1), 0.916358825401403);
   assert.is(uniform(2147483647, RANDOM_STREAMS.yield, -1, 2147483647, 5), 0.9225935387657955);
@@ -55,7 +55,7 @@ test('a draw does not depend on what was drawn before it', () => {
   assert.equal(forward, backward);
 });
 
-test('each of the five words of a key matters', () => {
+test('uniform depends on each of its five arguments', () => {
   const base = [5, RANDOM_STREAMS.yield, 6, 7, 8] as const;
   const seen = new Set([uniform(...base)]);
   seen.add(uniform(6, RANDOM_STREAMS.yield, 6, 7, 8));
@@ -123,7 +123,7 @@ test('exponential and log-normal: moments and quantiles', () => {
   assert.is(logNormal(0.3, 15_000, 0), 15_000);
 });
 
-test('normal: published percentage points', () => {
+test('normal matches published quantiles', () => {
   const points = [
     [0.5, 0],
     [0.75, 0.6744897501960817],
@@ -139,7 +139,7 @@ test('normal: published percentage points', () => {
   }
 });
 
-test('normal: the distribution function gives the share back, into the far tail', () => {
+test('normal inverts the normal distribution function, also in the far tail', () => {
   const shares = [1e-300, 1e-40, 1.2e-11, 1.4e-11, 1.2e-10, 1e-6, 0.001, 0.02];
   for (let p = 0.03; p < 0.5; p += 0.005) shares.push(p);
   for (const p of shares) {
@@ -164,7 +164,7 @@ function normalBelow(z: number): number {
   return density / fraction;
 }
 
-test('quantile table: its points, log-linear between, constant outside', () => {
+test('QuantileTable interpolates log-linearly between points, and is constant outside', () => {
   const table = new QuantileTable(
     [
       [10, 2],
@@ -180,7 +180,7 @@ test('quantile table: its points, log-linear between, constant outside', () => {
   });
 });
 
-test('quantile table: zeros are linear, and one point is a constant', () => {
+test('QuantileTable interpolates linearly from zero, and is constant with one point', () => {
   const table = new QuantileTable(
     [
       [0, 0],
@@ -196,7 +196,7 @@ test('quantile table: zeros are linear, and one point is a constant', () => {
   assert.is(new QuantileTable([[50, 3]], 'points').at(0.01), 3);
 });
 
-test('quantile table: refuses points without sense, naming the option', () => {
+test('QuantileTable refuses invalid points, naming the option', () => {
   const bad: [number, number][][] = [
     [],
     [[-1, 5]],

@@ -41,7 +41,7 @@ for (const queue of CASES) {
   });
 }
 
-test('Erlang C itself: one server, and a published value', () => {
+test('erlangC matches the closed forms for one and two servers', () => {
   assert.ok(Math.abs(erlangC(1, 0.9) - 9) < 1e-12);
   // Two servers: the wait is load^2 / (1 - load^2) service times.
   assert.ok(Math.abs(erlangC(2, 0.5) - 1 / 3) < 1e-12);

@@ -76,7 +76,7 @@ test('a cell that waits for its own GPU does not keep the other GPUs of its host
   assert.is(reserving, 0);
 });
 
-test('a cell waits for a host that is starting, but for ten slices at most', () => {
+test('a cell waits for a starting host for at most ten time slices', () => {
   const trace = traceOf([TRAINING, { user: 'bob', gpus: 2, cells: [[2 * HOUR_MS, HOUR_MS]] }]);
   const elastic = { ...ONE_HOST, fixed: false, hosts: 2, minHosts: 1, bufferHosts: 0 };
   const withBoot = (minutes: number) =>
@@ -92,13 +92,13 @@ test('of the trainings on two hosts, the one that began later is suspended', () 
   assert.equal([old.suspensions, young.suspensions], [0, 1]);
 });
 
-test('a cell gets its slice first', () => {
+test('a running cell is not suspended before its time slice ends', () => {
   const trace = traceOf([TRAINING, quickAt(2 * MINUTE_MS)]);
   const [, quick] = bySession(trace, { ...ONE_HOST, timeSliceMs: 10 * MINUTE_MS });
   assert.ok(quick.delayMs > 8.9 * MINUTE_MS && quick.delayMs < 10 * MINUTE_MS, `${quick.delayMs}`);
 });
 
-test('what cannot be parked, or has no room in host memory, is not suspended', () => {
+test('a cell is not suspended if it cannot be parked, or does not fit in host memory', () => {
   for (const options of [
     { unparkableShare: 1 },
     { parking: false },
@@ -147,7 +147,7 @@ test("a background cell counts less against its user's share", () => {
   assert.is(Math.round((100 * lately([0])) / lately([])), 25);
 });
 
-test('twenty notebooks give a user no more than one does', () => {
+test('a user with twenty notebooks gets the same GPU share as a user with one', () => {
   for (const cellMs of [20_000, 30 * MINUTE_MS, 2 * DAY_MS]) {
     const trace = traceOf([...greedy('ann', 20, 2, cellMs), ...greedy('bob', 1, 2, 2 * DAY_MS)]);
     const options = { ...ONE_HOST, loop: 'closed' } as const;

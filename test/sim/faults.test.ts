@@ -30,7 +30,7 @@ test('by default nothing fails, ever', () => {
   assert.is(faults.storeServesAtMs(5), 5);
 });
 
-test('scheduled faults of one moment come by time, equal ones in the order given', () => {
+test('FaultPlan sorts scheduled faults by time, keeping the order of ties', () => {
   const given: ScheduledFault[] = [
     { atMs: 50, kind: 'host-loss', target: 1 },
     { atMs: 10, kind: 'yield-next', target: 3, detail: 2 },
@@ -57,7 +57,7 @@ test('losses of hosts: exponential lives with the given rate, from the moment ea
   near(squares / MANY, 2 * meanMs ** 2, (Math.sqrt(20) * meanMs ** 2) / Math.sqrt(MANY), 'square');
 });
 
-test('crashes and exclusions of one ordinal: a process with the given rate', () => {
+test('container crashes and device exclusions occur at the configured rates', () => {
   const faults = plan({ containerCrashPerDay: 100, deviceExcludedPerDay: 10 });
   let [crashes, atMs] = [0, 0];
   while ((atMs = faults.nextContainerCrashMs(7, crashes, atMs)) < 100 * DAY_MS) crashes++;
@@ -80,7 +80,7 @@ test('every device and every replica is hit equally often', () => {
   for (const count of replicas) near(count, MANY / 3, Math.sqrt((MANY * 2) / 9), 'replica');
 });
 
-test('shares: as many fail as the option says, and with 1 all do', () => {
+test('scale-outs, container starts and yields fail in the configured shares', () => {
   const share = 0.15;
   const some = plan({
     scaleOutFailureShare: share,
@@ -102,7 +102,7 @@ test('shares: as many fail as the option says, and with 1 all do', () => {
   }
 });
 
-test('the same faults in whatever order they are asked; another seed has others', () => {
+test('FaultPlan draws depend on the seed, not on the order of calls', () => {
   const options = { hostLossPerDay: 1, containerCrashPerDay: 3, yieldShare: 0.5 };
   const ask = (faults: FaultPlan, i: number) => [
     faults.nextHostLossMs(i, 1000),
@@ -118,7 +118,7 @@ test('the same faults in whatever order they are asked; another seed has others'
   assert.is.not(one.nextHostLossMs(3, 0), reseeded.nextHostLossMs(3, 0));
 });
 
-test('slow-start windows: the worst that holds; the end is not part of one', () => {
+test('slowStartFactorAt gives the largest factor of the active windows, ends excluded', () => {
   const faults = plan({
     slowStartFactor: 10,
     faults: [
@@ -132,7 +132,7 @@ test('slow-start windows: the worst that holds; the end is not part of one', () 
   assert.equal(factors, [1, 1, 3, 3, 10, 10, 3, 3, 2, 2, 1, 1]);
 });
 
-test('store outages: served again at the end of the last that overlaps or touches', () => {
+test('storeServesAtMs gives the end of overlapping or adjacent store outages', () => {
   const faults = plan({
     faults: [
       { atMs: 500, kind: 'store-failure', target: 0, forMs: 10 },
@@ -153,7 +153,7 @@ test('while scale-out fails, every host asked for is lost', () => {
   assert.equal(failing, [false, true, true, false]);
 });
 
-test('refuses a fault without sense, naming its place and kind', () => {
+test('FaultPlan refuses an invalid fault, naming its index and kind', () => {
   const bad: ScheduledFault[] = [
     { atMs: -1, kind: 'host-loss', target: 0 },
     { atMs: 1, kind: 'host-loss', target: -1 },

@@ -63,7 +63,7 @@ test('a stream of small jobs does not starve a job that needs every host', () =>
   assert.is(run(trace, { starvationMs: 0 })('all')[0], 301);
 });
 
-test('hosts that come one by one stay until the job has them all', () => {
+test('hosts that start one by one are kept until a multi-host job has them all', () => {
   const scaling = { fixed: false, minHosts: 0, bufferHosts: 0, emptyHostHoldMs: 0 };
   const [delay, hosts] = run(jobs(['all', 0, MINUTE, 16]), {
     ...scaling,
@@ -123,7 +123,7 @@ test('a policy sees model, user, priority and deadline, and says what spreading 
   assert.equal([...seen], ['bert ann 500', 'bert ann 501']);
 });
 
-test('kernels stay on one host and say so; a job larger than the cluster is refused or dropped', async () => {
+test('a job too large for a host under notebookos, or for the cluster, is refused or dropped', async () => {
   const trace = jobs(['wide', 0, MINUTE, 8], ['huge', 0, MINUTE, 24]);
   const under = (policy: Policy, options: PartialConfig = {}) =>
     simulateToFolder({ trace, policy, config: buildRunConfig(policy, CLUSTER, options) });

@@ -58,7 +58,7 @@ test('a cell waits for its own GPU, for about as long as a rebuild takes', async
   assert.is(pinned.steps['queue'], 354_500, 'no other host, and a restart would lose variables');
 });
 
-test('a stuck kernel holds its GPU and pays for it, and the other GPU goes on serving', async () => {
+test('a kernel that cannot be evicted holds and pays for its GPU, while the other GPU serves', async () => {
   const stuck = { pinnedShare: 1, parking: false };
   const trace = notebooks(3_700, at(100, 500), at(200), at(300));
   const answers = run(trace, stuck);

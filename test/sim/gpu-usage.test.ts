@@ -75,7 +75,7 @@ test('a GPU that is lent whole has no free memory, and others queue', () =>
     assert.not.ok((await writeReport(out)).some((path) => path.includes('gpu-memory')));
   }));
 
-test('parking and returning are noticed once each', () => {
+test('ParkingChangeDetector reports each parking and each return once', () => {
   const policy = POLICIES['shared']!;
   const changes: string[] = [];
   let watch: ParkingChangeDetector | undefined;

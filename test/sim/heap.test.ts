@@ -27,7 +27,7 @@ const few = fc.record({
   priority: fc.constantFrom(0, 1, MAX_PRIORITY),
 });
 
-test('leaves in the order of a sorted list, whatever the mix of pushes and pops', () => {
+test('EventHeap pops in sorted order for any mix of pushes and pops', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 20, max: 90 }),
@@ -64,7 +64,7 @@ function popBoth(heap: EventHeap, list: SortedList): void {
   );
 }
 
-test('equal events leave in the order in which they came, far beyond the first capacity', () => {
+test('EventHeap pops equal events in insertion order, also after it has grown', () => {
   const heap = new EventHeap();
   for (let i = 0; i < 5000; i++) heap.push(7, 2, 0, i, 0);
   for (let i = 0; i < 5000; i++) {
@@ -74,7 +74,7 @@ test('equal events leave in the order in which they came, far beyond the first c
   assert.is(heap.size, 0);
 });
 
-test('a lower priority comes first among events of one moment only', () => {
+test('EventHeap uses the priority only to break ties in time', () => {
   const heap = new EventHeap();
   heap.push(10, 5, 1, 0, 0);
   heap.push(10, 0, 2, 0, 0);
@@ -84,7 +84,7 @@ test('a lower priority comes first among events of one moment only', () => {
   assert.equal(kinds, [3, 2, 1]);
 });
 
-test('a pop from an empty heap moves nothing, and the heap goes on', () => {
+test('pop on an empty EventHeap returns false and changes nothing', () => {
   const heap = new EventHeap();
   assert.is(heap.pop(), false);
   heap.push(4, 0, 1, 2, 3);
@@ -104,7 +104,7 @@ test('payloads are 32-bit integers, both ends of the range included', () => {
   assert.equal([heap.kind, heap.a, heap.b], [2147483647, -2147483648, -1]);
 });
 
-test('refuses a time that cannot be ordered', () => {
+test('EventHeap refuses NaN and negative times', () => {
   const heap = new EventHeap();
   assert.throws(() => heap.push(NaN, 0, 0, 0, 0), /NaN/);
   assert.throws(() => heap.push(-1, 0, 0, 0, 0), /-1/);

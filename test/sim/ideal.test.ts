@@ -46,7 +46,7 @@ function fifo(
   return { mean, median: sorted[jobs.length >> 1]!, makespan: Math.max(...freeAt) - jobs[0]![0] };
 }
 
-test('--ideal gives the results of a textbook for first come, first served', () =>
+test('--ideal matches a textbook first-come, first-served schedule', () =>
   inFolder((dir) => {
     const jobs = Array.from(
       { length: 61 },

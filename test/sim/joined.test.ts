@@ -12,7 +12,7 @@ import { dataFile, scratchFolder } from '../traces/scratch.ts';
 const folder = scratchFolder();
 const COLUMNS = 'submit=submitted,duration=runtime_s,gpus=gpus,user=user,id=id';
 
-test("results name the trace's own jobs and users, and its own times can be had back", async () => {
+test('reports keep the job ids and users of the trace, and its timestamps can be recovered', async () => {
   for (const sessions of ['jobs', 'users'] as const) {
     const path = dataFile(join('packed', 'lab.csv'));
     const { trace: whole } = await loadTrace(path, { columns: COLUMNS, sessions });

@@ -43,7 +43,7 @@ test('Raft commits have the quantiles of the table, and one replica commits at o
   assert.is(l.migrationCommitsMs(1, 3, 4, 0), 0);
 });
 
-test('three and five replicas see the same draw, two attempts see two', () => {
+test('the Raft commit latency is the same for 3 and 5 replicas, and differs between attempts', () => {
   const l = latencies();
   const pairs = draws((s, c) => Number(l.raftCommitMs(3, s, c, 0) === l.raftCommitMs(5, s, c, 0)));
   assert.is(pairs[0], 1);
@@ -63,7 +63,7 @@ test('a migration makes as many commits as the option says', () => {
   }
 });
 
-test('hops are whole ms from the least to the most', () => {
+test('gateway and reply hops take whole milliseconds from the minimum to the maximum', () => {
   const l = latencies();
   for (const hops of [
     draws((s, c) => l.gatewayHopMs(s, c, 0)),
@@ -85,7 +85,7 @@ test('cold starts are log-normal with the given median and sigma, prewarmed ones
   assert.is.not(l.coldStartMs(POOL_SESSION_NUMBER, 1, 0), l.coldStartMs(POOL_SESSION_NUMBER, 2, 0));
 });
 
-test('slow starts multiply their share of the starts', () => {
+test('slowStartShare of the cold starts take slowStartFactor times as long', () => {
   const usual = latencies();
   const mixed = latencies({ slowStartShare: 0.2, slowStartFactor: 4 });
   let slow = 0;
@@ -97,7 +97,7 @@ test('slow starts multiply their share of the starts', () => {
   within(slow, 0.2 * SAMPLES, 0.03, 'slow starts');
 });
 
-test('hosts start and stop in a normal time, never below 0', () => {
+test('host start and stop times are normally distributed, and never negative', () => {
   const l = latencies();
   const starts = draws((s, c) => l.hostStartMs(s * 64 + c));
   within(quantileSorted(starts, 0.5), 15_000, 0.005, 'start p50');
@@ -161,7 +161,7 @@ test('a session draws its category first, then a model and a data set of it', ()
   assert.ok(pairs.has('BERT on IMDb') && pairs.has('Deep Speech 2 on LibriSpeech'));
 });
 
-test('models and data sets of one’s own make a category of their own', () => {
+test('custom modelSizesMb and datasetSizesMb replace the built-in models and data sets', () => {
   const l = latencies({ modelSizesMb: { Llama: 16_000 }, datasetSizesMb: { Pile: 800_000 } });
   assert.is(l.modelOf(5), 0);
   assert.is(l.datasetOf(5), 0);

@@ -41,7 +41,7 @@ test('a measured table takes the place of the distribution of its step', () => {
   }
 });
 
-test('without tables replies, other executors and openings are as requests, elections and starts', () => {
+test('without measured tables, reply, executor change and opening latencies use fallbacks', () => {
   const l = new LatencyModel(resolveConfig({ requestHopMs: always(7) }));
   assert.is(l.replyHopMs(1, 2, 1), 7);
   assert.is(l.electionMs(3, 1, 2, 1, true), l.electionMs(3, 1, 2, 1, false));
@@ -72,7 +72,7 @@ function contended() {
 
 const THREE: PartialConfig = { hosts: 3, gpusPerHost: 1, fixed: true, replicas: 3, loop: 'open' };
 
-test('an executor that changes is slower than one that goes on', () => {
+test('an election takes executorChangeMs when the executor changes, and else raftCommitMs', () => {
   const options = { executorChangeMs: always(50), raftCommitMs: always(5), migrationCommits: 0 };
   const policy = POLICIES['notebookos']!;
   const config = buildRunConfig(policy, ZERO_OVERHEAD_OPTIONS, THREE, options);
@@ -83,7 +83,7 @@ test('an executor that changes is slower than one that goes on', () => {
   }
 });
 
-test('GPUs that are held until the commit come to the next cell later', () => {
+test('releaseAfter commit delays the next cell by the commit time', () => {
   const policy = POLICIES['notebookos']!;
   const waits = (options: PartialConfig) => {
     const all = { ...THREE, hosts: 1, replicas: 1, soloCommitMs: always(200) };

@@ -39,7 +39,7 @@ test('host types that allow fewer hosts than the minimum do not keep a run going
   }
 });
 
-test('sessions that name GPUs which no host has are warned of, and refused', async () => {
+test('cells that need a GPU type which no host has are rejected with a warning', async () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 's', startMs: 0, endMs: 90_000, gpuType: 'H100' });
   builder.addCell({ session, submitMs: 60_000, durationMs: 1_000, shape: vectorForGpus(1_000) });

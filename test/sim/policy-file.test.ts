@@ -43,7 +43,7 @@ async function withFiles(
   }
 }
 
-test('built-in policies come by name, misspelt ones with a suggestion', async () => {
+test('resolvePolicy finds a built-in policy by name, and suggests one for a misspelt name', async () => {
   const { policy, hash, file } = await resolvePolicy('notebookos');
   assert.is(policy, POLICIES['notebookos']);
   assert.equal([hash, file], ['', '']);
@@ -54,7 +54,7 @@ test('built-in policies come by name, misspelt ones with a suggestion', async ()
   assert.match(await fault(() => resolvePolicy('toString')), 'policy-unknown');
 });
 
-test('a file in TypeScript or JavaScript, module or CommonJS, is a policy', async () => {
+test('resolvePolicy loads TypeScript and JavaScript files, as ES modules or CommonJS', async () => {
   const typed = GOOD.replace('export default', 'const mine: { name: string } =').concat(
     '\nexport default mine;',
   );
@@ -75,7 +75,7 @@ test('a file in TypeScript or JavaScript, module or CommonJS, is a policy', asyn
   });
 });
 
-test('the hash covers what the file imports', async () => {
+test('the hash of a policy file changes when a file that it imports changes', async () => {
   const files = {
     'mine.ts': `import { sentence } from './words.ts';\n${GOOD.replace(`'Mine.'`, 'sentence')}`,
     'words.ts': `export const sentence = 'One.';`,
@@ -90,7 +90,7 @@ test('the hash covers what the file imports', async () => {
   });
 });
 
-test('a file that is no policy is refused with file and member', async () => {
+test('resolvePolicy refuses an invalid policy file, naming the file and the member', async () => {
   const cases: [text: string, expected: RegExp][] = [
     ['export const x = 1;', /policy-invalid .*mine\.ts: name: expected a name, found nothing/],
     ['export default 7;', /policy-invalid .*its default export is not a policy/],

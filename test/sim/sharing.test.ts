@@ -88,7 +88,7 @@ test("a trace's loads are used, unless an option sets one for all cells", async 
   assert.equal([await slowedAt(15), await slowedAt(90), await slowedAt(15, 1)], [0, 18, 22]);
 });
 
-test('nothing is added to a recorded peak', async () => {
+test('a recorded GPU memory peak is used without synthetic spikes on top', async () => {
   const sessions = { ...BESIDE_TRAINING.sessions, gpuMemoryMb: [11_500, 11_500] };
   const habits = { modelSizesFrom: 'trace', peakShare: 1, oversizedShare: 1 } as const;
   const { of } = await run({ ...BESIDE_TRAINING, sessions }, 5, habits);
@@ -114,7 +114,7 @@ test('the cache of an oversized batch fails a neighbour only under plain sharing
   assert.ok((await errors('plain-sharing', 1)) > 0);
 });
 
-test('a script holds memory only while it runs, under both rivals', async () => {
+test('a script holds GPU memory only while it runs, under shared and plain-sharing', async () => {
   for (const name of ['shared', 'plain-sharing']) {
     const secondAt = (second: number) =>
       run(
@@ -178,7 +178,7 @@ test('another order changes who goes next, and allocations still wait for memory
   }
 });
 
-test('a strict order says that it switches turns off', async () => {
+test('strictOrder disables suspensions, with a warning', async () => {
   const options = { queueOrder: 'fifo', strictOrder: true } as const;
   const { warnings, of } = await run(BESIDE_TRAINING, 14, options);
   assert.is(of('suspensions'), 0);
@@ -215,7 +215,7 @@ test('waiting cells do not move to the GPU on which most cells take turns', asyn
   assert.ok(Math.max(...trainings) <= 8, String(trainings));
 });
 
-test('the named policies, and batch jobs, still take whole GPUs', async () => {
+test('the fair policy and batch jobs still take whole GPUs', async () => {
   assert.ok((await run(BESIDE_TRAINING, 5, {}, 'fair')).cell('b/1').delayMs > 40_000);
   const { of } = await run(jobs(['a', 0, 50_000, 1], ['b', 0, 50_000, 1]), 1);
   assert.is(of('slowed_hours'), 0);
@@ -327,7 +327,7 @@ test('a model that is larger than every GPU gets a warning', async () => {
   assert.not.match(await warned(24), 'larger than any GPU');
 });
 
-test('a plan counts slowdown, although no cell waits', async () => {
+test('isTargetMet counts slowdown from sharing, although no cell waits', async () => {
   const { of, summary } = await run(notebooks(9000, cells(90, 1, 100, 3000), cells(100, 3000)), 1);
   assert.ok(of('daily_wait_minutes') < 1);
   assert.not.ok(isTargetMet({ ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 }, summary));
@@ -380,7 +380,7 @@ test('saves on one host share its disk, and a kernel writes only its newest stat
   assert.is(disk.doneAt(0), 20_000);
 });
 
-test('a batch job has its whole model at once', async () => {
+test('a batch job allocates its whole model at once, whatever growthCells is', async () => {
   const trace = notebooks(2000, cells(100, 100), cells(150, 100));
   assert.is((await run(trace, 20, { growthCells: 3 }, 'plain-sharing')).of('oom_errors'), 1);
 });

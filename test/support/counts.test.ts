@@ -12,7 +12,7 @@ function check(name: string, counts: Record<string, number>, reason = ''): void 
   assertCountsHold(name, counts, { folder, reason });
 }
 
-test('a count may fall, or rise by a tenth', () => {
+test('assertCountsHold accepts a count that falls, or rises by up to 10 %', () => {
   check('rise', { syncs: 10, wakeups: 0 }, 'first');
   check('rise', { syncs: 11, wakeups: 0 });
   check('rise', { syncs: 1, wakeups: 0 });
@@ -20,7 +20,7 @@ test('a count may fall, or rise by a tenth', () => {
   assert.throws(() => check('rise', { syncs: 10, wakeups: 1 }), /wakeups: rose from 0 to 1/);
 });
 
-test('new, missing and invalid counts fail', () => {
+test('assertCountsHold fails on new, missing and invalid counts', () => {
   check('keys', { syncs: 1 }, 'first');
   assert.throws(() => check('keys', { syncs: 1, bytes: 2 }), /bytes: is 2, and has no committed/);
   assert.throws(() => check('keys', {}), /syncs: is committed, but was not measured/);

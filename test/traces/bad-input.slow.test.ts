@@ -49,7 +49,7 @@ test('tiresias', () =>
     ],
   ]));
 
-test('openb', () => {
+test('loadTrace refuses malformed openb files, and says where the fault is', () => {
   const header =
     'name,cpu_milli,memory_mib,num_gpu,gpu_milli,creation_time,deletion_time,scheduled_time\n';
   return refuseAll([
@@ -68,7 +68,7 @@ test('openb', () => {
   ]);
 });
 
-test('philly', () =>
+test('loadTrace refuses malformed Philly files, and says where the fault is', () =>
   refuseAll([
     [
       'timestamp,duration,num_gpus,cluster\n2017-13-09 07:01:55,1,1,c\n',
@@ -99,7 +99,7 @@ test('philly', () =>
     ['[3]', 'file-corrupt', /element 0 of the array is not an object: 3/],
   ]));
 
-test('template', () => {
+test('loadTrace refuses malformed template files, and says where the fault is', () => {
   const session = (text: string) =>
     `{"sessions":[{"id":"s","start_tick":1,"stop_tick":9,"trainings":[${text}]}]}`;
   return refuseAll([
@@ -157,7 +157,7 @@ test('template', () => {
   ]);
 });
 
-test('raw', async () => {
+test('loadTrace refuses malformed raw GPU samples', async () => {
   const home = (gpu: string) => {
     const path = join(folder, `raw${files++}`);
     put(join(path, 'gpu.csv'), gpu);
@@ -183,7 +183,7 @@ test('raw', async () => {
   await refuses(() => loadTrace(home('a,b\n')), 'trace-bad-header', /no column timestamp/);
 });
 
-test('files that are no trace', async () => {
+test('loadTrace refuses empty, binary and unrecognized files', async () => {
   await refuseAll([
     ['', 'trace-empty', /is empty/],
     ['   \n', 'trace-empty', /is empty/],
@@ -208,7 +208,7 @@ test('files that are no trace', async () => {
   assert.match(error.hint, /unfinished run/);
 });
 
-test('options out of their bounds are named by their flag', async () => {
+test('loadTrace refuses an out-of-range option, naming its flag', async () => {
   const path = dataFile('tiresias-small.csv');
   await refuses(
     () => loadTrace(path, { startPadMs: -1 }),
@@ -227,7 +227,7 @@ test('options out of their bounds are named by their flag', async () => {
   );
 });
 
-test('no damage to a good file is anything but a coded error', async () => {
+test('loadTrace throws only coded errors for randomly damaged files', async () => {
   const names = ['tiresias-small.csv', 'template-api.json', 'philly-jobs.json', 'openb-pods.csv'];
   const sources = names.map((name) => readFileSync(dataFile(name)));
   const change = fc.tuple(fc.nat(), fc.nat(255), fc.constantFrom('set', 'cut', 'insert', 'remove'));
@@ -257,7 +257,7 @@ test('no damage to a good file is anything but a coded error', async () => {
   );
 });
 
-test('a JSON array is cut into its elements wherever the chunks end', async () => {
+test('streamJsonArray yields every element, wherever the chunks end', async () => {
   const element = fc.dictionary(fc.string({ maxLength: 5 }), fc.jsonValue({ maxDepth: 2 }), {
     maxKeys: 3,
   });

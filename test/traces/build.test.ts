@@ -48,7 +48,7 @@ test('sessions are ordered by (start, id), cells grouped and in time order', () 
   assert.is(endMs, 90);
 });
 
-test('a session claims the maximum of its cells in each dimension, and what it says itself', () => {
+test('a session requests the maximum of its own shape and its cells in each resource', () => {
   const builder = new TraceBuilder();
   const plain = builder.addSession({ id: 'p', startMs: 0, endMs: 9 });
   const more = builder.addSession({
@@ -114,7 +114,7 @@ test('equal content has an equal hash, whatever the order in which it was added'
   );
 });
 
-test('with indexes, order follows them and time may not run backwards', async () => {
+test('TraceBuilder orders cells by index, and refuses reversed times and repeated indexes', async () => {
   const build = (cells: readonly (readonly [index: number, submitMs: number])[]) => {
     const builder = new TraceBuilder();
     const session = builder.addSession({ id: 's', startMs: 0, endMs: 100 });
@@ -153,7 +153,7 @@ test('with indexes, order follows them and time may not run backwards', async ()
   );
 });
 
-test('impossible times are refused', async () => {
+test('TraceBuilder refuses impossible times and duplicate sessions', async () => {
   const build = (startMs: number, endMs: number, submitMs: number, durationMs = 1) => {
     const builder = new TraceBuilder();
     const session = builder.addSession({ id: 's', startMs, endMs });
@@ -176,7 +176,7 @@ test('impossible times are refused', async () => {
   );
 });
 
-test('rebasing moves the first opening to 0', () => {
+test('rebase shifts all times so that the first session starts at 0', () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 's', startMs: -20, endMs: 40 });
   builder.addSession({ id: 't', startMs: 10, endMs: 30 });

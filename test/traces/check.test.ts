@@ -41,7 +41,7 @@ test('overlaps, repeats, idle sessions and empty cells are counted, with the fir
   );
 });
 
-test('a clean trace has no finding; what cannot be read has one error', async () => {
+test('checkTrace finds nothing in a clean trace, and one error for a missing file', async () => {
   assert.equal(await found(dataFile('tiresias-small.csv')), {});
   const { usable, findings, trace } = await checkTrace(join(folder, 'absent'));
   assert.equal([usable, findings.length, trace], [false, 1, undefined]);
@@ -112,7 +112,7 @@ test('bad elements of JSON lists are counted and left out whole', async () => {
   assert.equal([trace!.sessions.count, trace!.cells.count], [1, 2]);
 });
 
-test('a timer is told from people', async () => {
+test('checkTrace flags submissions at fixed intervals as cron-like', async () => {
   const rows = Array.from({ length: 300 }, (_, i) => `${i},1,${i * 600},5`);
   const path = put(
     join(folder, 'timer.csv'),
@@ -122,10 +122,15 @@ test('a timer is told from people', async () => {
   assert.ok(findings.some(({ code, message }) => code === 'cron-like' && /600 s/.test(message)));
 });
 
-testOnTrace(test, 'philly.csv.gz', 'virtual cluster 11cb48 of Philly is a timer', async (path) => {
-  const { findings } = await checkTrace(path);
-  const cron = findings.find(({ code }) => code === 'cron-like');
-  assert.match(cron!.message, /11cb48/);
-});
+testOnTrace(
+  test,
+  'philly.csv.gz',
+  'checkTrace flags virtual cluster 11cb48 of the Philly trace as cron-like',
+  async (path) => {
+    const { findings } = await checkTrace(path);
+    const cron = findings.find(({ code }) => code === 'cron-like');
+    assert.match(cron!.message, /11cb48/);
+  },
+);
 
 test.run();

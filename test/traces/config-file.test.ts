@@ -39,7 +39,7 @@ test('every default is a legal value of its own option', () => {
   assert.equal(parsed, resolveConfig());
 });
 
-test('the table shows every option once, with source and meaning', () => {
+test('configTable lists every option once, with its source and meaning', () => {
   const rows = configTable();
   assert.equal(
     rows.map((row) => row.option),
@@ -51,7 +51,7 @@ test('the table shows every option once, with source and meaning', () => {
   }
 });
 
-test('reads settings by the type of their option', () => {
+test('parseSetArguments parses each value by the type of its option', () => {
   assert.equal(
     parseSetArguments([
       'replicas=3',
@@ -131,7 +131,7 @@ test('members of host types and faults have defaults and take durations', () => 
   assert.equal(faults, [{ atMs: 7_200_000, kind: 'host-loss', target: 3 }]);
 });
 
-test('a file is read, and its faults name file and key', () => {
+test('readConfigFile reads options, and its errors name the file and the key', () => {
   fileWith('{"hosts": 12, "coldStartMedianMs": "20s"}', (path) => {
     assert.equal(readConfigFile(path), { hosts: 12, coldStartMedianMs: 20_000 });
   });

@@ -24,7 +24,7 @@ async function textsOf(path: string, columns: readonly string[]): Promise<string
   return rows;
 }
 
-test('any text comes back as it was written', async () => {
+test('any text survives a round trip through CsvWriter and the CSV reader', async () => {
   const field = fc.oneof(
     fc.string(),
     fc.string({ unit: fc.constantFrom(',', '"', '\n', '\r', ' ', 'a', 'é', '0', '=', '-', "'") }),
@@ -129,7 +129,7 @@ test('decimal text is read as the nearest double, whatever its length', async ()
     assert.ok(Number.isNaN(parseDecimal(bad)), bad);
 });
 
-test('rows cross chunk borders and buffer ends unharmed', async () => {
+test('rows are read intact across chunk and buffer boundaries, also from gzip', async () => {
   const path = fresh();
   const csv = CsvWriter.open(path, ['i', 'text']);
   const expected: string[][] = [];
@@ -148,7 +148,7 @@ test('rows cross chunk borders and buffer ends unharmed', async () => {
   );
 });
 
-test('a quote late in a large file hands over to the full parser at that line', async () => {
+test('readTable switches to the full parser at a quote late in a large file', async () => {
   const lines = Array.from({ length: 200_000 }, (_, i) => `${i},plain`);
   lines[150_000] = '150000,"two\nlines, one field"';
   const path = put(fresh(), `n,text\n${lines.join('\n')}\n`);
@@ -253,7 +253,7 @@ test('damaged gzip data and missing files are refused', async () => {
   await refuses(() => read(folder), 'file-not-found', /is a folder/);
 });
 
-test('a file appears when it is closed, never before, and not at all when given up', async () => {
+test('CsvWriter creates its file only on close, and leaves nothing if abandoned', async () => {
   const home = join(folder, 'atomic');
   const path = join(home, 'a', 'b.csv');
   const csv = CsvWriter.open(path, ['x']);

@@ -41,7 +41,7 @@ function small(): Trace {
   return builder.build({ name: 'small', source: 'test' });
 }
 
-test('a small trace, counted by hand', () => {
+test('describeTrace gives the expected statistics for a small trace', () => {
   const d = describeTrace(small(), { hosts: 2, gpusPerHost: 8 });
   assert.equal([d.sessions, d.sessionsWithoutCells, d.cells, d.hours], [3, 1, 4, 2]);
   assert.is(distribution(d, 'cell duration').quantiles[2], 5);
@@ -78,7 +78,7 @@ test('warns of a cluster that is too small', () => {
   assert.equal(tiny, ['oversize', 'overload', 'reservation-overload']);
 });
 
-test('warns of sources that submit like clockwork, not of people', () => {
+test('describeTrace warns of users who submit at fixed intervals', () => {
   const builder = new TraceBuilder();
   for (let i = 0; i < 300; i++) {
     const startMs = i * 600_000 + (i % 3) * 500;
@@ -132,30 +132,35 @@ test('a trace without any cell can be described', () => {
   assert.not.match(text, 'NaN');
 });
 
-testOnTrace(test, 'tiresias.csv.gz', 'the real file gives the published table', async (path) => {
-  const { loadTrace } = await import('../../traces/formats/load.ts');
-  const { trace } = await loadTrace(path);
-  const d = describeTrace(trace, { hosts: 80, gpusPerHost: 8 });
-  assert.equal([d.sessions, d.cells], [344, 100_131]);
-  const at = (measure: string) =>
-    distribution(d, measure).quantiles.map((value) => +value.toFixed(2));
-  assert.equal(at('cell duration'), [1, 2, 2, 6, 20, 40, 220]);
-  assert.equal(at('gap between submissions'), [2, 3, 5, 10, 29, 70, 939]);
-  assert.equal(at('think time').slice(1, 5), [0, 1, 3, 7]);
-  assert.equal(at('cells of a session').map(Math.round), [1, 9, 55, 245, 898, 1357, 2734]);
-  assert.is(Math.round(d.busyGpuHours), 191_449);
-  assert.is(Math.round(distribution(d, 'busy GPUs').mean), 266);
-  assert.ok(Math.abs(distribution(d, 'busy GPUs').max - 504) <= 2);
-  assert.is(Math.round(d.topPercentShare * 100), 59);
-  assert.equal(
-    d.gpuShares.map(({ gpus, share }) => [gpus, Math.round(share * 100)]),
-    [
-      [1, 21],
-      [4, 32],
-      [8, 47],
-    ],
-  );
-});
+testOnTrace(
+  test,
+  'tiresias.csv.gz',
+  'describeTrace reproduces the published statistics of tiresias.csv.gz',
+  async (path) => {
+    const { loadTrace } = await import('../../traces/formats/load.ts');
+    const { trace } = await loadTrace(path);
+    const d = describeTrace(trace, { hosts: 80, gpusPerHost: 8 });
+    assert.equal([d.sessions, d.cells], [344, 100_131]);
+    const at = (measure: string) =>
+      distribution(d, measure).quantiles.map((value) => +value.toFixed(2));
+    assert.equal(at('cell duration'), [1, 2, 2, 6, 20, 40, 220]);
+    assert.equal(at('gap between submissions'), [2, 3, 5, 10, 29, 70, 939]);
+    assert.equal(at('think time').slice(1, 5), [0, 1, 3, 7]);
+    assert.equal(at('cells of a session').map(Math.round), [1, 9, 55, 245, 898, 1357, 2734]);
+    assert.is(Math.round(d.busyGpuHours), 191_449);
+    assert.is(Math.round(distribution(d, 'busy GPUs').mean), 266);
+    assert.ok(Math.abs(distribution(d, 'busy GPUs').max - 504) <= 2);
+    assert.is(Math.round(d.topPercentShare * 100), 59);
+    assert.equal(
+      d.gpuShares.map(({ gpus, share }) => [gpus, Math.round(share * 100)]),
+      [
+        [1, 21],
+        [4, 32],
+        [8, 47],
+      ],
+    );
+  },
+);
 
 testOnTrace(test, 'philly.csv.gz', 'finds the cron job among the batch jobs', async (path) => {
   const { loadTrace } = await import('../../traces/formats/load.ts');

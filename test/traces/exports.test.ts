@@ -59,7 +59,7 @@ test('a JSON table of a known format needs no flag', async () => {
   assert.is(await detectFormat(file(JSON.stringify([{ ...job, ...times }]))), 'helios');
 });
 
-test("what sacct prints for people is refused with the option for a program's use", async () => {
+test('loadTrace refuses fixed-width sacct output, and suggests --parsable2', async () => {
   const text = `       JobID              Submit    Elapsed  AllocTRES
 ------------ ------------------- ---------- ----------
           21 2024-03-30T08:10:38   01:00:00 billing=4+
@@ -113,7 +113,7 @@ d,2024-03-30T08:00:00Z,1d2h
   assert.equal(jobs, ['a 0 3630', 'b 0 300', 'c 0 7200', 'd 0 93600']);
 });
 
-test('a column of names that repeat is not proposed as id, nor are its jobs called faulty', async () => {
+test('a column with repeated names is not proposed as id, and is refused with a hint if used', async () => {
   const text = `,Name,Created,Runtime
 0,train,2024-03-30T08:00:00Z,60
 1,train,2024-03-30T08:05:00Z,60
@@ -126,7 +126,7 @@ test('a column of names that repeat is not proposed as id, nor are its jobs call
   );
 });
 
-test('a submission is found by its dates; what is not found is left to the reader', async () => {
+test('the --columns hint detects the submit column by its dates, and puts ? for unknown ones', async () => {
   const text = 'Nummer;Eingereicht;Laufzeit (h)\n1;30.03.2024 08:00;0,5\n2;30.03.2024 08:10;1,25\n';
   const { hint } = await refuses(() => loadTrace(file(text)), 'format-unknown', /./);
   assert.is(
@@ -137,7 +137,7 @@ test('a submission is found by its dates; what is not found is left to the reade
   assert.equal(jobs, ['job-000001 0 1800', 'job-000002 600 4500']);
 });
 
-test('the check warns of GPU counts that look wrong, and of those that no host has', async () => {
+test('checkTrace warns of implausible GPU counts, and of counts that no host has', async () => {
   const found = async (gpus: readonly number[], flags = '') => {
     const rows = gpus.map((count, i) => `${i * 60},60,${count}\n`).join('');
     const columns = `submit=at:s,duration=runtime:s,gpus=g${flags}`;

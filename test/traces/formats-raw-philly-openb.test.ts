@@ -10,7 +10,7 @@ import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();
 
-test('raw: cells are runs of busy samples, sessions end when samples stay away', async () => {
+test('raw: consecutive busy samples form a cell, and a gap in the samples ends a session', async () => {
   const { trace, notes, format } = await load('raw-small');
   assert.is(format, 'raw');
   assert.equal(rowsOf(trace), [
@@ -130,17 +130,27 @@ test('openb: pods become sessions of one cell, nodes become host types', async (
   ]);
 });
 
-testOnTrace(test, 'philly.csv.gz', 'the published Philly jobs', async (path) => {
-  const { trace } = await loadTrace(path);
-  assert.equal(
-    [trace.sessions.count, trace.cells.count, trace.users.length - 1],
-    [82_247, 82_247, 15],
-  );
-});
+testOnTrace(
+  test,
+  'philly.csv.gz',
+  'loadTrace reads all 82,247 jobs of the published Philly trace',
+  async (path) => {
+    const { trace } = await loadTrace(path);
+    assert.equal(
+      [trace.sessions.count, trace.cells.count, trace.users.length - 1],
+      [82_247, 82_247, 15],
+    );
+  },
+);
 
-testOnTrace(test, 'openb_pods.csv.gz', 'the published pods', async (path) => {
-  const { trace, notes } = await loadTrace(path);
-  assert.is(trace.cells.count + counts(notes)['jobs-without-times']!, 8_152);
-});
+testOnTrace(
+  test,
+  'openb_pods.csv.gz',
+  'loadTrace reads or counts as untimed all 8,152 pods of the published openb trace',
+  async (path) => {
+    const { trace, notes } = await loadTrace(path);
+    assert.is(trace.cells.count + counts(notes)['jobs-without-times']!, 8_152);
+  },
+);
 
 test.run();

@@ -76,7 +76,7 @@ test('tiresias: pads, cuts at idle gaps and at changes of the GPU count', async 
   }
 });
 
-test('tiresias: minutes get one seeded offset a session', async () => {
+test('tiresias: times in minutes get one seeded random offset for each session', async () => {
   const one = await load('tiresias-small.csv', { seed: 1, sessions: 'gaps' });
   const again = await load('tiresias-small.csv', { seed: 1, sessions: 'gaps' });
   const other = await load('tiresias-small.csv', { seed: 2, sessions: 'gaps' });
@@ -94,7 +94,7 @@ test('tiresias: minutes get one seeded offset a session', async () => {
   assert.is(offsets.size, 3);
 });
 
-test('template: both dialects', async () => {
+test('template: loadTrace reads both the API dialect and the form dialect', async () => {
   const api = await load('template-api.json');
   assert.equal([api.format, api.seed, api.trace.name], ['template', 11, 'api dialect']);
   assert.equal(rowsOf(api.trace), [
@@ -214,7 +214,7 @@ test('oversized cells are refused, dropped or clipped, with counts and GPU-hours
   assert.equal(counts(clipped.notes), { sessions: 1, 'oversize-clipped': 2 });
 });
 
-test('formats are told by content, packed or not, whatever the name', async () => {
+test('the format is detected from the content, whatever the file name or compression', async () => {
   const cases = {
     'tiresias-small.csv': 'tiresias',
     'template-api.json': 'template',

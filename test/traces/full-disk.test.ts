@@ -16,28 +16,33 @@ const mounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=64k', 'tmpfs', di
 if (mounted) process.prependListener('exit', () => spawnSync('umount', [disk]));
 const missing = mounted ? '' : 'a small tmpfs cannot be mounted here (it takes root)';
 
-testWithPart(test, missing, 'a full disk is named, and no half file or folder stays', async () => {
-  await refuses(
-    () => {
-      const csv = CsvWriter.open(join(disk, 'a.csv'), ['n']);
-      for (let i = 0; i < 1e6; i++) csv.row([i]);
-      csv.close();
-    },
-    'file-unwritable',
-    /a\.csv cannot be written: no space is left on the device/,
-  );
-  assert.equal(readdirSync(disk), []);
-  const builder = new TraceBuilder();
-  const session = builder.addSession({ id: 's', startMs: 0, endMs: 1e6 });
-  for (let i = 0; i < 10_000; i++)
-    builder.addCell({ session, submitMs: i, durationMs: 1, shape: vectorForGpus(1000) });
-  const trace = builder.build({ name: 'large', source: 'test' });
-  await refuses(
-    () => writeNativeTrace(trace, join(disk, 't')),
-    'file-unwritable',
-    /no space is left/,
-  );
-  assert.equal(readdirSync(disk), []);
-});
+testWithPart(
+  test,
+  missing,
+  'writing to a full disk reports the cause, and leaves no partial file or folder',
+  async () => {
+    await refuses(
+      () => {
+        const csv = CsvWriter.open(join(disk, 'a.csv'), ['n']);
+        for (let i = 0; i < 1e6; i++) csv.row([i]);
+        csv.close();
+      },
+      'file-unwritable',
+      /a\.csv cannot be written: no space is left on the device/,
+    );
+    assert.equal(readdirSync(disk), []);
+    const builder = new TraceBuilder();
+    const session = builder.addSession({ id: 's', startMs: 0, endMs: 1e6 });
+    for (let i = 0; i < 10_000; i++)
+      builder.addCell({ session, submitMs: i, durationMs: 1, shape: vectorForGpus(1000) });
+    const trace = builder.build({ name: 'large', source: 'test' });
+    await refuses(
+      () => writeNativeTrace(trace, join(disk, 't')),
+      'file-unwritable',
+      /no space is left/,
+    );
+    assert.equal(readdirSync(disk), []);
+  },
+);
 
 test.run();

@@ -35,7 +35,7 @@ a3,ann,2024-05-01 09:40:00,300,2
 const LAB_COLUMNS = 'submit=submitted,duration=runtime_s,gpus=gpus,user=user,id=id';
 const LAB_JOBS = ['a1 0 1200 2 ann', 'a2 180 600 1 ben', 'a3 2400 300 2 ann'];
 
-test('a table of no known format is read by its columns, which the refusal proposes', async () => {
+test('an unknown table is refused with a --columns hint that then reads it', async () => {
   const path = file(LAB);
   const error = await refuses(
     () => loadTrace(path),
@@ -52,7 +52,7 @@ test('a table of no known format is read by its columns, which the refusal propo
   );
 });
 
-test('the proposal quotes what a shell would split, and counts columns without names', async () => {
+test('the --columns hint is shell-quoted, and uses numbers for columns without names', async () => {
   const hint = async (text: string) => {
     return (await refuses(() => loadTrace(file(text)), 'format-unknown', /./)).hint;
   };
@@ -67,7 +67,7 @@ test('the proposal quotes what a shell would split, and counts columns without n
   assert.match(await hint('7,2024-01-01 00:00,5,1\n'), /--columns id=1,submit=2,duration=3:s/);
 });
 
-test('a file without a header has its columns counted', async () => {
+test('--columns selects the columns of a headerless file by number', async () => {
   const text = '7,0,400,60\n8,30,50,5\n';
   assert.equal(await jobsOf(text, { columns: 'id=1,submit=2,gpus=3:%,duration=4:min' }), [
     '7 0 3600 4 ',
@@ -98,7 +98,7 @@ test('text in an old code page keeps its letters, and a note says so', async () 
   assert.is(counts(notes)['encoding-assumed'], 1);
 });
 
-test('numbers with a decimal comma are read; those that mean two numbers are refused', async () => {
+test('numbers with a decimal comma are read, and ambiguous ones are refused', async () => {
   const columns = 'submit=t:s,duration=d:s,gpus=g';
   assert.equal(await jobsOf('t;d;g\n0;30,5;0,5\n1;1.234,5;1\n', { columns }), [
     'job-000001 0 30.5 0.5 ',
@@ -116,7 +116,7 @@ test('numbers with a decimal comma are read; those that mean two numbers are ref
   );
 });
 
-test('moments are read in every usual form', async () => {
+test('timestamps are read in all common formats, and ambiguous dates are refused', async () => {
   const at = async (first: string, second: string, unit = '') => {
     const text = `t;d\n${first};1\n${second};1\n`;
     const { trace } = await loadTrace(file(text), { columns: `submit=t${unit},duration=d:s` });
@@ -148,7 +148,7 @@ test('moments are read in every usual form', async () => {
   );
 });
 
-test('units of run times are told by the column, by start and end, or given; else a note says', async () => {
+test('the unit of durations comes from the header, start and end, or a flag; else a note says', async () => {
   const text = (name: string, value: string) => `submit,${name}\n2024-01-01 00:00,${value}\n`;
   const lasts = async (name: string, value: string, unit = '') =>
     (await jobsOf(text(name, value), { columns: `submit=submit,duration=${name}${unit}` }))[0];
@@ -170,7 +170,7 @@ test('units of run times are told by the column, by start and end, or given; els
   ]);
 });
 
-test("Tiresias' seconds are told from NotebookOS' minutes, and one line says which", async () => {
+test('Tiresias times are detected as seconds or minutes, and a note says which', async () => {
   const header = 'job_id,num_gpu,submit_time,iterations,model_name,duration,interval';
   const seconds = `${header}\n0,1,0,600,vgg19,160,30\n1,8,30,130,vgg11,150,23\n`;
   assert.equal(await jobsOf(seconds), ['0 0 160 1 ', '1 30 150 8 ']);
@@ -214,7 +214,7 @@ test('batch jobs stay jobs unless they are asked to be joined; their names are k
   );
 });
 
-test('--columns that cannot be meant are refused with what the file has', async () => {
+test('loadTrace refuses a malformed --columns, or one that names unknown fields or columns', async () => {
   const refused = (columns: string, text: RegExp) =>
     refuses(() => loadTrace(file(LAB), { columns }), 'usage', text);
   await refused('submit', /expected field=column, found "submit"/);
@@ -248,7 +248,7 @@ const PUBLISHED: Readonly<Record<JobFormatName, readonly string[]>> = {
 };
 
 for (const format of Object.keys(JOB_FORMATS) as JobFormatName[])
-  test(`${format} is told by its first lines and read`, async () => {
+  test(`the ${format} format is detected from its first lines and read`, async () => {
     const text = readFileSync(dataFile(join('jobs', `${format}.csv`)));
     assert.is(await detectFormat(file(text)), format);
     assert.equal(
@@ -257,12 +257,12 @@ for (const format of Object.keys(JOB_FORMATS) as JobFormatName[])
     );
   });
 
-test('the check of an unknown table proposes the flag that reads it', async () => {
+test('checkTrace proposes a --columns flag for an unknown table', async () => {
   const { findings } = await checkTrace(file(LAB));
   assert.is(findings[0]!.hint, `If each row is a job, add: --columns ${LAB_COLUMNS}`);
 });
 
-test('the proposal includes measured GPU memory and load, but not the size of the GPU', async () => {
+test('the --columns hint includes measured GPU memory and load, but not total GPU memory', async () => {
   const path = file(
     'submitted,runtime_s,gpu_memory_total_gb,peak_gpu_mem_gb,gpu_util\n2024-05-01 09:00:00,60,24,5,40\n',
   );
@@ -273,7 +273,7 @@ test('the proposal includes measured GPU memory and load, but not the size of th
   assert.is((await loadTrace(path, { columns })).trace.cells.utilizationPct[0], 40);
 });
 
-test('jobs that still run are told of, and times that may mean two things are refused', async () => {
+test('running Slurm jobs are counted in a note, and an ambiguous Elapsed is refused', async () => {
   const rows = 'JobID|User|Submit|Start|End|Elapsed|AllocTRES\n';
   const job = '1|ann|2024-01-01T09:00:00|2024-01-01T09:01:00|Unknown|02:00:00|gres/gpu=2\n';
   const { trace, notes } = await loadTrace(file(rows + job));

@@ -83,7 +83,7 @@ test('bad samples and failed queries are refused, or dropped with a warning', as
   assert.is((await hub([gap], { badRows: 'drop' })).noted('metrics-gap').length, 1);
 });
 
-test("KubeSpawner's named servers are found, whichever part is hashed", () => {
+test('ownerFinder matches KubeSpawner pod names of named servers, whichever part is hashed', () => {
   const servers = [
     ['ann@lab.org', '', 'ann-lab-org---ae22cab1'],
     ['ann@lab.org', 'train', 'ann-lab-org---ae22cab1--train'],
@@ -98,7 +98,7 @@ test("KubeSpawner's named servers are found, whichever part is hashed", () => {
   );
 });
 
-test('pods: models of GPUs count, restarts keep the GPU, and other resources are named', async () => {
+test('pods: named GPU models and MIG slices count across restarts; other resources get a note', async () => {
   const state = { terminated: { startedAt: hour(9), finishedAt: hour(10) } };
   const pod = (name: string, limits: object, restartCount = 0) => ({
     metadata: { name, namespace: 'lab', creationTimestamp: hour(0) },
@@ -119,7 +119,7 @@ test('pods: models of GPUs count, restarts keep the GPU, and other resources are
   assert.equal(named('resource-ignored'), ['rdma/ib 2', 'lab.org/disk 1']);
 });
 
-test('sacct: MIG slices, unknown GRES and an empty Elapsed', async () => {
+test('sacct: MIG slices and an empty Elapsed are read, and unknown GRES get a note', async () => {
   const lists = [
     'gres/gpu=2,gres/gpu:a100_1g.10gb=2',
     'cpu=1',

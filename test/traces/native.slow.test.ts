@@ -90,7 +90,7 @@ function bytesOf(path: string): Record<string, string> {
   );
 }
 
-test('what is written reads back equal, from either form, and writes the same bytes again', async () => {
+test('a native trace round-trips through binary and CSV, and is rewritten byte for byte', async () => {
   await fc.assert(
     fc.asyncProperty(traces, fc.nat(), async (trace, seed) => {
       const path = write(trace, seed);
@@ -131,7 +131,7 @@ test('cells.csv is in order of (submission, session), with the documented column
   );
 });
 
-test('binary columns that are damaged, foreign or newer are not used, and that is said', async () => {
+test('a damaged, mismatched or newer columns.bin is ignored with a note', async () => {
   const trace = small();
   const foreign = write(new TraceBuilderOf('other').trace);
   const damage: Record<string, (bytes: Buffer) => Buffer> = {
@@ -170,7 +170,7 @@ class TraceBuilderOf {
   }
 }
 
-test('edited or damaged CSV files are refused, unless their sums are taken out', async () => {
+test('edited or damaged CSV files are refused, unless their checksums are removed', async () => {
   const path = write(small());
   const cells = join(path, 'cells.csv');
   const text = readFileSync(cells, 'utf8');
@@ -213,7 +213,7 @@ test('a copied folder, whose files have new dates, still loads from its binary c
   assert.equal((await loadTrace(copy)).trace, trace);
 });
 
-test('a hand-written folder may leave out sums, claims and all dimensions but GPUs', async () => {
+test('a hand-written trace may omit checksums, session requests and all resources but GPUs', async () => {
   const path = join(folder, 'by-hand');
   put(join(path, 'trace.json'), '{"format":"nbos-trace","version":1}');
   put(
@@ -292,7 +292,7 @@ test('trace.json that is not ours, newer or wrong is refused', async () => {
   }
 });
 
-test('an existing folder is kept unless it is a trace and may be replaced', async () => {
+test('writeNativeTrace replaces an existing folder only if it is a trace and replace is set', async () => {
   const trace = small();
   const path = write(trace);
   await refuses(() => writeNativeTrace(trace, path), 'file-exists', /holds a trace/);

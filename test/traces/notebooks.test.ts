@@ -68,7 +68,7 @@ function sessionsOf({ trace: { sessions, cells, users, originMs } }: LoadedTrace
 const read = async (...cells: unknown[]) => loadTrace(folderOf({ 'a.ipynb': notebook(cells) }));
 const notesOf = ({ notes }: LoadedTrace): string => notes.map(({ message }) => message).join('\n');
 
-test("each tool's times are read, in the order of time and for code cells only", async () => {
+test('timings from Colab, JupyterLab, papermill and ExecuteTime are read for code cells', async () => {
   const extension = (from: number, to: number) => ({ ExecuteTime: papermill(from, to).papermill });
   for (const timed of [colab, lab, papermill, extension]) {
     const text = { cell_type: 'markdown', metadata: timed(20, 21), source: [] };

@@ -44,7 +44,7 @@ const someCells = fc.array(
   { minLength: 1, maxLength: 25 },
 );
 
-test('a hand-made step function', () => {
+test('idealGpuUsageOf gives the expected step function for three cells', () => {
   const cells = [
     { submitMs: 0, durationMs: 10, gpuMillis: 1_000 },
     { submitMs: 5, durationMs: 10, gpuMillis: 8_000 },
@@ -71,7 +71,7 @@ test('cells without GPUs or duration, and no cells at all, give an empty oracle'
   assert.is(oracleGpuMs(oracle, 100), 0);
 });
 
-test('equals a recount at every moment, and its integrals their sums', () => {
+test('idealGpuUsageOf and its integrals match a brute-force count', () => {
   fc.assert(
     fc.property(someCells, fc.nat(80), fc.constantFrom(1, 4, 8), (cells, untilMs, gpusPerHost) => {
       const oracle = idealGpuUsageOf(traceOf(cells));
@@ -90,7 +90,7 @@ test('equals a recount at every moment, and its integrals their sums', () => {
   );
 });
 
-test('steps ascend, differ, and end at 0', () => {
+test('idealGpuUsageOf has increasing times, no repeated values, and ends at 0', () => {
   fc.assert(
     fc.property(someCells, (cells) => {
       const { timesMs, gpuMillis } = idealGpuUsageOf(traceOf(cells));

@@ -15,7 +15,7 @@ const NAMED: Readonly<Record<string, RegExp>> = {
   'lab.tar.gz': /tar -xf .*lab\.tar\.gz/,
 };
 
-test('packed files and Parquet are read as the plain file, or named with what unpacks them', async () => {
+test('compressed and Parquet files load like plain CSV, or are refused with an unpack command', async () => {
   const plain = await loadTrace(join(PACKED, 'lab.csv'), { columns: COLUMNS });
   for (const name of readdirSync(PACKED)) {
     const load = (): ReturnType<typeof loadTrace> =>
@@ -30,7 +30,7 @@ test('packed files and Parquet are read as the plain file, or named with what un
   }
 });
 
-test('a packed file that is cut off is refused, whatever packed it', async () => {
+test('a truncated zstd, xz, zip or Parquet file is refused', async () => {
   for (const name of ['lab.csv.zst', 'lab.csv.xz', 'lab.csv.zip', 'lab.parquet']) {
     const whole = readFileSync(join(PACKED, name));
     const cut = put(join(folder, name), whole.subarray(0, whole.length - 40));
@@ -38,7 +38,7 @@ test('a packed file that is cut off is refused, whatever packed it', async () =>
   }
 });
 
-test('files of other programs are named for what they are, with what makes a table of them', async () => {
+test('loadTrace identifies images, pickles and other foreign files, with a conversion hint', async () => {
   const kinds: readonly (readonly [start: string, message: RegExp, hint: RegExp])[] = [
     ['\x89PNG\r\n\x1a\n\0\0\0\rIHDR', /is an image/, /./],
     [

@@ -9,7 +9,7 @@ function terminal(isTTY: boolean) {
   return { written, stream: stream as unknown as NodeJS.WriteStream };
 }
 
-test('a line has share, rate and time left', () => {
+test('progressLine shows the percentage, the rate and the time left', () => {
   assert.is(
     progressLine('reading', 5, 20, 0.001, 'MB'),
     'reading [######..................] 25 %  1 MB/s  15.0 s left',
@@ -18,7 +18,7 @@ test('a line has share, rate and time left', () => {
   assert.match(progressLine('reading', 30, 20, 1, 'MB'), '100 %');
 });
 
-test('it appears after a second, is drawn at most ten times a second, and goes away', () => {
+test('the progress bar appears after 1 s, redraws at most 10 times a second, and is erased', () => {
   const { written, stream } = terminal(true);
   let now = 0;
   const bar = startProgressBar('runs', { unit: 'runs', stream, now: () => now });
@@ -29,7 +29,7 @@ test('it appears after a second, is drawn at most ten times a second, and goes a
   assert.is(written.at(-1), '\r\u001b[K');
 });
 
-test('what takes less than a second, is not a terminal, or is quiet, stays silent', () => {
+test('no progress bar is drawn within the first second, without a terminal, or when quiet', () => {
   for (const [isTTY, quiet, until] of [
     [true, false, 900],
     [false, false, 5_000],

@@ -41,7 +41,7 @@ test('quantiles are bounded, ordered, and exact at the ends', () => {
   );
 });
 
-test("R's own examples", () => {
+test('quantileSorted matches the quantile function of R, and empty input gives NaN', () => {
   const ten = Float64Array.from({ length: 10 }, (_, i) => i + 1);
   // quantile(1:10, c(0.1, 0.25, 0.5, 0.99))
   assert.equal(
@@ -53,7 +53,7 @@ test("R's own examples", () => {
   assert.ok(Number.isNaN(mean([])));
 });
 
-test('copies are sorted as numbers and leave the source alone', () => {
+test('sortedCopy sorts numerically and does not change its input', () => {
   const source = [10, 9, -1];
   assert.equal([...sortedCopy(source)], [-1, 9, 10]);
   assert.equal(source, [10, 9, -1]);

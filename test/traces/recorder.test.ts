@@ -38,23 +38,28 @@ const CASES = [
 const [python] = await pythons();
 const missing = python === undefined ? 'python3 with ipykernel is missing' : '';
 
-testWithPart(test, missing, 'the recorder counts no GPU with only an empty context', async () => {
-  const HOME = scratchFolder();
-  put(join(HOME, 'recorder.py'), await works(['trace', 'recorder'], HOME));
-  chmodSync(put(join(HOME, 'nvidia-smi'), '#!/bin/sh\ncat "$HOME/answer"\n'), 0o755);
-  const PATH = `${HOME}:${process.env['PATH']}`;
-  const env = { ...process.env, HOME, PATH, IPYTHONDIR: join(HOME, '.ipython') };
-  const words = ['-c', RUN_CELLS, ...CASES.map(([answer]) => answer)];
-  execFileSync(python!.path, words, { cwd: HOME, env, timeout: 240_000 });
-  const folder = join(HOME, '.nbos-cells');
-  const log = readdirSync(folder).find((name) => name.endsWith('.jsonl'))!;
-  const lines = readFileSync(join(folder, log), 'utf8').trim().split('\n');
-  const rows = lines.map((line) => JSON.parse(line));
-  const logged = CASES.map(([answer], at) => {
-    const { gpus, gpu_mb } = rows.findLast(({ cell }) => cell === at + 1);
-    return [answer, gpus, gpu_mb];
-  });
-  assert.equal(logged, CASES);
-});
+testWithPart(
+  test,
+  missing,
+  'the recorder does not count a GPU that holds only an empty CUDA context',
+  async () => {
+    const HOME = scratchFolder();
+    put(join(HOME, 'recorder.py'), await works(['trace', 'recorder'], HOME));
+    chmodSync(put(join(HOME, 'nvidia-smi'), '#!/bin/sh\ncat "$HOME/answer"\n'), 0o755);
+    const PATH = `${HOME}:${process.env['PATH']}`;
+    const env = { ...process.env, HOME, PATH, IPYTHONDIR: join(HOME, '.ipython') };
+    const words = ['-c', RUN_CELLS, ...CASES.map(([answer]) => answer)];
+    execFileSync(python!.path, words, { cwd: HOME, env, timeout: 240_000 });
+    const folder = join(HOME, '.nbos-cells');
+    const log = readdirSync(folder).find((name) => name.endsWith('.jsonl'))!;
+    const lines = readFileSync(join(folder, log), 'utf8').trim().split('\n');
+    const rows = lines.map((line) => JSON.parse(line));
+    const logged = CASES.map(([answer], at) => {
+      const { gpus, gpu_mb } = rows.findLast(({ cell }) => cell === at + 1);
+      return [answer, gpus, gpu_mb];
+    });
+    assert.equal(logged, CASES);
+  },
+);
 
 test.run();

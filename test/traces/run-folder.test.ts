@@ -63,7 +63,7 @@ function writeRun(path: string): RunFolder {
   return run;
 }
 
-test('a run is whole only with its run.json, which comes last', async () => {
+test('readRun refuses a run folder until finish() has written run.json', async () => {
   const path = join(folder, 'run');
   const run = writeRun(path);
   await refuses(() => readRun(path), 'run-incomplete', /has no run\.json/);
@@ -86,7 +86,7 @@ test('reports read back as columns', async () => {
   );
 });
 
-test('a finished run is a trace', async () => {
+test('loadTrace reads a finished run folder as a trace', async () => {
   const { trace, format } = await loadTrace(join(folder, 'run'));
   assert.is(format, 'run');
   assert.equal(trace.sessions.ids, ['a', 'b']);
@@ -113,7 +113,7 @@ test('a cells.csv alone is a trace whose sessions follow from its cells', async 
   );
 });
 
-test('a folder is cleared of an unfinished run, kept with a finished one, left alone otherwise', async () => {
+test('RunFolder.create clears an unfinished run, but protects finished runs and other files', async () => {
   const path = join(folder, 'again');
   const first = writeRun(path);
   first.csv('hosts.csv').row(row(REPORTS['hosts.csv'], {}));

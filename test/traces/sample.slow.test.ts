@@ -154,7 +154,7 @@ test('a window outside the trace is refused', () => {
   }
 });
 
-test('a sample stays within its peak, and one more session would not', () => {
+test('sample() takes as many sessions as fit within peakGpus', () => {
   const trace = synthesize({ profile: 'adobe-15s', sessions: 150, hours: 720, seed: 1 });
   for (let seed = 1; seed <= 5; seed++) {
     const cut = sample(trace, { windowMs: 17.5 * HOUR_MS, peakGpus: 100, seed });
@@ -168,7 +168,7 @@ test('a sample stays within its peak, and one more session would not', () => {
   assert.is(max.hash, wide.hash, 'a limit that is never met leaves the window as it is');
 });
 
-test('a sample takes the window it is told, the whole trace without one', () => {
+test('sample() uses the given window, or the whole trace without one', () => {
   const trace = traceOf([{ startMs: 0, cells: [[0, 10, 1]], tailMs: 90 }]);
   assert.is(sample(trace, { windowMs: 50, fromMs: 20, seed: 1 }).endMs, 50);
   assert.equal(plain(sample(trace, { seed: 1 })), plain(trace));
@@ -194,7 +194,7 @@ test('the peak of reserved GPUs equals a count at every moment', () => {
   );
 });
 
-test('a bootstrap has as many sessions, each one of the trace, under ids of their own', () => {
+test('resample draws as many sessions as the trace has, each with a new id', () => {
   fc.assert(
     fc.property(plans, fc.nat(1_000), (sessions, seed) => {
       const trace = traceOf(sessions);
@@ -214,7 +214,7 @@ test('a bootstrap has as many sessions, each one of the trace, under ids of thei
   assert.ok(distinct.size > 105 && distinct.size < 150, `${distinct.size} of 200 were drawn`);
 });
 
-test('scaled gaps: think times times the factor, the rest unchanged', () => {
+test('scaleGaps multiplies think times by the factor, and changes nothing else', () => {
   fc.assert(
     fc.property(plans, fc.constantFrom(0.5, 1, 2, 3.7), (sessions, factor) => {
       const trace = traceOf(sessions);
@@ -251,7 +251,7 @@ function tailOf(s: PlainSession): number {
   return s.endMs - (last === undefined ? s.startMs : last.submitMs + last.durationMs);
 }
 
-test('split sessions: no part idles longer, no cell is lost or moved', () => {
+test('splitSessions leaves no gap above gapMs, and loses or moves no cell', () => {
   fc.assert(
     fc.property(plans, fc.nat(50), fc.boolean(), (sessions, gapMs, onGpuChange) => {
       const trace = traceOf(sessions);
@@ -275,7 +275,7 @@ function cellList(trace: Trace): string[] {
     .sort();
 }
 
-test('parts of a session: ids, starts, ends and claims', () => {
+test('splitSessions gives each part its id, start, end and resource request', () => {
   const minute = 60_000;
   const trace = traceOf([
     {
@@ -317,17 +317,22 @@ test('padded sessions close later and stay the same otherwise', () => {
   );
 });
 
-testOnTrace(test, 'tiresias.csv.gz', 'reserved GPU-hours of the real file by cut', async (path) => {
-  const { loadTrace } = await import('../../traces/formats/load.ts');
-  const { trace } = await loadTrace(path);
-  const reserved = (cut: Trace) => Math.round(gpuTimeOf(cut).reservedGpuMs / HOUR_MS / 1000);
-  assert.is(trace.sessions.count, 344);
-  assert.is(reserved(trace), 693);
-  assert.is(reserved(splitSessions(trace, { gapMs: 24 * HOUR_MS })), 277);
-  assert.is(reserved(splitSessions(trace, { gapMs: 8 * HOUR_MS })), 234);
-  assert.is(reserved(splitSessions(trace, { gapMs: 2 * HOUR_MS })), 218);
-  assert.is(splitSessions(trace, { onGpuChange: true }).sessions.count, 456);
-});
+testOnTrace(
+  test,
+  'tiresias.csv.gz',
+  'splitSessions gives the expected reserved GPU-hours of tiresias.csv.gz for each gap',
+  async (path) => {
+    const { loadTrace } = await import('../../traces/formats/load.ts');
+    const { trace } = await loadTrace(path);
+    const reserved = (cut: Trace) => Math.round(gpuTimeOf(cut).reservedGpuMs / HOUR_MS / 1000);
+    assert.is(trace.sessions.count, 344);
+    assert.is(reserved(trace), 693);
+    assert.is(reserved(splitSessions(trace, { gapMs: 24 * HOUR_MS })), 277);
+    assert.is(reserved(splitSessions(trace, { gapMs: 8 * HOUR_MS })), 234);
+    assert.is(reserved(splitSessions(trace, { gapMs: 2 * HOUR_MS })), 218);
+    assert.is(splitSessions(trace, { onGpuChange: true }).sessions.count, 456);
+  },
+);
 
 test('a window of batch jobs keeps the rest of those that began before it', () => {
   const builder = new TraceBuilder();

@@ -15,7 +15,7 @@ function busyShare(trace: Trace): number {
   return busyGpuMs / reservedGpuMs;
 }
 
-test('the demonstration meets its conditions for every seed', () => {
+test('synthesizeDemo meets its limits on length, sessions and GPUs for several seeds', () => {
   for (let seed = 1; seed <= 4; seed++) {
     const trace = synthesizeDemo({ seed });
     assert.is(trace.endMs, 17.5 * HOUR_MS);
@@ -32,7 +32,7 @@ test('the demonstration meets its conditions for every seed', () => {
   }
 });
 
-test('the demonstration is the same for the same seed', () => {
+test('synthesizeDemo gives the same trace for the same seed', () => {
   const { hash } = synthesizeDemo({ seed: 3 });
   assert.is(synthesizeDemo({ seed: 3 }).hash, hash);
   assert.is.not(synthesizeDemo({ seed: 4 }).hash, hash);
@@ -64,7 +64,7 @@ test('a short trace has the durations and think times of its profile', () => {
   }
 });
 
-test('refuses what no draw can meet, and says what draws have', () => {
+test('synthesize refuses an unreachable busyShare or peakGpus', () => {
   const asked = { profile: 'adobe-15s', sessions: 10, hours: 17.5, seed: 1 } as const;
   for (const conditions of [{ busyShare: [0.99, 1] }, { peakGpus: 8 }, { peakGpus: 0 }]) {
     assert.throws(

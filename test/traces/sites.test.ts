@@ -41,7 +41,7 @@ for (const [name, jobs, gpuHours, options] of CASES)
     assert.equal([found.trace.cells.count, found.gpuHours], [jobs, gpuHours]);
   });
 
-test('work that is cut or left out is given as a share, first, and stays with an imported trace', async () => {
+test('the first note gives the share of GPU-hours cut or left out, and survives an import', async () => {
   const cut = await read(site('alibaba-2025-open-ends.csv'));
   assert.match(cut.notes[0]!.message, /^96 % of the GPU-hours \(24 of 25\) /);
   // Pod c ran from 09:20 on when the log ended at 11:10.
@@ -64,7 +64,7 @@ test('work that is cut or left out is given as a share, first, and stays with an
   assert.is(bad.note('gpus-assumed')!.gpuHours, 1);
 });
 
-test('resources with numbers for names are refused until the GPU is named', async () => {
+test('numeric Slurm TRES ids are refused until --gpu-tres names the GPU', async () => {
   const { hint } = await refuses(() => loadTrace(site('slurm-db.csv')), 'usage', /:2:tres_alloc/);
   assert.match(hint, '--gpu-tres 1002');
 });
@@ -80,7 +80,7 @@ test("sacct's fields may hold its separator", async () => {
   assert.equal((await read(file(text))).trace.users, ['', 'ann']);
 });
 
-test("sacct's GPUs stand in whichever column has them", async () => {
+test('sacct: GPU counts are read from AllocTRES, AllocGRES or ReqGRES', async () => {
   const forms = [
     'cpu=4||gpu:v100',
     'cpu=4|7696487:6|',
@@ -96,7 +96,7 @@ test("sacct's GPUs stand in whichever column has them", async () => {
   assert.equal(found, ['0 2', '1 6', '2 8', '3 4', '4 1', '5 0']);
 });
 
-test('sacct through pandas, through a spreadsheet, and exported twice', async () => {
+test('sacct exports are read after pandas or a spreadsheet, and repeated rows count once', async () => {
   const times = '2024-03-04 09:00:00,2024-03-04 09:00:00,2024-03-04 10:00:00,0 days 01:00:00';
   const ids = ['17.0', '17.0', '17.1', '18.0'];
   const pandas = ids.map((id, at) => `${at},${id},${times},"cpu=4,gres/gpu=2"\n`).join('');

@@ -105,7 +105,7 @@ function monthOf(profile: ProfileName): Trace {
 for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
   const wanted = PUBLISHED[profile];
 
-  test(`${profile}: durations, gaps, think times and cells per session are the table's`, () => {
+  test(`${profile}: durations, gaps, think times and cell counts match the published quantiles`, () => {
     const trace = monthOf(profile);
     const { gapMs, thinkMs } = cellGapsOf(trace);
     matches(trace.cells.durationMs, MINUTE_MS, wanted.duration, 'duration');
@@ -164,7 +164,7 @@ for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
   });
 }
 
-test('one cell after another, whole minutes apart, inside its session', () => {
+test('synthesized cells are sequential, whole minutes apart, and inside their session', () => {
   const { cells, sessions } = monthOf('adobe-15s');
   for (let s = 0; s < sessions.count; s++) {
     const [from, to] = [sessions.firstCell[s]!, sessions.firstCell[s + 1]!];
@@ -182,7 +182,7 @@ test('one cell after another, whole minutes apart, inside its session', () => {
   assert.ok(offsets.size > 4_000, 'sessions begin at moments of their own');
 });
 
-test('a file-sized trace is bursty like the file', () => {
+test('a synthetic trace of 345 sessions is as bursty as the published one', () => {
   const hours: number[] = [];
   const days: number[] = [];
   for (let seed = 1; seed <= 8; seed++) {
@@ -213,7 +213,7 @@ test('a given number of cells is met exactly, and gaps scale', () => {
   assert.is(synthesize({ ...request, cells: 2_000 }).cells.count, 2_000);
 });
 
-test('a trace longer than the files spreads its sessions over it', () => {
+test('synthesize spreads sessions over a period longer than that of the source traces', () => {
   const trace = synthesize({ profile: 'adobe-60s', sessions: 400, hours: 1_440, seed: 1 });
   assert.is(trace.endMs, 1_440 * HOUR_MS);
   const first = trace.sessions.startMs.filter((start) => start < 360 * HOUR_MS).length;

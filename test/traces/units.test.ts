@@ -21,7 +21,7 @@ async function hours(path: string, options: LoadOptions = { columns }): Promise<
   return [cells.submitMs.at(-1)! / HOUR_MS, cells.durationMs.at(-1)! / HOUR_MS];
 }
 
-test('the columns of a table are read in one unit that makes sense of both', async () => {
+test('loadTrace infers time units that are plausible for both submit times and durations', async () => {
   assert.equal(await hours(dataFile('sites/muri-ms.csv'), {}), [24, 3]);
   // A month in each unit; in ms the submissions alone would pass for 82 years of seconds.
   for (const perSecond of [1, 1e3, 1e6, 1e9])
@@ -37,7 +37,7 @@ test("a spreadsheet's serial dates are days", async () => {
   assert.equal(await hours(table(3, 45_355.25, 0.5, 0.125)), [24, 3]);
 });
 
-test('where two readings make sense, each is printed with a flag that gives it', async () => {
+test('ambiguous time units are refused with a flag for each possible reading', async () => {
   const flagsOf = async (path: string) => {
     const { hint } = await refuses(
       () => loadTrace(path, { columns }),
@@ -71,7 +71,7 @@ test('--time-unit takes every unit of --columns', async () => {
   }
 });
 
-test('a unit that is named holds for all moments, and is doubted where it makes no sense', async () => {
+test('an explicit unit applies to all time columns, and implausible results get a note', async () => {
   const path = put(join(folder, 'moments'), 'submit,start,end\n0,1,3\n');
   assert.equal(await hours(path, { columns: 'submit=submit:h,start=start,end=end' }), [0, 2]);
   const { notes } = await loadTrace(table(2, 0, 1, 3e10), { columns, timeUnit: 's' });

@@ -4,7 +4,7 @@ import { formatDuration, parseDuration, parseDurationOption } from '../../core/c
 import { didYouMeanHint, nearestWord } from '../../traces/files/suggest.ts';
 import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 
-test('suggests the nearest word, or the list', () => {
+test('nearestWord and didYouMeanHint suggest the closest word, or list all choices', () => {
   const words = ['reservation', 'batch-fcfs', 'notebookos', 'lcp'];
   assert.is(nearestWord('notebooks', words), 'notebookos');
   assert.is(nearestWord('batchfcfs', words), 'batch-fcfs');
@@ -39,7 +39,7 @@ test('reads and writes durations', () => {
   ]);
 });
 
-test('tables are aligned, numbers right', () => {
+test('textTable aligns columns, right-aligns numbers and wraps long text', () => {
   assert.is(
     textTable(
       ['policy', 'GPU-hours'],

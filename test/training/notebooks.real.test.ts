@@ -9,7 +9,7 @@ import { compare, missingTraining } from './run-compare.ts';
 testWithPart(
   test,
   missingTraining,
-  'training gives the same bits, and only graphs pin',
+  'training is bit-identical across kernel moves, with only the expected pins and notes',
   async () => {
     const files = ['training/cases', 'notebooks/training'].flatMap((folder) =>
       readdirSync(join(PROJECT_ROOT, 'test', folder)).map((file) => join(folder, file)),

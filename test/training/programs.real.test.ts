@@ -31,10 +31,15 @@ testWithPart(
   },
 );
 
-testWithPart(test, missingOldPython, 'some of the programs on Python 3.11', async () => {
-  const count = Math.ceil(COUNT / 40);
-  const lines = await compare(['random', String(FIRST_SEED), String(count)], OLD_PYTHON);
-  assert.is(lines.length, count);
-});
+testWithPart(
+  test,
+  missingOldPython,
+  'a sample of the random training programs also passes on Python 3.11',
+  async () => {
+    const count = Math.ceil(COUNT / 40);
+    const lines = await compare(['random', String(FIRST_SEED), String(count)], OLD_PYTHON);
+    assert.is(lines.length, count);
+  },
+);
 
 test.run();

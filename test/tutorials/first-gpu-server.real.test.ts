@@ -43,25 +43,29 @@ for (const shape of [
   { gpus: 1, driver: 550 },
   { gpus: 8, driver: 580 },
 ])
-  testWithPart(test, missingServer, `as printed, with ${JSON.stringify(shape)}`, () =>
-    Server.use({ ...shape, lacksPython: true }, async (server) => {
-      let all = '';
-      for (const step of readSteps('first-gpu-server.md')) {
-        if (step.kind !== 'command') throw new Error('expected only commands');
-        const { line, shown } = step;
-        if (line.startsWith('sudo nbos doctor '))
-          assertPrinted(await runDoctor(server, line, shape.gpus), shown);
-        else {
-          const printed = line.startsWith('sudo ')
-            ? await server.run(withoutNetwork(line).slice('sudo '.length))
-            : await server.run(line, 'ann');
-          assertPrinted(printed, shown.replace('8 GPUs', pluralize(shape.gpus, 'GPU')));
-          all += printed;
+  testWithPart(
+    test,
+    missingServer,
+    `the commands of the tutorial work as printed, with ${JSON.stringify(shape)}`,
+    () =>
+      Server.use({ ...shape, lacksPython: true }, async (server) => {
+        let all = '';
+        for (const step of readSteps('first-gpu-server.md')) {
+          if (step.kind !== 'command') throw new Error('expected only commands');
+          const { line, shown } = step;
+          if (line.startsWith('sudo nbos doctor '))
+            assertPrinted(await runDoctor(server, line, shape.gpus), shown);
+          else {
+            const printed = line.startsWith('sudo ')
+              ? await server.run(withoutNetwork(line).slice('sudo '.length))
+              : await server.run(line, 'ann');
+            assertPrinted(printed, shown.replace('8 GPUs', pluralize(shape.gpus, 'GPU')));
+            all += printed;
+          }
         }
-      }
-      assert.is(/parking.* is off: it needs driver/.test(all), shape.driver === 550, all);
-      assert.match(all, /leases are not enforced: .*\n.*nbos install --docker/);
-    }),
+        assert.is(/parking.* is off: it needs driver/.test(all), shape.driver === 550, all);
+        assert.match(all, /leases are not enforced: .*\n.*nbos install --docker/);
+      }),
   );
 
 test.run();

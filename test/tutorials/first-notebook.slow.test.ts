@@ -83,7 +83,7 @@ testWithPart(
 testWithPart(
   test,
   missingKernel,
-  'its cells and commands print what the tutorial shows',
+  'the cells and commands of the first-notebook tutorial print what it shows',
   async () => {
     writeFileSync(join(workspace, 'train.ipynb'), '{}');
     const { id, client } = await system.notebook({ JPY_SESSION_NAME: 'train.ipynb' });

@@ -92,14 +92,18 @@ async function follow(server: Server, browser: Browser): Promise<void> {
   await page.getByText('needrestart restarts the service').waitFor();
 }
 
-testWithPart(test, missingServer || missingChromium, 'as printed, on an installed server', () =>
-  Server.use({ gpus: 2 }, async (server) => {
-    await server.run(`nbos install --python /opt/lab/bin/python --url ${URL}
+testWithPart(
+  test,
+  missingServer || missingChromium,
+  'the steps of the tutorial work as printed, in a browser on an installed server',
+  () =>
+    Server.use({ gpus: 2 }, async (server) => {
+      await server.run(`nbos install --python /opt/lab/bin/python --url ${URL}
       useradd --create-home --shell /bin/bash ann`);
-    await server.run('git init --bare /tmp/course.git', 'ann');
-    const browser = await launchChromium((path) => server.inNetwork(path));
-    await follow(server, browser).finally(() => browser.close());
-  }),
+      await server.run('git init --bare /tmp/course.git', 'ann');
+      const browser = await launchChromium((path) => server.inNetwork(path));
+      await follow(server, browser).finally(() => browser.close());
+    }),
 );
 
 test.run();

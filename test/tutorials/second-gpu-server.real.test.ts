@@ -53,11 +53,16 @@ async function follow(first: Server, second: Server): Promise<void> {
   await first.until('nbos hosts | grep "gpu2 *up"');
 }
 
-testWithPart(test, missingServer, 'as printed, and a notebook moves there and back', () => {
-  const shape = { gpus: 1, mounted: scratchFolder() };
-  return Server.use(shape, (first) =>
-    Server.use({ ...shape, name: 'gpu2' }, (second) => follow(first, second)),
-  );
-});
+testWithPart(
+  test,
+  missingServer,
+  'the tutorial works as printed, and a notebook moves to the second server and back',
+  () => {
+    const shape = { gpus: 1, mounted: scratchFolder() };
+    return Server.use(shape, (first) =>
+      Server.use({ ...shape, name: 'gpu2' }, (second) => follow(first, second)),
+    );
+  },
+);
 
 test.run();

@@ -35,7 +35,7 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
   );
 });
 
-test('a line names the person, and no id', () => {
+test('activityLinesOf shows the user and a readable name instead of an id', () => {
   const about = { number: 0, at: 0, host: 'h1', cell: 0, gpus: 0, notebook: 'k', detail: '' };
   const paths = ['job 0123abcd (shell)', 'job 0123abcd (train.py)', ''];
   const lines = activityLinesOf(

@@ -8,7 +8,7 @@ import { freeGpusText, usageRows } from '../../web/home-text.ts';
 const usage = (some: Partial<UserUsage>) =>
   ({ ...perQuota(() => ({ used: 0, most: 0 })), ...some }) as UserUsage;
 
-test('usage omits distant limits and tiny sizes, and has ordinary units', () => {
+test('usageRows omits distant limits and tiny sizes, and uses everyday units', () => {
   assert.equal(usageRows(usage({ kernels: { used: 2, most: 1000 }, jobLogsMb: 0.01 })), [
     ['GPU time in the last 7 days', '0 min'],
   ]);
@@ -23,7 +23,7 @@ test('usage omits distant limits and tiny sizes, and has ordinary units', () => 
   );
 });
 
-test('a GPU is as free as its memory', () => {
+test('freeGpusText shows free GPU memory, or free GPUs if the size is unknown', () => {
   const text = (totalMb: number, ...holders: NamedGpuHolder[]) =>
     freeGpusText({
       state: 'up',

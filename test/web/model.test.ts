@@ -48,7 +48,7 @@ function follow(lines: JournalLine[]) {
 
 const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
 
-test('the state of a journal says who holds which GPU at any moment', async () => {
+test('the journal follower shows who holds each GPU at any chosen moment', async () => {
   const { follower, tick } = follow(JOURNAL);
   follower.take('a', JOURNAL);
   const last = await tick();
@@ -76,7 +76,7 @@ test('the state of a journal says who holds which GPU at any moment', async () =
   assert.is((await tick()).isPast, false);
 });
 
-test('a cell has its whole way, and says which hosts refused it', async () => {
+test('a cell view has all its steps, and lists the hosts that refused the cell', async () => {
   const { follower, tick } = follow(JOURNAL);
   follower.take('a', JOURNAL);
   const cells: CellView[] = [];
@@ -119,7 +119,7 @@ test('a cell that still runs counts as needed from its submission on', async () 
   assert.ok(sum(chart!.oracle) / sum(chart!.bound) > 0.9);
 });
 
-test('a journal that contradicts itself is left until its next part', async () => {
+test('the journal follower skips an inconsistent journal until its next part', async () => {
   const { follower, told, tick } = follow(JOURNAL);
   const twice = JOURNAL.find((line) => line.t === 'event' && line.event.kind === 'session-opened')!;
   follower.take('a', [...JOURNAL.slice(0, 2_000), twice, ...JOURNAL.slice(2_000)]);
@@ -158,7 +158,7 @@ test("the wait behind a notebook's own earlier cell is no delay of the cluster",
   assert.equal([totals.delay, Math.max(...oracle)], [1, 1]);
 });
 
-test('unfinished cells are needed until now, once each, and one for each notebook', () => {
+test('chartSeriesOf counts one unfinished cell per notebook as GPU demand until now', () => {
   const cell = (session: number) => ({ session, submittedAt: 0, gpuMillis: 2_000 });
   const none = { provisionedGpuMs: 0, boundGpuMs: 0, allocatedGpuMs: 0, demandedGpuMs: 0 };
   const stretch = (times: number[], sessions: number[]) => ({

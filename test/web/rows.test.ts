@@ -94,7 +94,7 @@ function status(hosts: HostStatus[], kernels: KernelStatus[] = []): SystemStatus
   return { gateway, hosts, kernels };
 }
 
-test('a host shows its GPU models, and a machine that starts or was given back is not lost', () => {
+test('hostRows shows GPU models, and does not mark starting or retired hosts as lost', () => {
   const gpuModels = ['NVIDIA L4, 22 GB'];
   const down = { state: 'down', up: false } as const;
   const hosts = [
@@ -105,7 +105,7 @@ test('a host shows its GPU models, and a machine that starts or was given back i
   assert.equal([first!.gpuModels, first!.state, second!.state], [gpuModels, 'unused', 'coming']);
 });
 
-test('each host has the state that matters most, and lost ones stay in the list', () => {
+test('hostRows gives each host its most important state, and keeps lost hosts', () => {
   const hosts = [
     told('h10', { isReserved: true }),
     told('h1', { state: 'down', note: 'no beats' }),
@@ -133,7 +133,7 @@ test('each host has the state that matters most, and lost ones stay in the list'
   );
 });
 
-test('a row has the state and reason of the gateway, what its kernel holds, and its hosts', () => {
+test('a notebook row shows the state, unsaved variables and hosts of its kernel', () => {
   const socket = { name: 's', reason: 'an open socket' };
   const held = { unreplicated: [socket], pinned: ['s: an open socket', 'a thread'] };
   const replica = { pid: 1, role: 'follower', applied: 1, process: 'ready' } as const;
@@ -190,23 +190,23 @@ function hostIn(state: HostRowState): HostRow {
   return { id: state, state, note: '', gpus: [], replicas: [] };
 }
 
-test('a system without a host in service is not in order', () => {
+test('healthProblemsOf reports a system without a host in service', () => {
   for (const states of [[], ['coming'], ['unused', 'draining']] as const)
     assert.match(healthProblemsOf(states.map(hostIn), [])[0]!.what, /^No host is in service/);
   assert.equal(healthProblemsOf([hostIn('unused'), hostIn('up')], []), []);
 });
 
-test('a host that misses heartbeats is a fault', () => {
+test('healthProblemsOf reports a host that misses heartbeats', () => {
   assert.match(healthProblemsOf([hostIn('up'), hostIn('suspect')], [])[0]!.what, 'does not answer');
 });
 
-test('a GPU that is out of use is a fault, with its reason', () => {
+test('healthProblemsOf reports an excluded GPU with its reason', () => {
   const gpus = [{ host: 'up', gpu: 0, totalMb: 0, isExcluded: true, holders: [] }];
   const [fault] = healthProblemsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);
   assert.is(fault?.advice, 'a process holds GPU 0.');
 });
 
-test('rows stay where they are while numbers change, and a new one comes last', () => {
+test('notebook rows keep their order while values change, and a new row comes last', () => {
   const rowsOf = (idle: Record<string, number>) => {
     const kernels = Object.entries(idle).map(([id, idleMs]) =>
       kernelStatus(id, { path: `${id}.ipynb`, idleMs, notebookState: { is: 'idle' } }),
@@ -226,7 +226,7 @@ test('rows stay where they are while numbers change, and a new one comes last', 
   assert.is(ids({ c: 0, b: 3, a: 70 }), 'abc');
 });
 
-test('the way of a cell is told in a sentence, with what its user waited for', () => {
+test('cellWaitAndOutcomeText says how long a cell waited, why, and how it ended', () => {
   const steps = [
     { step: 'gateway', ms: 5 },
     { step: 'queue', ms: 12_000 },
@@ -249,7 +249,7 @@ test('the way of a cell is told in a sentence, with what its user waited for', (
   );
 });
 
-test('a later suspension is no late start, and GPUs that were free explain no wait', () => {
+test('cellWaitAndOutcomeText reports suspension apart from the start delay and its cause', () => {
   const steps = [
     { step: 'gateway', ms: 5 },
     { step: 'run', ms: 60_000 },
@@ -289,7 +289,7 @@ test('activity names only notebooks that the user may see', () => {
   );
 });
 
-test('a notebook has its memory on all GPUs, or is parked', () => {
+test('notebookRows sums GPU memory over all GPUs, and marks parked notebooks', () => {
   const holder = (kernel: string) => ({ kernel, state: 'idle', memoryMb: 500 }) as const;
   const gpu = { host: 'h1', gpu: 0, totalMb: 8_000, isExcluded: false, holders: [holder('a')] };
   const parked = [{ ...holder('b'), host: 'h1', gpu: 0 }];

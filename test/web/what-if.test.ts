@@ -75,7 +75,7 @@ test('a change is compared with the unchanged cluster in the same simulator', as
   assert.equal((await simulated('reservation', 4)).unchanged, changed);
 });
 
-test('a what-if that cannot be simulated is refused in words', async () => {
+test('a what-if with an invalid configuration is refused with a readable message', async () => {
   const troubleOf = async (hosts: number, options: PartialConfig) => {
     const answer = await tried('notebookos', hosts, options);
     return answer.kind === 'refused' ? answer.trouble : '';

@@ -3,13 +3,13 @@ import * as assert from 'uvu/assert';
 import { traceNameOf, workloadNameOf } from '../../web/workloads/names.ts';
 import { timelinePathOf } from '../../web/workloads/timeline-path.ts';
 
-test('each stretch of a state is one line of its row', () => {
+test('timelinePathOf draws one SVG segment for each run of a state', () => {
   assert.is(timelinePathOf('  ..rr.r', 'r'), 'M4 .5h2M7 .5h1');
   assert.is(timelinePathOf('  ..rr.r', 'w'), '');
   assert.is(timelinePathOf('www', 'w'), 'M0 .5h3');
 });
 
-test('any file can be uploaded, and any trace gives a workload its name', () => {
+test('traceNameOf and workloadNameOf turn any file name into a valid name', () => {
   const names = ['my trace (1).csv', 'données.csv', '訓練.csv.gz', `${'x'.repeat(200)}.csv`];
   const traces = names.map(traceNameOf);
   const cut = `${'x'.repeat(96)}.csv`;

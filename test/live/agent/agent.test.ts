@@ -45,7 +45,7 @@ function noticesOf<Kind extends AgentNotification['t']>(kind: Kind) {
   );
 }
 
-test('hello says what the host has; heartbeats follow', async () => {
+test('an agent reports its resources in its hello, and then sends heartbeats', async () => {
   const [hello] = system.hellos;
   assert.is(hello!.host, 'h1');
   assert.equal([hello!.gpus, hello!.cpuMillis, hello!.memoryMb, hello!.vramMb], [2, 1000, 100, 10]);
@@ -54,7 +54,7 @@ test('hello says what the host has; heartbeats follow', async () => {
   await eventually(() => noticesOf('agent-beat').length > 2);
 });
 
-test('a replica is started once, told everything, and stopped with all it had', async () => {
+test('an agent starts a replica once, forwards requests to it, and purges it on stop-replica', async () => {
   await ask(start(K1));
   await ask(start(K1));
   const replica = one.replicas.get(K1)!;
@@ -89,7 +89,7 @@ test('a replica is started once, told everything, and stopped with all it had', 
   await ask({ t: 'stop-replica', kernel: K1, member: 1 });
 });
 
-test('another member of the same kernel takes the place of the first', async () => {
+test('start-replica with a new member number replaces the old replica of the kernel', async () => {
   await ask(start(K1, 1));
   const first = one.replicas.get(K1)!;
   await ask(start(K1, 7));
@@ -113,7 +113,7 @@ test('a gateway that is out of date cannot replace a replica with an empty one',
   assert.equal([...one.replicas.values()], [restored]);
 });
 
-test('refusals carry their code and what to do', async () => {
+test('an agent answers a refused request with an error code and a hint', async () => {
   await ask(start(K1));
   const refusal = await errorOf(ask({ t: 'propose', kernel: K1, entries: [] }));
   assert.equal(
@@ -124,7 +124,7 @@ test('refusals carry their code and what to do', async () => {
   assert.is(await codeOf(ask({ t: 'gateway-beat', at: 1 } as never)), 'request-invalid');
 });
 
-test('pooled processes are started, taken, and their failures told', async () => {
+test('an agent starts pooled processes, gives them to replicas, and reports failed starts', async () => {
   await ask({ t: 'start-pooled', pooled: 'p1', spec: 'python3', argv: ['python3'] });
   await ask({ t: 'start-pooled', pooled: 'p2', spec: 'python3', argv: [] });
   await eventually(() => noticesOf('pooled-ready').length === 1);
@@ -136,7 +136,7 @@ test('pooled processes are started, taken, and their failures told', async () =>
   await ask({ t: 'stop-pooled', pooled: 'p1' });
 });
 
-test('processes are started ahead one by one, and not those that nobody wants by then', async () => {
+test('an agent starts pooled processes one at a time, and skips those cancelled meanwhile', async () => {
   const held = one.runtimes.holdPooled();
   const argv = ['python3'];
   for (const pooled of ['p1', 'p2', 'p3'])
@@ -148,14 +148,14 @@ test('processes are started ahead one by one, and not those that nobody wants by
   assert.equal(one.runtimes.ahead, ['p1', 'p3']);
 });
 
-test('a process that was started ahead of an installation makes room for another', async () => {
+test('an agent reports a pooled process as failed once an installation has outdated it', async () => {
   await ask({ t: 'start-pooled', pooled: 'p1', spec: 'python3', argv: ['python3'] });
   await eventually(() => noticesOf('pooled-ready').length === 1);
   one.runtimes.outdated.add('p1');
   await eventually(() => noticesOf('pooled-failed').length === 1);
 });
 
-test('a replica that is to go again before its turn has come is not made', async () => {
+test('an agent does not create a replica that is stopped while its start is still queued', async () => {
   const first = ask(start(K1, 1));
   const second = codeOf(ask(start(K1, 2)));
   const gone = ask({ t: 'stop-replica', kernel: K1, member: 2 });
@@ -206,7 +206,7 @@ test('a second agent on the same folder is refused', async () => {
   assert.is(await codeOf(system.startHost('h1')), 'data-locked');
 });
 
-test('what is told without a gateway follows the next hello; outputs are asked for', async () => {
+test('an agent resends notifications, but not outputs, after it reconnects to the gateway', async () => {
   await ask(start(K1));
   const { notify } = one.replicas.get(K1)!.parts;
   system.links!.close();
@@ -225,7 +225,7 @@ test('what is told without a gateway follows the next hello; outputs are asked f
   assert.is(system.hellos.at(-1)!.kernels.length, 1);
 });
 
-test('hosts learn of each other, and a silent one is told to all groups once', async () => {
+test('agents discover their peers, and tell their replicas once when a peer goes silent', async () => {
   await ask(start(K1));
   const two = await system.startHost('h2');
   const replica = one.replicas.get(K1)!;
@@ -238,7 +238,7 @@ test('hosts learn of each other, and a silent one is told to all groups once', a
   await eventually(() => replica.said.filter((each) => each === 'gone h2').length === 2);
 });
 
-test('a request that a cut link has lost fails when the cut ends', async () => {
+test('a request lost during a disconnect fails with link-lost when the link returns', async () => {
   await ask({ t: 'fault', fault: { kind: 'disconnect', forMs: 300 } });
   let code = '';
   while (code === '' && system.hellos.length === 1) code = await codeOf(ask({ t: 'list-pooled' }));
@@ -246,7 +246,7 @@ test('a request that a cut link has lost fails when the cut ends', async () => {
   await eventually(() => system.hellos.length === 2);
 });
 
-test('a full disk refuses writes for a while, and what stopped comes back', async () => {
+test('an agent refuses writes while its disk is full, and restarts stopped replicas later', async () => {
   await ask(start(K1));
   const before = one.replicas.get(K1)!;
   await ask({ t: 'fault', fault: { kind: 'disk-full', forMs: 300 } });
@@ -272,7 +272,7 @@ test('a replica that is removed while the disk is full leaves neither files nor 
   await eventually(async () => (await store.kernels()).length === 0);
 });
 
-test('a replica that fails to open for a passing reason is opened again', async () => {
+test('an agent retries opening a replica after a transient error', async () => {
   await ask(start(K1));
   await one.agent.close();
   let tries = 0;
@@ -316,7 +316,7 @@ test('a log that a full disk keeps closed survives requests about another member
   assert.equal(await readdir(join(system.folder, 'h1', 'blobs')), [K1]);
 });
 
-test('an agent starts without a gateway, and with what it remembers of the others', async () => {
+test('an agent restarted without a gateway reconnects to the peers that it had stored', async () => {
   const two = await system.startHost('h2');
   await eventually(() => system.hellos.length === 2);
   await ask(start(K1));

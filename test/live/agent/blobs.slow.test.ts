@@ -135,7 +135,7 @@ SUITES[1]!('many files are offered for linking a few at a time', async () => {
   assert.is(largest, 64);
 });
 
-test('a quorum is enough, and inline blobs need none', async () => {
+test('replicate returns once a quorum has the blob, and does not copy inline blobs', async () => {
   third.faults.cut(600_000);
   const blob = await spooled(first, bytes(2 * MIB));
   await first.blobs.replicate(KERNEL, [blob], NAMES, 2);
@@ -148,7 +148,7 @@ test('a quorum is enough, and inline blobs need none', async () => {
   await eventually(() => existsSync(join(third.blobs.directory(KERNEL), blob.hash)));
 });
 
-test('without a quorum it is refused in time, naming a host', async () => {
+test('replicate fails with peer-unreachable, naming a host, when there is no quorum', async () => {
   await impatient(async ([from, ...others]) => {
     for (const { faults } of others) faults.cut(600_000);
     const blob = await spooled(from!, bytes(MIB));
@@ -159,7 +159,7 @@ test('without a quorum it is refused in time, naming a host', async () => {
   });
 });
 
-test('a blob that is not what its name says is refused by everyone', async () => {
+test('replicate fails with blob-lost when the content of a blob does not match its hash', async () => {
   for (const size of [MIB, 3 * MIB]) {
     const blob = await spooled(first, bytes(size));
     const path = join(first.blobs.directory(KERNEL), blob.hash);
@@ -170,7 +170,7 @@ test('a blob that is not what its name says is refused by everyone', async () =>
   }
 });
 
-test('what is missing here or has another size is told at once', async () => {
+test('replicate fails with blob-lost when the local blob is missing or has the wrong size', async () => {
   const blob = { hash: 'ab'.repeat(32), bytes: MIB, mac: '' };
   assert.is(await codeOf(first.blobs.replicate(KERNEL, [blob], NAMES, 2)), 'blob-lost');
   const other = await spooled(first, bytes(MIB));
@@ -178,7 +178,7 @@ test('what is missing here or has another size is told at once', async () => {
   assert.is(await codeOf(first.blobs.replicate(KERNEL, [longer], NAMES, 2)), 'blob-lost');
 });
 
-test('missing blobs are fetched from whoever has them', async () => {
+test('ensure fetches missing blobs from any peer that has them', async () => {
   const contents = [bytes(MIB / 2), bytes(5 * MIB)];
   const blobs = await Promise.all(contents.map((content) => spooled(second, content)));
   const both = [third.blobs, third.blobs].map((each) => each.ensure(KERNEL, blobs, NAMES));
@@ -192,7 +192,7 @@ test('missing blobs are fetched from whoever has them', async () => {
   });
 });
 
-test('what was sent before is not sent again: a thousand blobs cost one question', async () => {
+test('replicating 1,000 blobs a second time sends only one message to each peer', async () => {
   const blobs = await Promise.all(
     Array.from({ length: 1000 }, (_, at) => spooled(first, Buffer.alloc(66_000, `${at} `))),
   );
@@ -202,7 +202,7 @@ test('what was sent before is not sent again: a thousand blobs cost one question
   assert.is(first.sent - before, 2, 'one to each of the other hosts');
 });
 
-test('a disk that is full refuses, and goes on when there is space', async () => {
+test('replicate and ensure fail with disk-full, and replicate works once space is free', async () => {
   second.blobs.setFull(true);
   third.blobs.setFull(true);
   const blob = await spooled(first, bytes(3 * MIB));
@@ -233,7 +233,7 @@ test('rewriting all state in each of many cells leaves little behind', async () 
   assert.ok(max <= 3, `${max} blobs at once`);
 });
 
-test('a blob on its way into the log outlives collections that do not know it', async () => {
+test('collect keeps new blobs that the log does not reference yet', async () => {
   await first.blobs.remove(KERNEL);
   const before = await spooled(first, bytes(100_000));
   await first.blobs.replicate(KERNEL, [before], NAMES, 1);
@@ -267,7 +267,7 @@ test('the files of a cell stay while it runs, also when copying them takes minut
   assert.not(await has(first, blob));
 });
 
-test('names that lead elsewhere and nonsense change nothing', async () => {
+test('blob messages with path traversal or malformed fields change no file', async () => {
   const hash = 'ef'.repeat(32);
   const chunk = [new Uint8Array(10)];
   const send = (fields: object, frames: readonly Uint8Array[] = chunk): void =>

@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { UndoStatePruner } from '../../../live/agent/undo/undo-state-pruner.ts';
 import { until } from '../gateway/control-plane-kit.ts';
 
-test('the largest history gives way while the disk still has room', async () => {
+test('UndoStatePruner trims only the largest undo history, before the disk is full', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-room-'));
   const { bavail, bsize } = statfsSync(folder);
   const free = bavail * bsize;

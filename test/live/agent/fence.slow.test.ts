@@ -206,7 +206,7 @@ function allTurns(every: number): Turns[] {
 const OLD_STEPS = 18;
 const NEXT_STEPS = 25;
 
-test('who saves for a group that was replaced takes nothing from the one in its place', async () => {
+test('saves by a replaced Raft group never damage the stored state of its successor', async () => {
   const ways = allTurns(3);
   for (const [at, turns] of [...ways, ...ways].entries()) {
     const hosts = await pair();
@@ -237,7 +237,7 @@ test('who saves for a group that was replaced takes nothing from the one in its 
   }
 });
 
-test('a host that only began has what it began with, whatever came after', async () => {
+test('after a restore, later saves by the replaced group do not change the restored state', async () => {
   for (const turns of allTurns(5)) {
     const hosts = await pair();
     const { raw, seal, old, next } = hosts;
@@ -257,7 +257,7 @@ test('a host that only began has what it began with, whatever came after', async
   }
 });
 
-test('a kernel that goes on where it was has the store again, unless it began elsewhere', async () => {
+test('after takeBack the old host saves again, unless the kernel was restored elsewhere', async () => {
   const seen = { old: 0, next: 0 };
   for (const turns of allTurns(5)) {
     const hosts = await pair();
@@ -288,7 +288,7 @@ test('a kernel that goes on where it was has the store again, unless it began el
   assert.ok(seen.old > 0 && seen.next > 0, JSON.stringify(seen));
 });
 
-test('a claim of a host that went away does not keep the others for long', async () => {
+test('a restore claim of a lost host expires, so that the old host can save again', async () => {
   const { raw, old, next } = await pair();
   old.steps.free();
   const generation = await (async () => {

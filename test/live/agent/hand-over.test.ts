@@ -25,11 +25,11 @@ async function took(work: Promise<void>): Promise<number> {
   return performance.now() - from;
 }
 
-test('a host without kernels can be left at once', async () => {
+test('waitUntilDrained returns at once for a host without kernels', async () => {
   assert.ok((await took(waitUntilDrained(host(0, 0), LONG_MS, LONG_MS, resting))) < QUIET_MS);
 });
 
-test('a cell that runs is waited for, and kernels that leave are', async () => {
+test('waitUntilDrained waits for a running cell and for kernels that are moving away', async () => {
   const busy = host(2, 1);
   const left = took(waitUntilDrained(busy, LONG_MS, QUIET_MS, resting));
   setTimeout(() => (busy.running = 0), 4 * QUIET_MS);
@@ -37,14 +37,14 @@ test('a cell that runs is waited for, and kernels that leave are', async () => {
   assert.ok((await left) >= 4 * QUIET_MS);
 });
 
-test('a kernel whose next host takes long to load it is waited for', async () => {
+test('waitUntilDrained waits for a kernel that loads slowly on its next host', async () => {
   const moving = host(1, 0);
   const left = took(waitUntilDrained(moving, LONG_MS, QUIET_MS, () => moving.size > 0));
   setTimeout(() => (moving.size = 0), 4 * QUIET_MS);
   assert.ok((await left) >= 4 * QUIET_MS);
 });
 
-test('kernels that have nowhere to go are not waited for, nor is a cell without end', async () => {
+test('waitUntilDrained gives up on kernels that cannot move and on a cell that never ends', async () => {
   assert.ok((await took(waitUntilDrained(host(2, 0), LONG_MS, QUIET_MS, resting))) >= QUIET_MS);
   assert.ok(
     (await took(waitUntilDrained(host(2, 1), 3 * QUIET_MS, QUIET_MS, resting))) >= 3 * QUIET_MS,

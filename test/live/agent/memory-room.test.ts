@@ -14,7 +14,7 @@ const LAYOUTS = [
 ] as const;
 
 for (const [line, mount, limit, usage, cache] of LAYOUTS)
-  test(`the nearer of the machine's end and an ancestor's ${limit} counts`, () => {
+  test(`availableHostMemory is bounded by the machine and by ${limit} of a parent cgroup`, () => {
     const root = scratchFolder();
     const files = { proc: join(root, 'proc'), cgroups: join(root, 'cgroups') };
     assert.is(availableHostMemory(false, files), undefined);

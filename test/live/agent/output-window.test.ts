@@ -144,7 +144,7 @@ withHost(
   },
 );
 
-test('nothing waits for a gateway that returns no marks, or whose link has ended', async () => {
+test('OutputWindow does not block if the gateway sends no confirmations or disconnects', async () => {
   const window = new OutputWindow(10, () => undefined);
   window.sent([encodeUtf8(LINE)]);
   assert.is(window.room(), undefined);

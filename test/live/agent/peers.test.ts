@@ -84,7 +84,7 @@ test('raft messages arrive as they were, in order, with their payloads', async (
   assert.equal(of('k2'), [heartbeat(7)]);
 });
 
-test('what is no message of a member is left out, the rest is taken', () => {
+test('decodeRaftGroups drops malformed groups and keeps the valid ones', () => {
   const { groups, frames } = encodeRaftGroups([
     { kernel: 'k', messages: [append([entry(1, 'x')]), heartbeat(1)] },
   ]);
@@ -112,7 +112,7 @@ test('what is no message of a member is left out, the rest is taken', () => {
   assert.is(decodeRaftGroups([...wrong, ...groups], frames)[0]!.messages.length, 2);
 });
 
-test('proposals are forwarded and answered; silence and absence are told', async () => {
+test('forward returns the answer of the peer, and fails if the peer is silent or unknown', async () => {
   second.answer = async (kernel, entries) => {
     assert.equal([kernel, entries], ['k1', [ABORT]]);
     return { ok: false, code: 'not-leader', leader: 'h3', committed: 7 };
@@ -151,7 +151,7 @@ async function codeOf(failing: Promise<unknown>): Promise<string> {
   );
 }
 
-test('a host that is cut off is not heard, and is heard again', async () => {
+test('Raft messages of a disconnected peer are dropped, and arrive again once it reconnects', async () => {
   const before = first.raft.length;
   second.faults.cut(600_000);
   const cutAt = performance.now();
@@ -172,7 +172,7 @@ test('a host that is cut off is not heard, and is heard again', async () => {
   assert.equal([first.raft.length, round], [before + 1, 2]);
 });
 
-test('a slow host is late and keeps its order', async () => {
+test('Raft messages to a slow peer arrive late but in order', async () => {
   second.raft = cluster.hosts[1]!.raft;
   const start = second.raft.length;
   second.faults.slow(100, 600_000);
@@ -194,7 +194,7 @@ test('a slow host is late and keeps its order', async () => {
   );
 });
 
-test('hosts that are not named any more are let go', async () => {
+test('setHosts drops the links to hosts that are no longer listed', async () => {
   const third = cluster.hosts[2]!;
   first.links.setHosts([first.address, second.address]);
   assert.equal(first.links.hosts(), ['h2']);

@@ -46,7 +46,7 @@ function host() {
   return { world, preloader, metaOf, want, after };
 }
 
-test('a preloaded process only uses memory that is spare', async () => {
+test('a process is preloaded only while memory is spare, and ends when memory runs short', async () => {
   const { world, preloader, want, after } = host();
   world.freeMb = 2 * MB - 1;
   want('a');
@@ -74,7 +74,7 @@ test('forks share a process, a user has two at most, and idle ones end', async (
   await preloader.close();
 });
 
-test('imports that fail are not tried again and again', async () => {
+test('the preloader does not keep retrying imports that fail', async () => {
   const { world, preloader, want, after } = host();
   world.imports = false;
   want('a');

@@ -10,7 +10,7 @@ const folder = mkdtempSync(join(tmpdir(), 'nbr-'));
 const log = pino({ level: 'silent' });
 test.after(() => rmSync(folder, { recursive: true, force: true }));
 
-test('what stopped goes on after a while, later and later while it stops again', async () => {
+test('DiskFullRestarter restarts stopped replicas with a growing backoff', async () => {
   let now = 0;
   let stopped = 0;
   const restarted: number[] = [];
@@ -35,7 +35,7 @@ test('what stopped goes on after a while, later and later while it stops again',
   assert.ok(waits[1]! > waits[0]!, String(waits));
 });
 
-test('nothing is tried while nothing has stopped, nor where the folder is gone', async () => {
+test('DiskFullRestarter does nothing if no replica has stopped or the folder is missing', async () => {
   let tries = 0;
   const restarts = (stopped: number, at: string): DiskFullRestarter => {
     let now = 0;

@@ -126,7 +126,7 @@ class SaverWorld {
   }
 }
 
-test('what changed is brought to the store, and the log is told', async () => {
+test('HostSaver uploads changed variables to the store and records the save in the log', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'first');
   const blobs = [await kernel.change('x', 100_000), await kernel.change('y', 200_000)];
@@ -162,7 +162,7 @@ test('changes in quick succession are saved once, unchanged blobs are sent once'
   assert.is(kernel.log.saved, kernel.log.changedAt + 0);
 });
 
-test('an outage is told once, tried ever more rarely, and made up for', async () => {
+test('HostSaver logs a store outage once, retries with backoff, and catches up afterwards', async () => {
   const world = new SaverWorld();
   const kernels = ['o1', 'o2', 'o3'].map((id) => new Kernel(world, id));
   world.raw.trouble = 'outage';
@@ -188,7 +188,7 @@ test('an outage is told once, tried ever more rarely, and made up for', async ()
   assert.is(world.raw.keys('/blobs/').length, 3);
 });
 
-test('credentials that have expired and a full store are outages too; silence is', async () => {
+test('HostSaver treats denied access, a full store and a timeout as outages', async () => {
   for (const trouble of ['denied', 'full', 'silence'] as const) {
     const world = new SaverWorld(trouble === 'silence' ? 200 : undefined);
     const kernel = new Kernel(world, `t-${trouble}`);
@@ -202,7 +202,7 @@ test('credentials that have expired and a full store are outages too; silence is
   }
 });
 
-test('old objects go: at once when they are many, else after a while; the newest stay', async () => {
+test('HostSaver deletes old blobs at once if many, otherwise later, and keeps current ones', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'big');
   const kept = await kernel.change('kept', 3_000);
@@ -237,7 +237,7 @@ test('files that are being saved are pinned, and only then', async () => {
   assert.is(world.saver.pinned('pins').size, 0);
 });
 
-test('a file that is gone is no outage: the others are saved', async () => {
+test('HostSaver keeps saving other kernels when a blob file of one kernel is missing', async () => {
   const world = new SaverWorld();
   const [bad, good] = [new Kernel(world, 'bad'), new Kernel(world, 'good')];
   const { hash } = await bad.change('x', 70_000);
@@ -252,7 +252,7 @@ test('a file that is gone is no outage: the others are saved', async () => {
   assert.is(bad.log.saved, 3);
 });
 
-test('a member that does not lead, or whose log has stopped, saves nothing more', async () => {
+test('HostSaver stops saving for a replica that is not the leader or whose log has stopped', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'led');
   kernel.refuses = true;
@@ -265,7 +265,7 @@ test('a member that does not lead, or whose log has stopped, saves nothing more'
   assert.is(world.said.length, 0);
 });
 
-test('a kernel that ends leaves nothing, also one that is being saved then', async () => {
+test('HostSaver deletes all stored objects of an ended kernel, even during a save', async () => {
   const world = new SaverWorld();
   const other = new Kernel(world, 'other');
   const kernel = new Kernel(world, 'ends');
@@ -312,7 +312,7 @@ test('a closed kernel is removed after the upload that its stopped replica began
   assert.equal(world.raw.keys('closed'), []);
 });
 
-test('a removal that is always refused holds up no save, and is told once', async () => {
+test('HostSaver logs a refused deletion once, and keeps saving other kernels', async () => {
   const world = new SaverWorld();
   await new Kernel(world, 'deleted').change('x', 70_000);
   await world.run(1_000);

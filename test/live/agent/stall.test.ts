@@ -5,7 +5,7 @@ import { LoadStallDetector } from '../../../live/agent/supervisor/load-stall-det
 import { PendingRequests } from '../../../live/async/pending-requests.ts';
 import { finishesWithin } from '../../../live/async/with-timeout.ts';
 
-test('an answer that is read just after a stall is in time', async () => {
+test('PendingRequests does not time out an answer that is read right after a stall', async () => {
   const questions = new PendingRequests<string, void>();
   const answered = finishesWithin(
     questions.expect('kernel', 1, 100, () => new Error('late')),

@@ -37,7 +37,7 @@ function group(entries: readonly RaftEntry[] = []): StoredGroup {
   return { identity: '{"member":2}', hardState, snapshot: snapshot(0, 0), entries };
 }
 
-test('what is written is there after a restart', async () => {
+test('LevelDbLogStore returns the written entries and hard state after it is reopened', async () => {
   const path = join(folder, 'restart');
   const store = await open(path);
   await store.create('k1', group());
@@ -60,7 +60,7 @@ test('what is written is there after a restart', async () => {
   await again.close();
 });
 
-test('entries replace those at and after the first of them', async () => {
+test('LevelDbLogStore.write truncates the log from the index of its first entry', async () => {
   const store = await open();
   await store.create('k', group([1, 2, 3, 4].map((index) => entry(index))));
   await store.write('k', { entries: [entry(3, 2)], mustSync: true });
@@ -105,7 +105,7 @@ test('writes of one event loop iteration share a sync, those during a write the 
   await store.close();
 });
 
-test('a removed group leaves nothing', async () => {
+test('LevelDbLogStore.remove deletes every key of the group, and no others', async () => {
   const path = join(folder, 'removed');
   const store = await open(path);
   await store.create('k', group([entry(1), entry(2)]));
@@ -141,7 +141,7 @@ test('after a full disk all groups are loaded at once, and new ones need no load
   await store.close();
 });
 
-test('a full disk stops the groups that wrote, and is over when there is space', async () => {
+test('LevelDbLogStore fails writes with disk-full, and recovers when space is free', async () => {
   const store = await open();
   await store.create('k', group());
   await store.create('other', group());
@@ -173,7 +173,7 @@ test("a log is loaded whole while another group's write fails", async () => {
   await store.close();
 });
 
-test('a second process is refused; damage is told with the place', async () => {
+test('LevelDbLogStore refuses a second open with data-locked, and damage with log-corrupt', async () => {
   const path = join(folder, 'damaged');
   const store = await open(path);
   assert.is((await open(path).catch((error) => error)).code, 'data-locked');
@@ -201,7 +201,7 @@ test('a second process is refused; damage is told with the place', async () => {
   assert.is((await open(path).catch((error) => error)).code, 'log-corrupt');
 });
 
-test('any sequence of writes leaves what a list in memory has', async () => {
+test('LevelDbLogStore matches an in-memory model over random writes and reopens', async () => {
   const seed = FIRST_SEED;
   const dice = new Dice(seed);
   const below = (limit: number): number => dice.between(0, limit - 1);

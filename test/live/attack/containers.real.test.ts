@@ -102,7 +102,7 @@ for top, folders, files in os.walk('/'):
         if secret in content: found.append(path)
 print(json.dumps({'found': found, 'seen': seen > 1000}))`;
 
-attack('no file that it can read has anything of its neighbour', async () => {
+attack('a container can read no file that holds data of another user', async () => {
   type Found = { found: string[]; seen: boolean };
   assert.equal(await told<Found>(ann, SEARCHES), { found: [], seen: true });
   const { found } = await told<Found>(bob, SEARCHES);
@@ -128,7 +128,7 @@ print(json.dumps({
 }))`;
 
 attack(
-  "it sees neither its neighbour's processes nor sockets, nor the agent's folders",
+  'a container sees no processes or sockets of other users, nor folders of the agent',
   async () => {
     const [own, sockets] = [ann, bob].map(({ options }) => kernelWritableFolder(options.directory));
     const given = `own, sockets, workspace = ${JSON.stringify([own, sockets, workspace])}`;
@@ -141,25 +141,30 @@ attack(
   },
 );
 
-attack("links to its neighbour's sockets bring it nothing", async () => {
-  const neighbours = join(kernelWritableFolder(bob.options.directory), 's');
-  const argv = ['python3', '-c', LINKS, '{connection_file}', neighbours];
-  const hostile = kernelOf('ann');
-  Object.assign(hostile.options.meta, { argv, language: 'other' });
-  const refused = await hostile.runtime.start().catch((error: Error) => error.message);
-  assert.match(String(refused), /s-1 is not a socket/);
-  await bob.run('print("overheard")');
-  assert.equal(hostile.messages, []);
-  await hostile.stop();
-});
+attack(
+  'a container that symlinks to the sockets of another kernel receives no messages',
+  async () => {
+    const neighbours = join(kernelWritableFolder(bob.options.directory), 's');
+    const argv = ['python3', '-c', LINKS, '{connection_file}', neighbours];
+    const hostile = kernelOf('ann');
+    Object.assign(hostile.options.meta, { argv, language: 'other' });
+    const refused = await hostile.runtime.start().catch((error: Error) => error.message);
+    assert.match(String(refused), /s-1 is not a socket/);
+    await bob.run('print("overheard")');
+    assert.equal(hostile.messages, []);
+    await hostile.stop();
+  },
+);
 
-attack('links in its folders lead root nowhere', async () => {
-  const before = statSync(precious);
-  const hostile = kernelOf('eve', 'all');
-  await hostile.runtime.start();
-  await told(
-    hostile,
-    `
+attack(
+  'symlinks planted by a container do not make the root agent change their targets',
+  async () => {
+    const before = statSync(precious);
+    const hostile = kernelOf('eve', 'all');
+    await hostile.runtime.start();
+    await told(
+      hostile,
+      `
 import json, os, shutil
 target = ${JSON.stringify(precious)}
 spool = [w.split()[1] for w in open('/proc/mounts') if w.split()[1].endswith('/spool')][0]
@@ -169,20 +174,21 @@ os.symlink(target, packages)
 os.makedirs(os.path.join(spool, 'deep', 'er'))
 for name in ('link', 'deep/link', 'deep/er/link'): os.symlink(target, os.path.join(spool, name))
 print('true')`,
-  );
-  await hostile.stop();
-  // The agent starts again, and kernels of all kinds after it.
-  factory = await factoryOf({ workspace });
-  for (const reaches of ['all', 'own folders'] as const) {
-    const next = kernelOf('ann', reaches);
-    await next.runtime.start();
-    await next.stop();
-  }
-  const { uid, gid, mode } = statSync(precious);
-  assert.equal([uid, gid, mode], [before.uid, before.gid, before.mode]);
-  assert.equal(readdirSync(precious), ['file']);
-  rmSync(join(workspace, '.nbos'));
-});
+    );
+    await hostile.stop();
+    // The agent starts again, and kernels of all kinds after it.
+    factory = await factoryOf({ workspace });
+    for (const reaches of ['all', 'own folders'] as const) {
+      const next = kernelOf('ann', reaches);
+      await next.runtime.start();
+      await next.stop();
+    }
+    const { uid, gid, mode } = statSync(precious);
+    assert.equal([uid, gid, mode], [before.uid, before.gid, before.mode]);
+    assert.equal(readdirSync(precious), ['file']);
+    rmSync(join(workspace, '.nbos'));
+  },
+);
 
 attack("a link in the place of a user's folder is not mounted", async () => {
   symlinkSync(precious, join(workspace, 'zoe'));
@@ -192,7 +198,7 @@ attack("a link in the place of a user's folder is not mounted", async () => {
   await kernel.stop();
 });
 
-attack('what it installs runs for nobody else', async () => {
+attack('packages that one user installs never run in the containers of other users', async () => {
   const traps = `
 import json, os, site
 told = ${JSON.stringify(join(workspace, 'shared', 'ran-'))}

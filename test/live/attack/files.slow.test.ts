@@ -63,7 +63,7 @@ async function refusesAll(path: string): Promise<void> {
     assert.ok([403, 404].includes(answer.status), `${path}: ${answer.status}`);
 }
 
-test('a user sees and changes two folders, which are there from the start', async () => {
+test('a user sees and can write their own folder and the shared folder', async () => {
   assert.equal(await namesIn(ann, ''), ['ann', 'shared']);
   const made = await ann('POST', '', { type: 'notebook' });
   assert.is((await made.json()).path, 'ann/Untitled.ipynb');
@@ -79,7 +79,7 @@ interface Entry {
   name: string;
 }
 
-test('no spelling of an address leads to the files of others', async () => {
+test('no spelling of a URL path reaches the files of another user', async () => {
   const spellings = [
     '/bob/plans.txt',
     '/project.py',
@@ -115,7 +115,7 @@ test('no spelling of an address leads to the files of others', async () => {
   await unharmed();
 });
 
-test('links that a kernel makes lead nowhere but to its own', async () => {
+test('symlinks made by a kernel reach only the files of its own user', async () => {
   await ann('PUT', '/ann/mine.txt', { ...FILE, content: 'mine' });
   const targets = {
     up: '..',
@@ -145,7 +145,7 @@ test('links that a kernel makes lead nowhere but to its own', async () => {
   await unharmed();
 });
 
-test('links that others left where all work do not turn a user against their own files', async () => {
+test('symlinks planted in the shared folder cannot redirect writes to private files', async () => {
   await ann('PUT', '/ann/thesis.txt', { ...FILE, content: 'of ann' });
   await bob('PUT', '/shared/data.txt', { ...FILE, content: 'of all' });
   const links = { 'notes.txt': '../ann/thesis.txt', ann: '../ann', 'tool.py': '../project.py' };
@@ -174,14 +174,14 @@ test('pipes, sockets and devices are not waited for, and endless files not read'
   assert.equal(await namesIn(ann, '/ann'), ['huge']);
 });
 
-test('what is written replaces a name, and not the file behind a second name of it', async () => {
+test('saving over a hard link does not change the linked file of another user', async () => {
   await ann('GET', '');
   await link(at('bob', 'plans.txt'), at('ann', 'second'));
   assert.is((await ann('PUT', '/ann/second', FILE)).status, 200);
   await unharmed();
 });
 
-test("the system's own folders are not there, whatever leads to them", async () => {
+test('the contents API hides system folders, also behind symlinks', async () => {
   const { token } = http;
   await mkdir(at(HIDDEN));
   await writeFile(join(at(HIDDEN), 'admin.token'), token);
@@ -193,7 +193,7 @@ test("the system's own folders are not there, whatever leads to them", async () 
   assert.not.ok(content.some(({ name }: Entry) => name === HIDDEN || name === 'link'));
 });
 
-test('where folders cannot be held open, none of kernels in containers are served', () => {
+test('assertSafePathSupport refuses container workspaces where folders cannot be held open', () => {
   const here = { folder: '/w', reached: '/w', isShared: false, hidden: [] };
   assertSafePathSupport({ ...here, isContained: false }, false);
   assertSafePathSupport({ ...here, isContained: true }, true);
@@ -203,7 +203,7 @@ test('where folders cannot be held open, none of kernels in containers are serve
   );
 });
 
-test('one workspace for all is one for all', async () => {
+test('with one shared workspace, a user can list and write the folders of others', async () => {
   await http.stop();
   await start(true);
   assert.is((await ann('PUT', '/bob/plans.txt', FILE)).status, 200);

@@ -52,7 +52,7 @@ async function whileExchanged(attempt: (round: number) => Promise<boolean>): Pro
   assert.equal(await readdir(join(outside, 'empty')), []);
 }
 
-test('nothing outside is read or listed', async () => {
+test('swapping a folder for a symlink cannot make GET read or list files outside', async () => {
   await writeFile(join(own, 'notes.txt'), 'mine');
   await whileExchanged(async () => {
     const file = await ask('GET', 'd/notes.txt');
@@ -69,7 +69,7 @@ interface Entry {
   name: string;
 }
 
-test('nothing outside is written', async () => {
+test('swapping a folder for a symlink cannot make PUT or POST write outside', async () => {
   const file = { type: 'file', format: 'text', content: 'overwritten' };
   await whileExchanged(async () => {
     const saved = await ask('PUT', 'd/notes.txt', file);
@@ -79,7 +79,7 @@ test('nothing outside is written', async () => {
   });
 });
 
-test('nothing outside is deleted or renamed, and nothing is moved there', async () => {
+test('swapping a folder for a symlink cannot make DELETE or PATCH change files outside', async () => {
   await whileExchanged(async (round) => {
     const made = await ask('PUT', `x${round}`, { type: 'file', format: 'text', content: '' });
     assert.is(made.status, 201);
@@ -95,7 +95,7 @@ test('nothing outside is deleted or renamed, and nothing is moved there', async 
   assert.equal(taken, []);
 });
 
-test('nothing outside is copied', async () => {
+test('swapping a folder for a symlink cannot make copy_from copy a file from outside', async () => {
   await writeFile(join(own, 'notes.txt'), 'mine');
   await whileExchanged(async () => {
     const copied = await ask('POST', '', { copy_from: 'ann/d/notes.txt' });

@@ -46,7 +46,7 @@ function askAndStall(): Promise<void> {
   });
 }
 
-test('clients that read nothing have few files held for them', async () => {
+test('stalled downloads beyond filesAtOnce get their user a 429, and do not block others', async () => {
   await start({ filesAtOnce: 2, filesWaiting: 0 });
   await Promise.all([askAndStall(), askAndStall()]);
   assert.is((await read('ann/small')).status, 429);
@@ -57,7 +57,7 @@ test('clients that read nothing have few files held for them', async () => {
   assert.is(status, 200);
 });
 
-test('a client that reads nothing does not keep its user waiting for ever', async () => {
+test('a stalled download times out, so that the next request of its user is served', async () => {
   await start({ filesAtOnce: 1, stalledMs: 200 });
   await Promise.all([askAndStall(), askAndStall(), askAndStall()]);
   assert.is((await read('ann/small')).status, 200);
@@ -113,7 +113,7 @@ test("unfinished requests and messages share their user's limit", async () => {
   await eventually(async () => (await statusOf(post(large))) === 201);
 });
 
-test('a file of control characters does not grow to its sixfold', async () => {
+test('a file of control characters is served as base64, not as six times larger JSON text', async () => {
   await start();
   await truncate(join(http.folder, 'ann', 'small'), 4 * MIB);
   const { format, content } = await (await read('ann/small')).json();

@@ -95,42 +95,47 @@ class Watched extends KernelFactory {
   }
 }
 
-testWithPart(test, MISSING_PYTHON, 'a process that was started ahead is one user’s', async () => {
-  const workspace = mkdtempSync(join(scratch, 'w-'));
-  const factory = new Watched(quietHost(workspace));
-  const log = { info: () => {}, warn: () => {} } as unknown as Logger;
-  const pool = new PrewarmedProcessPool(
-    factory,
-    mkdtempSync(join(scratch, 'r-')),
-    15_000,
-    () => {},
-    log,
-  );
-  const meta = metaOf(workspace, { hashSeed: POOLED_HASH_SEED });
-  /** Whether a kernel of this user's takes what was started ahead before it. */
-  const takes = async (userId: string): Promise<boolean> => {
-    await pool.start(userId, 'python3', meta.argv);
-    const blobs = mkdtempSync(join(scratch, 'b-'));
-    const kernel = pool.make(
-      { meta: { ...meta, userId }, blobs, niced: false, events: NO_EVENTS },
-      userId,
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  'PrewarmedProcessPool never gives a process prewarmed for one user to another',
+  async () => {
+    const workspace = mkdtempSync(join(scratch, 'w-'));
+    const factory = new Watched(quietHost(workspace));
+    const log = { info: () => {}, warn: () => {} } as unknown as Logger;
+    const pool = new PrewarmedProcessPool(
+      factory,
+      mkdtempSync(join(scratch, 'r-')),
+      15_000,
+      () => {},
+      log,
     );
+    const meta = metaOf(workspace, { hashSeed: POOLED_HASH_SEED });
+    /** Whether a kernel of this user's takes what was started ahead before it. */
+    const takes = async (userId: string): Promise<boolean> => {
+      await pool.start(userId, 'python3', meta.argv);
+      const blobs = mkdtempSync(join(scratch, 'b-'));
+      const kernel = pool.make(
+        { meta: { ...meta, userId }, blobs, niced: false, events: NO_EVENTS },
+        userId,
+      );
+      try {
+        await kernel.start();
+        return kernel.pid === factory.pids.at(-1);
+      } finally {
+        await kernel.stop(true);
+      }
+    };
     try {
-      await kernel.start();
-      return kernel.pid === factory.pids.at(-1);
+      assert.ok(await takes(FIRST_USER), 'nobody else has worked here yet');
+      assert.not(await takes('ann'));
+      assert.ok(await takes('ann'));
+      assert.not(await takes('bob'));
     } finally {
-      await kernel.stop(true);
+      await pool.close();
     }
-  };
-  try {
-    assert.ok(await takes(FIRST_USER), 'nobody else has worked here yet');
-    assert.not(await takes('ann'));
-    assert.ok(await takes('ann'));
-    assert.not(await takes('bob'));
-  } finally {
-    await pool.close();
-  }
-});
+  },
+);
 
 test.after(() => rmSync(scratch, { recursive: true, force: true }));
 test.run();

@@ -76,14 +76,19 @@ for (const [what, place] of Object.entries(TRAPS)) {
     assert.is(readFileSync(secret, 'utf8'), 's3cret');
   };
   test(`${what} in the place of a buffer`, () => tries());
-  testWithPart(test, NO_MEMORY, `${what} in the place of a buffer, on another disk`, async () => {
-    const home = mkdtempSync(join(MEMORY, 'nba-'));
-    try {
-      await tries(home);
-    } finally {
-      rmSync(home, { recursive: true, force: true });
-    }
-  });
+  testWithPart(
+    test,
+    NO_MEMORY,
+    `consumeChangeReportFile refuses ${what} as a buffer file on another disk`,
+    async () => {
+      const home = mkdtempSync(join(MEMORY, 'nba-'));
+      try {
+        await tries(home);
+      } finally {
+        rmSync(home, { recursive: true, force: true });
+      }
+    },
+  );
 }
 
 test('forged fields of a record do not reach the log', async () => {
@@ -94,7 +99,7 @@ test('forged fields of a record do not reach the log', async () => {
   assert.equal((await consumeChangeReportFile(folders, 'r'))?.delta, JSON.parse(honest).delta);
 });
 
-test('a record without end is not read', async () => {
+test('consumeChangeReportFile refuses a report file above the size limit', async () => {
   const folders = spoolWith(() => undefined);
   truncateSync(join(folders.spool, 'r.json'), 2 ** 40);
   assert.match(await refusal(folders), /1099511627776 bytes, at most/);
@@ -112,19 +117,24 @@ def rename(source, target):
 os.rename = rename
 kept = b'k' * 200_000`;
 
-testWithPart(test, MISSING_PYTHON, 'who destroys a record loses nothing but time', async () => {
-  const kernel = new TestKernel();
-  try {
-    await kernel.runtime.start();
-    const names = async (code: string): Promise<string[] | undefined> =>
-      (await kernel.run(code)).delta?.units.flatMap((unit) => unit.names);
-    assert.is(await names(DESTROYS), undefined);
-    const next = await names('os.rename = original');
-    assert.ok(next?.includes('kept'), `${next}`);
-  } finally {
-    await kernel.stop();
-  }
-});
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  'variables of a change report that a cell destroyed are reported after the next cell',
+  async () => {
+    const kernel = new TestKernel();
+    try {
+      await kernel.runtime.start();
+      const names = async (code: string): Promise<string[] | undefined> =>
+        (await kernel.run(code)).delta?.units.flatMap((unit) => unit.names);
+      assert.is(await names(DESTROYS), undefined);
+      const next = await names('os.rename = original');
+      assert.ok(next?.includes('kept'), `${next}`);
+    } finally {
+      await kernel.stop();
+    }
+  },
+);
 
 test('a record of very many small values is not parsed', async () => {
   const folders = spoolWith(() => undefined);

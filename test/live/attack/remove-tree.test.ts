@@ -26,7 +26,7 @@ function precious(): string {
   return path;
 }
 
-test('all of it goes, and nothing that links lead to', async () => {
+test('removeTree deletes a deep tree without following symlinks', async () => {
   const outside = precious();
   const tree = join(folder, 'tree');
   let deepest = tree;
@@ -46,7 +46,7 @@ const missing = supportsFolderHandles ? '' : 'folders cannot be held open here';
 testWithPart(
   test,
   missing,
-  'a folder that is exchanged for a link while it is emptied',
+  'removeTree does not follow a symlink that replaces a folder during the removal',
   async () => {
     const outside = precious();
     const tree = join(folder, 'exchanged');

@@ -61,35 +61,40 @@ def exchange():
 publisher.schedule(exchange)
 `;
 
-testWithPart(test, MISSING_PYTHON, 'nor are those that come later', async () => {
-  const [neighbour, hostile] = [new TestKernel(), new TestKernel()];
-  try {
-    await Promise.all([neighbour.runtime.start(), hostile.runtime.start()]);
-    const cell = hostile.run(`neighbour = ${JSON.stringify(`${socketsOf(neighbour)}-2`)}`);
-    await cell;
-    // Without its socket the cell's end is never told.
-    hostile.run(EXCHANGES).catch(() => undefined);
-    const name = `${socketsOf(hostile)}-2`;
-    for (let tries = 0; tries < 400 && !isLink(name); tries++) await after(25);
-    assert.ok(isLink(name), 'the attack did not work');
-    const before = hostile.messages.length;
-    // The agent tries every few milliseconds.
-    for (let count = 0; count < 10; count++) {
-      await neighbour.run(`print("s3cret ${count}")`);
-      await after(20);
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  'symlinks to the sockets of another kernel are not followed when made after the start',
+  async () => {
+    const [neighbour, hostile] = [new TestKernel(), new TestKernel()];
+    try {
+      await Promise.all([neighbour.runtime.start(), hostile.runtime.start()]);
+      const cell = hostile.run(`neighbour = ${JSON.stringify(`${socketsOf(neighbour)}-2`)}`);
+      await cell;
+      // Without its socket the cell's end is never told.
+      hostile.run(EXCHANGES).catch(() => undefined);
+      const name = `${socketsOf(hostile)}-2`;
+      for (let tries = 0; tries < 400 && !isLink(name); tries++) await after(25);
+      assert.ok(isLink(name), 'the attack did not work');
+      const before = hostile.messages.length;
+      // The agent tries every few milliseconds.
+      for (let count = 0; count < 10; count++) {
+        await neighbour.run(`print("s3cret ${count}")`);
+        await after(20);
+      }
+      assert.match(neighbour.printed(), /s3cret 9/);
+      assert.equal(
+        hostile.messages.slice(before).filter(({ channel }) => channel === 'iopub'),
+        [],
+      );
+    } finally {
+      await hostile.stop();
+      await neighbour.stop();
     }
-    assert.match(neighbour.printed(), /s3cret 9/);
-    assert.equal(
-      hostile.messages.slice(before).filter(({ channel }) => channel === 'iopub'),
-      [],
-    );
-  } finally {
-    await hostile.stop();
-    await neighbour.stop();
-  }
-});
+  },
+);
 
-test('who does not know the key of a kernel is not heard', async () => {
+test('ZmqKernelClient drops messages that are unsigned or signed with another key', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'nba-'));
   const connection = await writeConnectionFile(directory);
   const publisher = new Publisher();

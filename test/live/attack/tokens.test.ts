@@ -63,7 +63,7 @@ async function cookieFrom(path: string): Promise<{ cookie: string; location: str
   return { cookie: set.split(';')[0]!, location: headers.location! };
 }
 
-test('a token that a person chose is not found out by trying', async () => {
+test('repeated wrong guesses of a user-chosen token are throttled with 429 per network', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'nbos-guesses-'));
   const { users } = await openUsers(folder, 'hunter22');
   const { token } = await users.add('ann', false);

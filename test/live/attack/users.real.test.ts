@@ -132,34 +132,44 @@ function uidOf(pid: number): number {
   return Number(/^Uid:\t(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))![1]);
 }
 
-testWithPart(test, missingEngines, 'with kernels in containers they are kept apart', async () => {
-  engines = await startEngines(1);
-  const place = ['--docker', engines.all[0]!.engine, '--workspace', files];
-  const system = await System.up([...place, '--hosts', '1']);
-  try {
-    const { gateway } = await system.status();
-    assert.is.not(uidOf(gateway.pid), 0, 'the gateway runs as root');
-    const [ann, bob] = [await Person.of(system, 'ann'), await Person.of(system, 'bob')];
-    await goesNowhere(ann, await keptApart(system, ann, bob));
-  } finally {
-    assert.equal(await system.stop(), [], 'processes left behind');
-  }
-});
+testWithPart(
+  test,
+  missingEngines,
+  'users cannot reach the kernels or files of others when kernels run in containers',
+  async () => {
+    engines = await startEngines(1);
+    const place = ['--docker', engines.all[0]!.engine, '--workspace', files];
+    const system = await System.up([...place, '--hosts', '1']);
+    try {
+      const { gateway } = await system.status();
+      assert.is.not(uidOf(gateway.pid), 0, 'the gateway runs as root');
+      const [ann, bob] = [await Person.of(system, 'ann'), await Person.of(system, 'bob')];
+      await goesNowhere(ann, await keptApart(system, ann, bob));
+    } finally {
+      assert.equal(await system.stop(), [], 'processes left behind');
+    }
+  },
+);
 
-testWithPart(test, missingKernel, 'with kernels as processes there is one, or trust', async () => {
-  const place = ['--workspace', files, '--hosts', '1'];
-  const alone = await System.up(place);
-  const { status, stderr } = await alone.nbos(['token', 'add', 'ann']);
-  assert.is(status, 1);
-  assert.match(stderr, /^users-exposed: .*with them ann could read .*--docker.*--trust-users/);
-  assert.equal(await alone.stop(), []);
-  const trusting = await System.up([...place, '--trust-users']);
-  try {
-    const [ann, bob] = [await Person.of(trusting, 'ann'), await Person.of(trusting, 'bob')];
-    await keptApart(trusting, ann, bob);
-  } finally {
-    assert.equal(await trusting.stop(), []);
-  }
-});
+testWithPart(
+  test,
+  missingKernel,
+  'without containers, nbos token add refuses a second user unless --trust-users is set',
+  async () => {
+    const place = ['--workspace', files, '--hosts', '1'];
+    const alone = await System.up(place);
+    const { status, stderr } = await alone.nbos(['token', 'add', 'ann']);
+    assert.is(status, 1);
+    assert.match(stderr, /^users-exposed: .*with them ann could read .*--docker.*--trust-users/);
+    assert.equal(await alone.stop(), []);
+    const trusting = await System.up([...place, '--trust-users']);
+    try {
+      const [ann, bob] = [await Person.of(trusting, 'ann'), await Person.of(trusting, 'bob')];
+      await keptApart(trusting, ann, bob);
+    } finally {
+      assert.equal(await trusting.stop(), []);
+    }
+  },
+);
 
 test.run();

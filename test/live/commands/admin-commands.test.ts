@@ -74,7 +74,7 @@ test("the installer's hints make the Unix accounts that they need", () => {
   );
 });
 
-test('status, hosts and kernels for people', async () => {
+test('nbos status, hosts and kernels print readable tables', async () => {
   assert.not.match(await works(['status'], gateway.env), 'leader');
   const text = await works(['status', '--raft'], gateway.env);
   for (const expected of [
@@ -91,7 +91,7 @@ test('status, hosts and kernels for people', async () => {
   assert.match(await works(['kernels'], gateway.env), /^aaaa1111\s+work\/other\.ipynb/m);
 });
 
-test('status for machines is what the gateway says', async () => {
+test('nbos status --json prints the status from the gateway unchanged', async () => {
   const json = JSON.parse(await works(['status', '--json'], gateway.env));
   assert.equal(json, gateway.status);
 });
@@ -106,13 +106,13 @@ test('a kernel is named by its id, the beginning of it, or its notebook', async 
   assert.equal(asked('POST', `/nbos/kernels/${ID}/migrate`), { to: 'h3' });
 });
 
-test('a kernel is put to sleep, also if something is lost', async () => {
+test('nbos sleep --force asks the gateway to hibernate the kernel by force', async () => {
   gateway.special.set(`POST /nbos/kernels/${ID}/sleep`, { status: 204, body: undefined });
   assert.match(await works(['sleep', 'train.ipynb', '--force'], gateway.env), /hibernated/);
   assert.equal(asked('POST', `/nbos/kernels/${ID}/sleep`), { force: true });
 });
 
-test('why a migration cannot be is passed on with its code', async () => {
+test('nbos migrate prints the code, message and hint of a refused migration', async () => {
   const code = 'migrate-refused';
   const body = { code, message: 'every host has a replica already', hint: 'Add a host.' };
   gateway.special.set(`POST /nbos/kernels/${ID}/migrate`, { status: 409, body });
@@ -123,7 +123,7 @@ test('why a migration cannot be is passed on with its code', async () => {
   );
 });
 
-test('faults become the request of the admin API', async () => {
+test('nbos fault turns its arguments into the matching POST /nbos/faults request', async () => {
   const cases: [string[], object][] = [
     [['fail-next', '7b1f'], { fault: 'fail-next', kernel: ID }],
     [['yield-next', '7b1f', '--times', '3'], { fault: 'yield-next', kernel: ID, times: 3 }],
@@ -149,7 +149,7 @@ test('faults become the request of the admin API', async () => {
   }
 });
 
-test('tokens are made, listed and taken back', async () => {
+test('nbos token add, list and remove call the token API and print its answers', async () => {
   assert.is(await works(['token', 'add', 'ann', '--admin'], gateway.env), 'secret-1\n');
   assert.equal(asked('POST', '/nbos/tokens'), { name: 'ann', admin: true });
   assert.match(await works(['token', 'list'], gateway.env), /^admin\s+yes\s+then\s+no end$/m);
@@ -225,7 +225,7 @@ test('users are listed with their limits, which can be changed', async () => {
   );
 });
 
-test('mistakes are told on one line: kernels, tokens, systems, addresses', async () => {
+test('commands print a one-line error for an unknown kernel, bad token or unreachable gateway', async () => {
   const { env } = gateway;
   await refuses(
     ['logs', 'zzz'],

@@ -56,7 +56,7 @@ test("a site file's option that only the simulator reads is a warning", async ()
   );
 });
 
-test('a kernel that has not died here', async () => {
+test('nbos doctor --kernel succeeds and says so when it finds no crash of the kernel', async () => {
   const { status, stdout } = await runNbos(['doctor', '--kernel', 'abc', ...HERE], env);
   assert.is(status, 0);
   assert.match(stdout, /no crash of kernel abc, which may never have run here/);

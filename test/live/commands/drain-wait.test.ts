@@ -62,7 +62,7 @@ test('a cell that outlasts the wait, and state that cannot be saved, are named',
   assert.match(await waitThrough([PINNED]), /^change-refused: .*a socket/);
 });
 
-test('waiting cells, standbys and other hosts are no obstacle', async () => {
+test('a drain does not wait for queued cells, standbys or cells on other hosts', async () => {
   assert.is(await waitThrough([{ queue: [{ state: 'waiting' }] }]), 'safe');
   assert.is(await waitThrough([{ ...RUNNING, ...PINNED, executor: 'k/2' }]), 'safe');
   assert.is(await waitThrough([RUNNING], 'h2'), 'safe');

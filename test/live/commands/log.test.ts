@@ -22,7 +22,7 @@ function logged(data: string, env: NodeJS.ProcessEnv) {
   });
 }
 
-test('lines go to a file, or where a container engine looks for them', () => {
+test('logs go to a file by default, and to stdout with NBOS_LOG_TO=stdout', () => {
   const data = mkdtempSync(join(tmpdir(), 'nbos-log-'));
   const [folder, line] = [join(data, 'logs'), /"level":"error".*"part":"h1".*"msg":"too bad"/];
   try {

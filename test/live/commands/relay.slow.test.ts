@@ -104,7 +104,7 @@ async function reply(socket: Dealer | Subscriber): Promise<JupyterMessage> {
 
 const typeOf = (message: JupyterMessage): string => parseHeader(message.header)!.msg_type;
 
-test('requests go to the kernel, answers to who asked, signed, iopub to all', () =>
+test('the relay forwards requests, signs replies to their sender, and broadcasts iopub', () =>
   withRelay(async ({ relay, kernel, endpoint }) => {
     const options = { linger: 0, receiveTimeout: WAIT_MS };
     const [one, two] = [new Dealer(options), new Dealer(options)];
@@ -190,7 +190,7 @@ test('heartbeats are echoed, interrupts and the end are answered by the relay', 
     control.close();
   }));
 
-test('what is not signed with the key, or is no message, is dropped with a note', () =>
+test('the relay drops and reports wrongly signed or malformed messages', () =>
   withRelay(async ({ relay, notes, kernel, endpoint }) => {
     relay.attach(kernel);
     const shell = new Dealer({ linger: 0, receiveTimeout: WAIT_MS });
@@ -226,40 +226,48 @@ async function whyNoClient(): Promise<string> {
   return status === 0 ? '' : 'no python3 with jupyter_client';
 }
 
-testWithPart(test, await whyNoClient(), 'jupyter_client starts it by its kernelspec', () =>
-  inFolder(async (dir) => {
-    const gateway = await FakeGateway.start();
-    try {
-      const jupyter = { JUPYTER_DATA_DIR: dir, JUPYTER_PATH: dir, JPY_SESSION_NAME: '/a/b.ipynb' };
-      const env = { ...gateway.env, ...jupyter, HOME: dir };
-      assert.match(await works(['kernelspec', 'install'], env), 'installed');
-      const spec = JSON.parse(readFileSync(join(dir, 'kernels', 'nbos', 'kernel.json'), 'utf8'));
-      assert.is(spec.language, 'python');
-      assert.is(spec.interrupt_mode, 'message');
-      assert.ok(spec.argv.join(' ').includes(PROGRAM_WORDS.at(-1)!));
-      const child = spawn('python3', ['-c', CLIENT], { env, stdio: ['ignore', 'pipe', 'pipe'] });
-      const { status, stdout, stderr } = await ended(child);
-      assert.is(status, 0, stderr);
-      assert.is(stdout, 'fine\n');
-      // The client interrupts before it shuts down, too.
-      assert.ok(gateway.interrupts >= 1);
-      // Every kernel that was made for it is gone again.
-      const made = gateway.asked.filter(({ path }) => path === '/api/kernels');
-      assert.is(made.length, 2);
-      const told = (made[0]!.body as { env: Record<string, string> }).env;
-      assert.is(told['JPY_SESSION_NAME'], '/a/b.ipynb');
-      assert.is(gateway.kernels.size, 0);
-      // The first end was that of a restart, after which nothing may come back.
-      const ends = gateway.asked.filter(({ method }) => method === 'DELETE');
-      assert.equal(
-        ends.map(({ path }) => path.includes('?final')),
-        [true, false],
-      );
-      assert.match(await works(['kernelspec', 'uninstall'], env), 'removed');
-    } finally {
-      await gateway.stop();
-    }
-  }),
+testWithPart(
+  test,
+  await whyNoClient(),
+  'jupyter_client starts the relay through the installed kernelspec',
+  () =>
+    inFolder(async (dir) => {
+      const gateway = await FakeGateway.start();
+      try {
+        const jupyter = {
+          JUPYTER_DATA_DIR: dir,
+          JUPYTER_PATH: dir,
+          JPY_SESSION_NAME: '/a/b.ipynb',
+        };
+        const env = { ...gateway.env, ...jupyter, HOME: dir };
+        assert.match(await works(['kernelspec', 'install'], env), 'installed');
+        const spec = JSON.parse(readFileSync(join(dir, 'kernels', 'nbos', 'kernel.json'), 'utf8'));
+        assert.is(spec.language, 'python');
+        assert.is(spec.interrupt_mode, 'message');
+        assert.ok(spec.argv.join(' ').includes(PROGRAM_WORDS.at(-1)!));
+        const child = spawn('python3', ['-c', CLIENT], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+        const { status, stdout, stderr } = await ended(child);
+        assert.is(status, 0, stderr);
+        assert.is(stdout, 'fine\n');
+        // The client interrupts before it shuts down, too.
+        assert.ok(gateway.interrupts >= 1);
+        // Every kernel that was made for it is gone again.
+        const made = gateway.asked.filter(({ path }) => path === '/api/kernels');
+        assert.is(made.length, 2);
+        const told = (made[0]!.body as { env: Record<string, string> }).env;
+        assert.is(told['JPY_SESSION_NAME'], '/a/b.ipynb');
+        assert.is(gateway.kernels.size, 0);
+        // The first end was that of a restart, after which nothing may come back.
+        const ends = gateway.asked.filter(({ method }) => method === 'DELETE');
+        assert.equal(
+          ends.map(({ path }) => path.includes('?final')),
+          [true, false],
+        );
+        assert.match(await works(['kernelspec', 'uninstall'], env), 'removed');
+      } finally {
+        await gateway.stop();
+      }
+    }),
 );
 
 test.run();

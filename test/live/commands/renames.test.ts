@@ -38,7 +38,7 @@ test('a rename while the kernel starts is reported, even if the old name is used
   assert.is(await reported, at('train'));
 });
 
-test('nothing is guessed from two renames', async () => {
+test('a notebook keeps its old path when two renames make the new name ambiguous', async () => {
   rename('Untitled', 'train');
   rename('other', 'test');
   assert.is(await located('Untitled'), at('Untitled'));

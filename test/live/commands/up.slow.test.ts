@@ -60,7 +60,7 @@ print('fine')
 testWithPart(
   test,
   missing,
-  'it serves, is found, runs cells of plain ZMQ clients, and ends',
+  'nbos up starts a system that commands find, runs cells of ZMQ clients, and stops',
   async () => {
     const data = join(home, 'one');
     const up = await start(['up', '--hosts', '1', '--port', '0', '--data', data]);
@@ -159,40 +159,45 @@ async function eventually(condition: () => Promise<boolean>): Promise<void> {
   while (!(await condition())) assert.ok(performance.now() < late, 'not within 60 s');
 }
 
-testWithPart(test, missing, 'a port that is taken, and options that cannot be', async () => {
-  const server = createServer();
-  await new Promise<void>((done) => server.listen(0, '127.0.0.1', done));
-  const { port } = server.address() as { port: number };
-  const fresh = (name: string): string[] => ['--data', join(home, name)];
-  const words = ['up', ...fresh('two'), '--port'];
-  await refuses([...words, String(port)], env, new RegExp(`^port-taken: .*${port}`));
-  await new Promise((done) => server.close(done));
-  await refuses(['up', ...fresh('a'), '--host', '0.0.0.0'], env, /^bind-insecure: /);
-  await refuses(['up', ...fresh('b'), '--policy', 'notbook'], env, /^policy-unknown: .*notbook/);
-  await refuses(
-    ['up', ...fresh('c'), '--set', 'replica=3'],
-    env,
-    /^config-unknown-key: .*replicas/,
-  );
-  await refuses(
-    ['up', ...fresh('d'), '--hosts', '2', '--replicas', '3'],
-    env,
-    /^config-bad-value: 3 replicas/,
-  );
-  await refuses(['up', ...fresh('g'), '--replicas', '2'], env, /^config-bad-value: 2 replicas/);
-  await refuses(['up', ...fresh('h'), '--port', '80000'], env, /^usage: --port: .* to 65535/);
-  const nowhere = ['up', ...fresh('i'), '--workspace', join(home, 'gone')];
-  await refuses(nowhere, env, /^file-not-found: --workspace .*gone: .*no such folder/);
-  assert.not(
-    existsSync(join(home, 'i', 'cluster.json')),
-    'options of a failed start are remembered',
-  );
-  await refuses(['up', '--data', '/proc/nbos'], env, /^file-unwritable: \/proc\/nbos /);
-  await refuses(['up', ...fresh('e'), '--kernel-spec', 'cobol'], env, /^usage: --kernel-spec/);
-  await refuses(['up', ...fresh('f'), '--tls-cert', 'x.pem'], env, /^usage: --tls-cert/);
-});
+testWithPart(
+  test,
+  missing,
+  'nbos up refuses a port that is in use, and invalid options',
+  async () => {
+    const server = createServer();
+    await new Promise<void>((done) => server.listen(0, '127.0.0.1', done));
+    const { port } = server.address() as { port: number };
+    const fresh = (name: string): string[] => ['--data', join(home, name)];
+    const words = ['up', ...fresh('two'), '--port'];
+    await refuses([...words, String(port)], env, new RegExp(`^port-taken: .*${port}`));
+    await new Promise((done) => server.close(done));
+    await refuses(['up', ...fresh('a'), '--host', '0.0.0.0'], env, /^bind-insecure: /);
+    await refuses(['up', ...fresh('b'), '--policy', 'notbook'], env, /^policy-unknown: .*notbook/);
+    await refuses(
+      ['up', ...fresh('c'), '--set', 'replica=3'],
+      env,
+      /^config-unknown-key: .*replicas/,
+    );
+    await refuses(
+      ['up', ...fresh('d'), '--hosts', '2', '--replicas', '3'],
+      env,
+      /^config-bad-value: 3 replicas/,
+    );
+    await refuses(['up', ...fresh('g'), '--replicas', '2'], env, /^config-bad-value: 2 replicas/);
+    await refuses(['up', ...fresh('h'), '--port', '80000'], env, /^usage: --port: .* to 65535/);
+    const nowhere = ['up', ...fresh('i'), '--workspace', join(home, 'gone')];
+    await refuses(nowhere, env, /^file-not-found: --workspace .*gone: .*no such folder/);
+    assert.not(
+      existsSync(join(home, 'i', 'cluster.json')),
+      'options of a failed start are remembered',
+    );
+    await refuses(['up', '--data', '/proc/nbos'], env, /^file-unwritable: \/proc\/nbos /);
+    await refuses(['up', ...fresh('e'), '--kernel-spec', 'cobol'], env, /^usage: --kernel-spec/);
+    await refuses(['up', ...fresh('f'), '--tls-cert', 'x.pem'], env, /^usage: --tls-cert/);
+  },
+);
 
-test('without Python, or an agent without a system: what to do is said', async () => {
+test('nbos up without Python and nbos agent without a system fail with a clear error', async () => {
   const words = ['up', '--data', join(home, 'three')];
   const bare: NodeJS.ProcessEnv = { ...env, PATH: join(home, 'nothing') };
   for (const name of ['VIRTUAL_ENV', 'CONDA_PREFIX']) delete bare[name];

@@ -56,72 +56,84 @@ async function codeOf(failing: Promise<unknown>): Promise<string> {
   return (outcome as Partial<NbosError>).code ?? 'nothing failed';
 }
 
-containerTest('started ahead it stands still; taken, it is a kernel at once', async () => {
-  const factory = await factoryOf();
-  const pooled = await factory.startPooled(pooledOptions('a'));
-  const container = await containerIn(join(root, 'a'));
-  await untilSo('paused', async () => (await container.inspect()).State.Paused);
-  const kernel = await containerKernel({ pooled });
-  try {
-    await kernel.runtime.start();
-    await kernel.run('print(6 * 7)');
-    assert.is(kernel.printed(), '42\n');
-    assert.is((await container.inspect()).State.Running, true, 'it is another one');
-  } finally {
-    await kernel.stop();
-  }
-});
+containerTest(
+  'a prewarmed container stays paused until a kernel takes it, and then runs cells',
+  async () => {
+    const factory = await factoryOf();
+    const pooled = await factory.startPooled(pooledOptions('a'));
+    const container = await containerIn(join(root, 'a'));
+    await untilSo('paused', async () => (await container.inspect()).State.Paused);
+    const kernel = await containerKernel({ pooled });
+    try {
+      await kernel.runtime.start();
+      await kernel.run('print(6 * 7)');
+      assert.is(kernel.printed(), '42\n');
+      assert.is((await container.inspect()).State.Running, true, 'it is another one');
+    } finally {
+      await kernel.stop();
+    }
+  },
+);
 
-containerTest('its name resolves, and a limit that is hit names its setting', async () => {
-  const limits = { cpus: 1, memoryMb: 300, pids: 60, shmMb: 0 };
-  const kernel = await containerKernel({ host: { limits } });
-  try {
-    await kernel.runtime.start();
-    await kernel.run('import os, socket; print(socket.gethostbyname(socket.getfqdn())); 1 / 0');
-    assert.is(kernel.printed(), '127.0.0.1\n');
-    await kernel.run(`file = os.open('/dev/shm/batch', os.O_CREAT | os.O_WRONLY)
+containerTest(
+  'a container resolves its host name, and errors at a limit name the option to raise',
+  async () => {
+    const limits = { cpus: 1, memoryMb: 300, pids: 60, shmMb: 0 };
+    const kernel = await containerKernel({ host: { limits } });
+    try {
+      await kernel.runtime.start();
+      await kernel.run('import os, socket; print(socket.gethostbyname(socket.getfqdn())); 1 / 0');
+      assert.is(kernel.printed(), '127.0.0.1\n');
+      await kernel.run(`file = os.open('/dev/shm/batch', os.O_CREAT | os.O_WRONLY)
 while True: os.write(file, bytes(1 << 20))`);
-    assert.match(kernel.printed(), /150 MB.*--shm-mb/);
-    await kernel.run(`def crowd():
+      assert.match(kernel.printed(), /150 MB.*--shm-mb/);
+      await kernel.run(`def crowd():
   import threading
   done = threading.Event()
   try:
     for _ in range(70): threading.Thread(target=done.wait).start()
   finally: done.set()
 crowd()`);
-    assert.match(kernel.printed(), /limit of 60 .*--pids/);
-  } finally {
-    await kernel.stop();
-  }
-});
+      assert.match(kernel.printed(), /limit of 60 .*--pids/);
+    } finally {
+      await kernel.stop();
+    }
+  },
+);
 
-containerTest('what nobody took is ended, and what fits nobody', async () => {
-  const factory = await factoryOf();
-  const pooled = await factory.startPooled(pooledOptions('b'));
-  await pooled.stop();
-  assert.equal(await containersLeft(), []);
-  const misfit = await factory.startPooled(pooledOptions('c'));
-  const kernel = await containerKernel({ pooled: misfit, meta: { hashSeed: 8 } });
-  try {
-    await kernel.runtime.start();
-    await untilSo('the misfit is gone', async () => (await containersLeft()).length === 1);
-  } finally {
-    await kernel.stop();
-  }
-});
+containerTest(
+  'a prewarmed container is removed when it is stopped or does not fit the kernel',
+  async () => {
+    const factory = await factoryOf();
+    const pooled = await factory.startPooled(pooledOptions('b'));
+    await pooled.stop();
+    assert.equal(await containersLeft(), []);
+    const misfit = await factory.startPooled(pooledOptions('c'));
+    const kernel = await containerKernel({ pooled: misfit, meta: { hashSeed: 8 } });
+    try {
+      await kernel.runtime.start();
+      await untilSo('the misfit is gone', async () => (await containersLeft()).length === 1);
+    } finally {
+      await kernel.stop();
+    }
+  },
+);
 
-containerTest('one that ends while it waits is told, and leaves nothing', async () => {
-  const factory = await factoryOf();
-  let exit = '';
-  await factory.startPooled({ ...pooledOptions('d'), onDeath: (how) => (exit = how) });
-  const container = await containerIn(join(root, 'd'));
-  await untilSo('paused', async () => (await container.inspect()).State.Paused);
-  await container.remove({ force: true });
-  await untilSo('told', () => exit !== '');
-  assert.match(exit, /removed from outside/);
-  await untilSo('folders are gone', () => !readdirSync(root).includes('d'));
-  await untilSo('state is gone', () => readdirSync(join(root, '.state')).length === 0);
-});
+containerTest(
+  'a prewarmed container that is removed externally is reported, and its folders deleted',
+  async () => {
+    const factory = await factoryOf();
+    let exit = '';
+    await factory.startPooled({ ...pooledOptions('d'), onDeath: (how) => (exit = how) });
+    const container = await containerIn(join(root, 'd'));
+    await untilSo('paused', async () => (await container.inspect()).State.Paused);
+    await container.remove({ force: true });
+    await untilSo('told', () => exit !== '');
+    assert.match(exit, /removed from outside/);
+    await untilSo('folders are gone', () => !readdirSync(root).includes('d'));
+    await untilSo('state is gone', () => readdirSync(join(root, '.state')).length === 0);
+  },
+);
 
 testWithPart(
   test,
@@ -151,28 +163,31 @@ testWithPart(test, MISSING, 'a container that is being created ends with its age
   assert.match(await failure, /ended by NotebookOS/);
 });
 
-containerTest('an agent that comes back ends what it left, and nothing of others', async () => {
-  const factory = await factoryOf();
-  const data = mkdtempSync(join(tmpdir(), 'nbd-'));
-  const other = await factoryOf({ host: 'h2', data });
-  await factory.startPooled(pooledOptions('e'));
-  const stays = await other.startPooled(pooledOptions('f'));
-  try {
-    const ended = await (await factoryOf()).endLeftovers(root);
-    assert.is(ended.length, 1);
-    assert.equal((await containersLeft()).length, 1);
-    const labels = (await (await containerIn(join(root, 'f'))).inspect()).Config.Labels;
-    assert.is(labels[CONTAINER_LABELS.host], 'h2');
-    assert.equal(readdirSync(join(data, 'processes')).length, 1);
-  } finally {
-    await stays.stop();
-  }
-  assert.equal(readdirSync(join(data, 'processes')), []);
-  rmSync(data, { recursive: true });
-  mkdirSync(join(root, 'g'));
-  await factory.endLeftovers(root);
-  assert.not(readdirSync(root).includes('g'));
-});
+containerTest(
+  'endLeftovers removes old containers of this agent, and not those of other hosts',
+  async () => {
+    const factory = await factoryOf();
+    const data = mkdtempSync(join(tmpdir(), 'nbd-'));
+    const other = await factoryOf({ host: 'h2', data });
+    await factory.startPooled(pooledOptions('e'));
+    const stays = await other.startPooled(pooledOptions('f'));
+    try {
+      const ended = await (await factoryOf()).endLeftovers(root);
+      assert.is(ended.length, 1);
+      assert.equal((await containersLeft()).length, 1);
+      const labels = (await (await containerIn(join(root, 'f'))).inspect()).Config.Labels;
+      assert.is(labels[CONTAINER_LABELS.host], 'h2');
+      assert.equal(readdirSync(join(data, 'processes')).length, 1);
+    } finally {
+      await stays.stop();
+    }
+    assert.equal(readdirSync(join(data, 'processes')), []);
+    rmSync(data, { recursive: true });
+    mkdirSync(join(root, 'g'));
+    await factory.endLeftovers(root);
+    assert.not(readdirSync(root).includes('g'));
+  },
+);
 
 for (const hasPeers of [false, true])
   testWithPart(
@@ -190,7 +205,7 @@ for (const hasPeers of [false, true])
     },
   );
 
-containerTest('keys that lie in the workspace are no business of kernels', async () => {
+containerTest('a container cannot see keys in a data directory inside the workspace', async () => {
   const workspace = workspaceFolder();
   const hidden = join(workspace, '.data');
   mkdirSync(join(hidden, 'hosts', 'h1'), { recursive: true });
@@ -231,33 +246,36 @@ containerTest('an agent that is not root has kernels of its own user', async () 
   assert.is(agent.stdout.trim(), `${OTHER_USER}`, agent.stderr);
 });
 
-containerTest('what is wrong with an engine is said before anything is started', async () => {
-  assert.is(await codeOf(factoryOf({ engine: 'unix:///nowhere/docker.sock' })), 'engine-absent');
-  assert.is(await codeOf(factoryOf({ engine: 'docker.sock' })), 'usage');
-  assert.is(await codeOf(factoryOf({ image: 'notebookos/none:1' })), 'image-missing');
-  assert.is(await codeOf(factoryOf({ user: '0:0' })), 'usage');
-  const registry = '127.0.0.1:1/nobody/has:this';
-  const failure = await factoryOf({ image: registry }).catch((error: NbosError) => error);
-  assert.is((failure as NbosError).code, 'image-missing');
-  assert.match((failure as NbosError).message, /pull of 127\.0\.0\.1:1.*refused/);
-  const kernel = await containerKernel({ meta: { argv: ['no-such-program'] } });
-  const started = await kernel.runtime.start().catch((error: NbosError) => error);
-  assert.is((started as NbosError).code, 'kernel-failed');
-  assert.match((started as NbosError).message, /127.*no-such-program/);
-  await kernel.stop();
-  process.seteuid!(65_534);
-  try {
-    assert.is(await codeOf(factoryOf({ user: '' })), 'engine-denied');
-  } finally {
-    process.seteuid!(0);
-  }
-});
+containerTest(
+  'a missing engine, a missing image and bad container options fail with their error codes',
+  async () => {
+    assert.is(await codeOf(factoryOf({ engine: 'unix:///nowhere/docker.sock' })), 'engine-absent');
+    assert.is(await codeOf(factoryOf({ engine: 'docker.sock' })), 'usage');
+    assert.is(await codeOf(factoryOf({ image: 'notebookos/none:1' })), 'image-missing');
+    assert.is(await codeOf(factoryOf({ user: '0:0' })), 'usage');
+    const registry = '127.0.0.1:1/nobody/has:this';
+    const failure = await factoryOf({ image: registry }).catch((error: NbosError) => error);
+    assert.is((failure as NbosError).code, 'image-missing');
+    assert.match((failure as NbosError).message, /pull of 127\.0\.0\.1:1.*refused/);
+    const kernel = await containerKernel({ meta: { argv: ['no-such-program'] } });
+    const started = await kernel.runtime.start().catch((error: NbosError) => error);
+    assert.is((started as NbosError).code, 'kernel-failed');
+    assert.match((started as NbosError).message, /127.*no-such-program/);
+    await kernel.stop();
+    process.seteuid!(65_534);
+    try {
+      assert.is(await codeOf(factoryOf({ user: '' })), 'engine-denied');
+    } finally {
+      process.seteuid!(0);
+    }
+  },
+);
 
 /** Last, for the engine of these tests does not come back. */
 testWithPart(
   test,
   MISSING_OWN,
-  'an engine that is gone ends its kernels, and it is said',
+  'kernels end with an error when their Docker engine disappears',
   async () => {
     const kernel = await containerKernel();
     try {

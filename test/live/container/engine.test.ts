@@ -56,7 +56,7 @@ const HOST = {
   log: { info: () => {}, warn: () => {} },
 };
 
-test('addresses of engines', () => {
+test('createEngineClient takes its address from the argument, DOCKER_HOST or the default', () => {
   assert.is(createEngineClient('', {}).place, 'unix:///var/run/docker.sock');
   assert.is(
     createEngineClient('', { DOCKER_HOST: 'tcp://10.0.0.1:2375' }).place,
@@ -77,7 +77,7 @@ test('addresses of engines', () => {
   assert.is(createEngineClient('tcp://10.0.0.1:2376', secured).place, 'tcp://10.0.0.1:2376');
 });
 
-test('an engine that hangs, or hangs up, is waited for no longer than said', async () => {
+test('an engine request fails with engine-absent on a timeout or a dropped connection', async () => {
   const silent = createEngineClient(await listening(() => undefined), {});
   const late = await failureOf(silent.ask('its word', (docker) => docker.info(), { ms: 50 }));
   assert.is(late.code, 'engine-absent');
@@ -89,7 +89,7 @@ test('an engine that hangs, or hangs up, is waited for no longer than said', asy
   );
 });
 
-test('what an engine refuses is told in its words', async () => {
+test('a refused engine request fails with the error message of the engine', async () => {
   const address = await listening((request, response) => {
     const image = request.url?.includes('/images/') === true;
     response.writeHead(image ? 404 : 500, { 'Content-Type': 'application/json' });
@@ -116,7 +116,7 @@ test('an engine that remaps users is refused at once', async () => {
   assert.match(failure.message, /rootless or remaps users/);
 });
 
-test('workspaces, what is hidden in them, users', async () => {
+test('workspace mounts, hidden folders and the container user follow their settings', async () => {
   const [bound] = await workspaceMountOf(HOST);
   assert.equal(bound, { Type: 'bind', Source: '/w', Target: '/w', ReadOnly: false });
   const [nfs] = await workspaceMountOf({ ...HOST, workspaceMount: 'nfs:server:/exports/w' });
@@ -142,7 +142,7 @@ test('workspaces, what is hidden in them, users', async () => {
     assert.throws(() => parseContainerUser(wrong), /expected UID:GID/);
 });
 
-test('a kernel gets a share of its machine, unless something else was said', () => {
+test('withDefaultLimits gives a kernel a share of the machine unless limits are set', () => {
   const asked = { cpus: 0, memoryMb: 0, pids: 9, shmMb: 8 };
   const machine = { NCPU: 10, MemTotal: 64 * 2 ** 30 };
   assert.equal(withDefaultLimits(machine, asked), {
@@ -157,7 +157,7 @@ test('a kernel gets a share of its machine, unless something else was said', () 
   assert.is(withDefaultLimits({ ...machine, CpuCfsQuota: false }, asked).cpus, 0);
 });
 
-test('no option of a container opens it', () => {
+test('containerCreateOptions yields a locked-down container', () => {
   const settings = { ...HOST, seccomp: true, gpus: { devices: [], deviceRequests: [], env: {} } };
   const { HostConfig, User, Entrypoint, Cmd } = containerCreateOptions(
     { ...settings, user: '1000:1000' },
@@ -249,7 +249,7 @@ test("of this machine's environment only what applies in a container goes in", a
   assert.is(outside.cwd, folder);
 });
 
-test("a container's log comes in pieces of two streams", () => {
+test('demuxDockerLog joins the stdout and stderr frames of a container log', () => {
   const piece = (stream: number, text: string): Buffer => {
     const head = Buffer.alloc(8);
     head[0] = stream;

@@ -111,7 +111,7 @@ live(
   },
 );
 
-live('all containers of a kernel are removed: it goes on with what it had', async () => {
+live('a kernel keeps its variables after all its containers are removed', async () => {
   const { id, client, allReady } = await ready('kept = [1, 2]');
   const all = await containersOf(id);
   await Promise.all(all.map((each) => each.remove({ force: true })));
@@ -119,7 +119,7 @@ live('all containers of a kernel are removed: it goes on with what it had', asyn
   await allReady();
 });
 
-live('an image that is gone is told to who starts a kernel; what runs goes on', async () => {
+live('starting a kernel whose image was deleted fails with the name of the image', async () => {
   const image = machine.docker.getImage(DEFAULT_IMAGE);
   const { Id } = await image.inspect();
   // By its id it stays, since containers use it.

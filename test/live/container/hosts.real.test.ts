@@ -173,13 +173,16 @@ live('a kernel moves to another host with its state', async () => {
   assert.is((await client.run(CHECK)).text, 'True\n');
 });
 
-live('a container is removed behind our back: the next cell is answered', async () => {
-  const { id, client } = await readyKernel('kept = 7');
-  const { host, pid } = await executorOf(id);
-  await (await containerOf(host, pid)).remove({ force: true });
-  assert.is((await client.run('print(kept)', { limitMs: 60_000 })).text, '7\n');
-  await allReady(id);
-});
+live(
+  'the next cell runs with its variables after the container was removed externally',
+  async () => {
+    const { id, client } = await readyKernel('kept = 7');
+    const { host, pid } = await executorOf(id);
+    await (await containerOf(host, pid)).remove({ force: true });
+    assert.is((await client.run('print(kept)', { limitMs: 60_000 })).text, '7\n');
+    await allReady(id);
+  },
+);
 
 live('a kernel that is shut down ends with its containers', async () => {
   const { id } = await readyKernel('x = 1');

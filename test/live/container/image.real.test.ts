@@ -49,14 +49,17 @@ live('an image of the same recipe is not built again', async () => {
   assert.equal({ built, image }, { built: false, image: DEFAULT_IMAGE });
 });
 
-live('without a registry it says what else there is, and leaves nothing', async () => {
-  const before = await traces();
-  refuses(build('--quiet', '--tag', 'other:1'), /image-failed: .*no registry .*--bootstrap/);
-  refuses(build('--quiet', '--tag', 'other:1', '--base', 'nosuch:1'), /image-failed: .*nosuch/);
-  assert.equal(await traces(), before);
-});
+live(
+  'nbos image build without a registry suggests --bootstrap and leaves nothing behind',
+  async () => {
+    const before = await traces();
+    refuses(build('--quiet', '--tag', 'other:1'), /image-failed: .*no registry .*--bootstrap/);
+    refuses(build('--quiet', '--tag', 'other:1', '--base', 'nosuch:1'), /image-failed: .*nosuch/);
+    assert.equal(await traces(), before);
+  },
+);
 
-live('a step that fails is told with the last words of its program', async () => {
+live('nbos image build reports a failed step with its last output', async () => {
   const before = await traces();
   // Whoever runs in that one is not root.
   const words = build('--quiet', '--tag', 'other:1', '--base', DEFAULT_IMAGE);
@@ -64,7 +67,7 @@ live('a step that fails is told with the last words of its program', async () =>
   assert.equal(await traces(), before);
 });
 
-live('debootstrap that is not there is named with its package', async () => {
+live('nbos image build --bootstrap says how to install a missing debootstrap', async () => {
   await machine.docker.getImage(BOOTSTRAPPED_BASE).remove();
   const before = await traces();
   const { PATH } = process.env;
@@ -80,7 +83,7 @@ live('debootstrap that is not there is named with its package', async () => {
   assert.equal(await traces(), before);
 });
 
-live('what is no name of an image or of an engine is refused at once', async () => {
+live('nbos image build refuses an invalid tag or engine address', async () => {
   refuses(build('--tag', 'Upper:1'), /usage: --tag/);
   refuses(build('--bootstrap', '--base', 'debian:12'), /usage: --bootstrap/);
   refuses(['image', 'build', '--engine', 'nowhere'], /usage: .*unix:\/\//);

@@ -109,45 +109,50 @@ function launched(userId: string, cwd: string, ms: number): Promise<string> {
     );
 }
 
-testWithPart(test, missingRoot, 'a silent path fails its users, and is asked once', async () => {
-  // Stands in for a file server: `stat` of its paths blocks until the test writes to the pipe.
-  const [bin, pipe, calls] = [folder('bin'), join(top, 'pipe'), join(top, 'calls')];
-  execFileSync('mkfifo', [pipe]);
-  writeFileSync(calls, '');
-  const { PATH } = process.env;
-  const blocks = `case "$*" in *silent*) echo >>${calls}; read _ <${pipe};; esac`;
-  writeFileSync(join(bin, 'stat'), `#!/bin/sh\n${blocks}\nPATH='${PATH}' exec stat "$@"\n`, {
-    mode: 0o755,
-  });
-  const [silent, other] = [folder('work/silent'), folder('other')];
-  const host = { workspace, workspaceMount: '', system: 's' };
-  const home = (): Promise<string> =>
-    workspaceMountOf(host, [silent], 1_000).then(
-      ([mount]) => mount!.Source,
-      (error: Error) => error.message,
-    );
-  process.env['PATH'] = `${bin}:${PATH}`;
-  try {
-    const many = await Promise.all(Array.from({ length: 8 }, home));
-    for (const said of [...many, await home()]) assert.match(said, `${silent} did not answer`);
-    assert.is(await outcome([other]), other);
-    await eventually(() => readFileSync(calls, 'utf8') !== '');
-    assert.is(readFileSync(calls, 'utf8'), '\n');
-    assert.match(await outcome([silent], 100), `${silent} did not answer`);
-    assert.match(await launched('silent', '', 100), `${silent}/. did not answer`);
-    assert.match(await launched('ann', silent, 100), 'did not answer');
-    assert.is(await launched('ann', other, MS), other);
-  } finally {
-    process.env['PATH'] = PATH;
-    // Opened for reading too, so that this never blocks.
-    writeFileSync(pipe, '\n\n\n', { flag: 'r+' });
-  }
-  let said = '';
-  await eventually(() => {
-    void home().then((now) => (said = now));
-    return said === silent;
-  });
-});
+testWithPart(
+  test,
+  missingRoot,
+  'a data set path that hangs fails the kernels that use it, and is checked only once',
+  async () => {
+    // Stands in for a file server: `stat` of its paths blocks until the test writes to the pipe.
+    const [bin, pipe, calls] = [folder('bin'), join(top, 'pipe'), join(top, 'calls')];
+    execFileSync('mkfifo', [pipe]);
+    writeFileSync(calls, '');
+    const { PATH } = process.env;
+    const blocks = `case "$*" in *silent*) echo >>${calls}; read _ <${pipe};; esac`;
+    writeFileSync(join(bin, 'stat'), `#!/bin/sh\n${blocks}\nPATH='${PATH}' exec stat "$@"\n`, {
+      mode: 0o755,
+    });
+    const [silent, other] = [folder('work/silent'), folder('other')];
+    const host = { workspace, workspaceMount: '', system: 's' };
+    const home = (): Promise<string> =>
+      workspaceMountOf(host, [silent], 1_000).then(
+        ([mount]) => mount!.Source,
+        (error: Error) => error.message,
+      );
+    process.env['PATH'] = `${bin}:${PATH}`;
+    try {
+      const many = await Promise.all(Array.from({ length: 8 }, home));
+      for (const said of [...many, await home()]) assert.match(said, `${silent} did not answer`);
+      assert.is(await outcome([other]), other);
+      await eventually(() => readFileSync(calls, 'utf8') !== '');
+      assert.is(readFileSync(calls, 'utf8'), '\n');
+      assert.match(await outcome([silent], 100), `${silent} did not answer`);
+      assert.match(await launched('silent', '', 100), `${silent}/. did not answer`);
+      assert.match(await launched('ann', silent, 100), 'did not answer');
+      assert.is(await launched('ann', other, MS), other);
+    } finally {
+      process.env['PATH'] = PATH;
+      // Opened for reading too, so that this never blocks.
+      writeFileSync(pipe, '\n\n\n', { flag: 'r+' });
+    }
+    let said = '';
+    await eventually(() => {
+      void home().then((now) => (said = now));
+      return said === silent;
+    });
+  },
+);
 
 testWithPart(test, missingRoot, "kernels run as the gateway's user in its folders", async () => {
   const [usual, gateway] = [1000, 998].map((uid) => ({ uid, gid: uid }));

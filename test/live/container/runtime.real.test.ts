@@ -44,17 +44,20 @@ function shownTo(kernel: TestKernel): string[] {
   return readdirSync(states).flatMap((name) => readdirSync(join(states, name, 'blobs')));
 }
 
-containerTest('a cell: outputs in order, reply and record', async (kernel) => {
-  const result = await kernel.run("x = 41\nprint('one')\nx + 1", { count: 17 });
-  assert.equal(contentOf(result.reply)['execution_count'], 17);
-  const types = kernel.messages.map(({ type }) => type);
-  assert.equal(types, ['status', 'execute_input', 'stream', 'execute_result']);
-  assert.is(result.helperError, '');
-  assert.ok(result.delta!.units.some(({ names }) => names.includes('x')));
-});
+containerTest(
+  'a cell in a container yields ordered outputs, a reply and its changed variables',
+  async (kernel) => {
+    const result = await kernel.run("x = 41\nprint('one')\nx + 1", { count: 17 });
+    assert.equal(contentOf(result.reply)['execution_count'], 17);
+    const types = kernel.messages.map(({ type }) => type);
+    assert.equal(types, ['status', 'execute_input', 'stream', 'execute_result']);
+    assert.is(result.helperError, '');
+    assert.ok(result.delta!.units.some(({ names }) => names.includes('x')));
+  },
+);
 
 containerTest(
-  'from inside: no root, no rights, no network, nothing to write to',
+  'a kernel container has no root, no capabilities, no network and a read-only root',
   async (kernel) => {
     const facts = JSON.parse(
       await printed(
@@ -103,18 +106,21 @@ print(json.dumps({
   },
 );
 
-containerTest('what the engine was told: limits, log, labels', async (kernel) => {
-  const { HostConfig, Config } = await (await containerIn(kernel.options.directory)).inspect();
-  assert.is(HostConfig.Memory, MEMORY_MB * 1024 * 1024);
-  assert.is(HostConfig.MemorySwap, HostConfig.Memory);
-  assert.is(HostConfig.PidsLimit, 100);
-  assert.is(HostConfig.NanoCpus, 1e9);
-  assert.is(HostConfig.ShmSize, 64 * 1024 * 1024);
-  assert.is(HostConfig.LogConfig?.Config['max-size'], '1m');
-  assert.is(Config.Labels['org.notebookos.kind'], 'kernel');
-  assert.is(Config.Labels['org.notebookos.host'], 'h1');
-  assert.is(statSync(kernel.options.directory).mode & 0o777, 0o700);
-});
+containerTest(
+  'a kernel container is created with its resource limits, log limit and labels',
+  async (kernel) => {
+    const { HostConfig, Config } = await (await containerIn(kernel.options.directory)).inspect();
+    assert.is(HostConfig.Memory, MEMORY_MB * 1024 * 1024);
+    assert.is(HostConfig.MemorySwap, HostConfig.Memory);
+    assert.is(HostConfig.PidsLimit, 100);
+    assert.is(HostConfig.NanoCpus, 1e9);
+    assert.is(HostConfig.ShmSize, 64 * 1024 * 1024);
+    assert.is(HostConfig.LogConfig?.Config['max-size'], '1m');
+    assert.is(Config.Labels['org.notebookos.kind'], 'kernel');
+    assert.is(Config.Labels['org.notebookos.host'], 'h1');
+    assert.is(statSync(kernel.options.directory).mode & 0o777, 0o700);
+  },
+);
 
 containerTest('pages that were written are seen without hashing', async (kernel) => {
   const code = `
@@ -124,38 +130,43 @@ print(tracker.pages, getattr(tracker, 'reason', ''))`;
   assert.match(await printed(kernel, code), /^userfaultfd/);
 });
 
-testWithPart(test, MISSING, 'state goes to another container, and nothing else does', async () => {
-  const one = await containerKernel();
-  const other = await containerKernel({ options: { blobs: one.options.blobs } });
-  try {
-    await Promise.all([one.runtime.start(), other.runtime.start()]);
-    const first = await one.run("kept = bytearray(b'k' * 300_000)\ngone = b'g' * 400_000");
-    const [kept, ...more] = outside({
-      ...first.delta!,
-      units: first.delta!.units.filter(({ names }) => names.includes('kept')),
-    });
-    assert.equal(more, []);
-    for (const { hash, bytes } of outside(first.delta!))
-      assert.is(statSync(join(one.options.blobs, hash)).size, bytes);
-    const units = first.delta!.units.filter(({ names }) => names.includes('kept'));
-    const state = { reset: true, units, dropped: [], count: 1 };
-    assert.equal(await other.runtime.apply(state), { failed: [] });
-    assert.equal(shownTo(other), [kept!.hash]);
-    assert.is(await printed(other, 'print(len(kept), kept[:1])'), "300000 bytearray(b'k')");
-    // What the container could read it cannot have changed.
-    const file = statSync(join(one.options.blobs, kept!.hash));
-    assert.is(file.mode & 0o222, 0);
-    assert.is(file.uid, process.getuid!());
-    const next = await other.run("kept[0:1] = b'K'");
-    assert.equal(await one.runtime.apply({ ...state, reset: false, units: next.delta!.units }), {
-      failed: [],
-    });
-    assert.is(await printed(one, 'print(kept[:2])'), "bytearray(b'Kk')");
-  } finally {
-    await Promise.all([one.stop(), other.stop()]);
-  }
-  assert.equal(await containersLeft(), []);
-});
+testWithPart(
+  test,
+  MISSING,
+  'selected variables load in another container, which gets no other blobs',
+  async () => {
+    const one = await containerKernel();
+    const other = await containerKernel({ options: { blobs: one.options.blobs } });
+    try {
+      await Promise.all([one.runtime.start(), other.runtime.start()]);
+      const first = await one.run("kept = bytearray(b'k' * 300_000)\ngone = b'g' * 400_000");
+      const [kept, ...more] = outside({
+        ...first.delta!,
+        units: first.delta!.units.filter(({ names }) => names.includes('kept')),
+      });
+      assert.equal(more, []);
+      for (const { hash, bytes } of outside(first.delta!))
+        assert.is(statSync(join(one.options.blobs, hash)).size, bytes);
+      const units = first.delta!.units.filter(({ names }) => names.includes('kept'));
+      const state = { reset: true, units, dropped: [], count: 1 };
+      assert.equal(await other.runtime.apply(state), { failed: [] });
+      assert.equal(shownTo(other), [kept!.hash]);
+      assert.is(await printed(other, 'print(len(kept), kept[:1])'), "300000 bytearray(b'k')");
+      // What the container could read it cannot have changed.
+      const file = statSync(join(one.options.blobs, kept!.hash));
+      assert.is(file.mode & 0o222, 0);
+      assert.is(file.uid, process.getuid!());
+      const next = await other.run("kept[0:1] = b'K'");
+      assert.equal(await one.runtime.apply({ ...state, reset: false, units: next.delta!.units }), {
+        failed: [],
+      });
+      assert.is(await printed(one, 'print(kept[:2])'), "bytearray(b'Kk')");
+    } finally {
+      await Promise.all([one.stop(), other.stop()]);
+    }
+    assert.equal(await containersLeft(), []);
+  },
+);
 
 containerTest('an interrupt ends the cell with KeyboardInterrupt', async (kernel) => {
   const cell = kernel.run("import time\nprint('on')\ntime.sleep(60)");
@@ -164,21 +175,24 @@ containerTest('an interrupt ends the cell with KeyboardInterrupt', async (kernel
   assert.equal(contentOf((await cell).reply)['ename'], 'KeyboardInterrupt');
 });
 
-containerTest('paused it stands still, resumed it goes on', async (kernel) => {
-  const cell = kernel.run('for i in range(20):\n    import time; time.sleep(0.02); print(i)');
-  await kernel.until(({ type }) => type === 'stream');
-  kernel.runtime.pause();
-  await new Promise((resolve) => setTimeout(resolve, 200));
-  const before = kernel.messages.length;
-  await new Promise((resolve) => setTimeout(resolve, 500));
-  assert.is(kernel.messages.length, before);
-  kernel.runtime.resume();
-  await cell;
-  assert.match(kernel.printed(), /19\n$/);
-});
+containerTest(
+  'pause stops the output of a running cell, and resume lets it finish',
+  async (kernel) => {
+    const cell = kernel.run('for i in range(20):\n    import time; time.sleep(0.02); print(i)');
+    await kernel.until(({ type }) => type === 'stream');
+    kernel.runtime.pause();
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    const before = kernel.messages.length;
+    await new Promise((resolve) => setTimeout(resolve, 500));
+    assert.is(kernel.messages.length, before);
+    kernel.runtime.resume();
+    await cell;
+    assert.match(kernel.printed(), /19\n$/);
+  },
+);
 
 containerTest(
-  'paused by hand it goes on at the next beat',
+  'a container that was paused externally is resumed, so that its cell runs',
   async (kernel) => {
     const container = await containerIn(kernel.options.directory);
     await container.pause();
@@ -189,12 +203,15 @@ containerTest(
   { options: { orphanMs: 900 } },
 );
 
-containerTest('out of memory: the cell ends, and it is said what it was', async (kernel) => {
-  const cell = kernel.run(`hog = []\nwhile True: hog.append(b'x' * 10_000_000)`);
-  const outcome = await cell.catch((error: { code: string }) => error.code);
-  assert.is(outcome, 'kernel-died');
-  assert.match(kernel.exit, new RegExp(`137: .*memory limit.*${MEMORY_MB} MB`));
-});
+containerTest(
+  'a cell that exceeds the memory limit fails with kernel-died, naming the limit',
+  async (kernel) => {
+    const cell = kernel.run(`hog = []\nwhile True: hog.append(b'x' * 10_000_000)`);
+    const outcome = await cell.catch((error: { code: string }) => error.code);
+    assert.is(outcome, 'kernel-died');
+    assert.match(kernel.exit, new RegExp(`137: .*memory limit.*${MEMORY_MB} MB`));
+  },
+);
 
 containerTest("Linux's own counters name the limit that a process has hit", async (kernel) => {
   const watch = new OomKillDetector(kernel.runtime.pid);
@@ -205,7 +222,7 @@ containerTest("Linux's own counters name the limit that a process has hit", asyn
 
 const written: string[] = [];
 containerTest(
-  'what it writes past Jupyter is in the log of its agent while it runs',
+  'the stderr of a running container appears in the log of its agent',
   async (kernel) => {
     // Its own descriptors lead to Jupyter; those of the first process lead out of the container.
     await kernel.run("print('past Jupyter', file=open('/proc/1/fd/2', 'w'), flush=True)");
@@ -227,14 +244,17 @@ containerTest('a crash in native code says what it was', async (kernel) => {
   assert.is(kernel.exit, 'exit code 139: crashed with a bad memory access in native code');
 });
 
-containerTest('removed behind our back: the cell ends, and it is said', async (kernel) => {
-  const cell = kernel.run("import time\nprint('on')\ntime.sleep(60)");
-  const outcome = cell.catch((error: { code: string }) => error.code);
-  await kernel.until(({ type }) => type === 'stream');
-  await (await containerIn(kernel.options.directory)).remove({ force: true });
-  assert.is(await outcome, 'kernel-died');
-  assert.match(kernel.exit, /removed from outside/);
-});
+containerTest(
+  'removing a container externally fails its cell with kernel-died and the reason',
+  async (kernel) => {
+    const cell = kernel.run("import time\nprint('on')\ntime.sleep(60)");
+    const outcome = cell.catch((error: { code: string }) => error.code);
+    await kernel.until(({ type }) => type === 'stream');
+    await (await containerIn(kernel.options.directory)).remove({ force: true });
+    assert.is(await outcome, 'kernel-died');
+    assert.match(kernel.exit, /removed from outside/);
+  },
+);
 
 containerTest('children go with the kernel, and its folders', async (kernel) => {
   await kernel.run("import subprocess\np = subprocess.Popen(['sleep', '100'])");
@@ -244,21 +264,26 @@ containerTest('children go with the kernel, and its folders', async (kernel) => 
   assert.is(kernel.exit, '');
 });
 
-testWithPart(test, MISSING, 'stopped while it starts, nothing is left', async () => {
-  for (const ms of [0, 60, 250]) {
-    const kernel = await containerKernel();
-    const started = kernel.runtime.start().then(
-      () => 'started',
-      () => 'refused',
-    );
-    await new Promise((resolve) => setTimeout(resolve, ms));
-    await kernel.runtime.stop(true);
-    assert.is(await started, 'refused');
-    await untilSo('no container', async () => (await containersLeft()).length === 0);
-    assert.not(existsSync(kernel.options.directory), `${ms}`);
-    await kernel.stop();
-  }
-});
+testWithPart(
+  test,
+  MISSING,
+  'stopping a kernel during its start leaves no container or directory',
+  async () => {
+    for (const ms of [0, 60, 250]) {
+      const kernel = await containerKernel();
+      const started = kernel.runtime.start().then(
+        () => 'started',
+        () => 'refused',
+      );
+      await new Promise((resolve) => setTimeout(resolve, ms));
+      await kernel.runtime.stop(true);
+      assert.is(await started, 'refused');
+      await untilSo('no container', async () => (await containersLeft()).length === 0);
+      assert.not(existsSync(kernel.options.directory), `${ms}`);
+      await kernel.stop();
+    }
+  },
+);
 
 /** Makes a wheel of a package `nbospack` and installs it, as a notebook would. */
 function installing(version: string): string {

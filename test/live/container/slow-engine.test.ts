@@ -69,7 +69,7 @@ async function container() {
   return { paper, engine, running: new ContainerProcess({ ...parts, onExit: () => {} }) };
 }
 
-test('an end of a pause that the engine did not do is asked for again', async () => {
+test('resume retries an unpause that the engine refused', async () => {
   const { paper, running } = await container();
   running.pause();
   await eventually(() => paper.paused);
@@ -79,7 +79,7 @@ test('an end of a pause that the engine did not do is asked for again', async ()
   await running.kill();
 });
 
-test('what the engine does late is undone when the container is looked after', async () => {
+test('attend unpauses a container that the engine paused late', async () => {
   const { paper, running } = await container();
   paper.paused = true;
   await running.attend();
@@ -87,7 +87,7 @@ test('what the engine does late is undone when the container is looked after', a
   await running.kill();
 });
 
-test('normal priority is asked for until it is there', async () => {
+test('attend retries a CPU priority update that the engine refused', async () => {
   const { paper, running } = await container();
   paper.refuses.set('update', 1);
   running.prioritize();
@@ -98,7 +98,7 @@ test('normal priority is asked for until it is there', async () => {
   await running.kill();
 });
 
-test('a container that is ended while its engine takes no pause is ended all the same', async () => {
+test('kill removes a container even while the engine refuses to pause it', async () => {
   const { paper, running } = await container();
   paper.refuses.set('pause', Number.POSITIVE_INFINITY);
   running.pause();
@@ -107,7 +107,7 @@ test('a container that is ended while its engine takes no pause is ended all the
   assert.is(running.running, false);
 });
 
-test('what an engine would not remove is removed later', async () => {
+test('removeContainerLater retries until the engine removes the container', async () => {
   const { paper, engine, running } = await container();
   paper.refuses.set('DELETE', 2);
   removeContainerLater(engine, log, 'c1', 0, 10);

@@ -58,7 +58,7 @@ function updateOf(...buffers: Blob[]): StateUpdate {
   return { reset: true, units: [unit], dropped: [], count: 0 };
 }
 
-test('a container sees the blobs of an update and no others', async () => {
+test('SharedStateFolder shows a container only the blobs of its state update', async () => {
   const share = await newShare();
   const blobs = hostBlobs();
   const [one, other] = [written(blobs, 'one'), written(blobs, 'other')];
@@ -76,22 +76,27 @@ test('a container sees the blobs of an update and no others', async () => {
   assert.ok(existsSync(join(blobs, one.hash)));
 });
 
-testWithPart(test, NO_MEMORY, 'from another disk they are copied', async () => {
-  const home = mkdtempSync(join(MEMORY, 'nbs-'));
-  try {
-    const share = await newShare();
-    const blobs = hostBlobs(home);
-    const one = written(blobs, 'one');
-    const folders = share.folders(blobs);
-    await folders.show(updateOf(one));
-    assert.is(readFileSync(join(folders.shown, one.hash), 'utf8'), 'one');
-    assert.is(statSync(join(folders.shown, one.hash)).mode & 0o777, 0o444);
-  } finally {
-    rmSync(home, { recursive: true, force: true });
-  }
-});
+testWithPart(
+  test,
+  NO_MEMORY,
+  'SharedStateFolder copies blobs that are on another disk, and makes them read-only',
+  async () => {
+    const home = mkdtempSync(join(MEMORY, 'nbs-'));
+    try {
+      const share = await newShare();
+      const blobs = hostBlobs(home);
+      const one = written(blobs, 'one');
+      const folders = share.folders(blobs);
+      await folders.show(updateOf(one));
+      assert.is(readFileSync(join(folders.shown, one.hash), 'utf8'), 'one');
+      assert.is(statSync(join(folders.shown, one.hash)).mode & 0o777, 0o444);
+    } finally {
+      rmSync(home, { recursive: true, force: true });
+    }
+  },
+);
 
-test('what a record brings is shown too, so that it is not written again', async () => {
+test('SharedStateFolder shows a container its reported blobs, so they are not written again', async () => {
   const share = await newShare();
   const blobs = hostBlobs();
   const folders = share.folders(blobs);
@@ -112,7 +117,7 @@ test('what a record brings is shown too, so that it is not written again', async
   assert.is(readFileSync(join(blobs, fresh.hash), 'utf8'), 'fresh');
 });
 
-test('what the host has given up goes', async () => {
+test('tidy removes shared blobs that the host has deleted', async () => {
   const share = await newShare();
   const blobs = hostBlobs();
   const [old, kept] = [written(blobs, 'old'), written(blobs, 'kept')];
@@ -125,7 +130,7 @@ test('what the host has given up goes', async () => {
   assert.is(readFileSync(program, 'utf8'), 'pass');
 });
 
-test('mounts: records are written, blobs are only read', async () => {
+test('SharedStateFolder mounts the spool writable and the blobs read-only', async () => {
   const share = await newShare();
   assert.equal(
     share.mounts().map(({ Source, Target, ReadOnly }) => [Source, Target, ReadOnly]),

@@ -121,7 +121,7 @@ async function decodesEnds({ all }: TestEngines): Promise<void> {
 testWithPart(
   test,
   missingEngines,
-  'a real engine, its images and its dead containers',
+  'the doctor inspects the images and dead containers of a real Docker engine',
   async () => {
     const engines = await startEngines(1);
     try {

@@ -23,7 +23,7 @@ function infoWith(more: object): Answers {
   return { 'GET /info': { body: { ...HEALTHY.info, ...more } } };
 }
 
-test('an engine that is not there is told once, with what to do', async () => {
+test('the doctor reports a missing Docker engine once, with the command that starts it', async () => {
   const subject = subjectWith(withEngine('unix:///nowhere/docker.sock'));
   const findings = await findingsOf(subject, ...OF_ENGINE);
   assert.is(findings.length, 1);
@@ -93,7 +93,7 @@ test('an old engine is a problem', async () => {
   assert.not.ok(isOlderVersion('2.0', '1.41'));
 });
 
-test('what is no engine is said to be none', async () => {
+test('the doctor reports a problem when the address is not a Docker Engine', async () => {
   const [finding] = await asked({ 'GET /version': { body: { hello: 1 } } }, 'engine');
   assert.is(finding!.level, 'problem');
   assert.match(finding!.found, /not Docker Engine/);
@@ -143,7 +143,7 @@ test('a missing image is a problem that names the ways to get it', async () => {
   assert.match(finding!.todo, /nbos image build/);
 });
 
-test('a container that died is told with its code and last words', async () => {
+test('the doctor reports the exit code and last output of a dead container', async () => {
   const at = { StartedAt: '2026-01-01T00:00:00Z', FinishedAt: '2026-01-01T00:01:00Z' };
   const state = { ...at, Running: false, Paused: false, Error: '' };
   const engine = await FakeEngine.start({

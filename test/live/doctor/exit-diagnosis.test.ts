@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { describeExit, diagnoseExit } from '../../../live/exit-diagnosis.ts';
 
-test('how a process ended is told with what it means', () => {
+test('describeExit explains signals and well-known exit codes', () => {
   assert.match(describeExit(null, 'SIGKILL'), /SIGKILL: killed/);
   assert.match(describeExit(139, null), /139.*bad memory access/);
   assert.match(describeExit(134, null), /134.*native/);
@@ -19,7 +19,7 @@ test('an end by the memory limit is told apart from any other kill', () => {
   assert.not.match(diagnoseExit({ code: 137 }).cause, /memory/);
 });
 
-test('last words tell what a code does not', () => {
+test('diagnoseExit finds the cause of a crash in the last output of the process', () => {
   const said = (code: number, words: string) => diagnoseExit({ code, words });
   assert.match(said(1, '/usr/bin/python3: No module named ipykernel_launcher').cause, /ipykernel/);
   assert.match(

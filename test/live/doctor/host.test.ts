@@ -56,7 +56,7 @@ test('a Node that the dependencies do not support is a problem', () => {
   assert.match(checkNodeVersion('20.20.0').found, /no security fixes/);
 });
 
-test('a check that throws, hangs or rests on one that failed does not end the others', async () => {
+test('the doctor continues after a check throws or hangs, and skips checks that depend on it', async () => {
   const applies = (): boolean => true;
   const check = (name: string, run: DoctorCheck['run'], after = ''): DoctorCheck => ({
     name,
@@ -81,7 +81,7 @@ test('a check that throws, hangs or rests on one that failed does not end the ot
   assert.match(findings[1]!.found, /no result within/);
 });
 
-test('a disk that is full, nearly full, or out of inodes', () => {
+test('checkDiskSpace reports a warning or a problem for few free bytes or inodes', () => {
   const level = (freeBytes: number, freeInodes: number | undefined): string =>
     checkDiskSpace('disk', { freeBytes, freeInodes }).level;
   assert.is(level(100 * GB, undefined), 'ok');
@@ -91,13 +91,13 @@ test('a disk that is full, nearly full, or out of inodes', () => {
   assert.is(level(100 * GB, 20_000), 'warning');
 });
 
-test('few open files', () => {
+test('checkOpenFilesLimit rates 256 as a problem and 1024 as a warning', () => {
   assert.is(checkOpenFilesLimit(256).level, 'problem');
   assert.is(checkOpenFilesLimit(1024).level, 'warning');
   assert.is(checkOpenFilesLimit(Number.POSITIVE_INFINITY).level, 'ok');
 });
 
-test('clocks that differ', () => {
+test('checkClockSkew tolerates 2 s, describes the skew, and rates 15 minutes as a problem', () => {
   assert.is(checkClockSkew('a clock', -2_000).level, 'ok');
   assert.match(checkClockSkew('a clock', 20_000).found, /20 s ahead of ours/);
   assert.match(checkClockSkew('a clock', -20_000).found, /20 s behind ours/);
@@ -121,7 +121,7 @@ test("the gateway's clock is read from its answers", async () => {
   }
 });
 
-test('a port that another program has', async () => {
+test('the doctor reports a port that another program uses', async () => {
   const server = createServer();
   await new Promise<void>((done) => server.listen(0, done));
   const { port } = server.address() as AddressInfo;
@@ -134,7 +134,7 @@ test('a port that another program has', async () => {
   assert.is(free!.level, 'ok');
 });
 
-test('a store that takes and gives objects, and keeps nothing of the check', async () => {
+test('the doctor passes a working store and leaves no test object in it', async () => {
   const store = join(folder, 'store');
   const findings = await findingsOf(subjectWith({ store: `file:${store}` }), 'store');
   assert.equal(
@@ -148,7 +148,7 @@ test('a store that takes and gives objects, and keeps nothing of the check', asy
   );
 });
 
-test('a store that cannot be reached, or is none', async () => {
+test('the doctor reports an unreachable store and an invalid store URL', async () => {
   const [gone] = await findingsOf(subjectWith({ store: 'redis://127.0.0.1:1/0' }), 'store');
   assert.match(gone!.found, /store-unreachable/);
   const [none] = await findingsOf(subjectWith({ store: 'ftp://somewhere' }), 'store');
@@ -165,7 +165,7 @@ test('what is wrong with credentials is said plainly', () => {
   assert.is(todo('AccessDenied'), 'the usual');
 });
 
-test('a workspace that is not there, is none, or is a plain folder', async () => {
+test('the doctor reports a missing workspace, and warns if other hosts cannot see it', async () => {
   const at = (workspace: string, join = ''): ReturnType<typeof findingsOf> =>
     findingsOf(subjectWith({ workspace, join }), 'workspace');
   const file = join(folder, 'a-file');
@@ -180,22 +180,27 @@ test('a workspace that is not there, is none, or is a plain folder', async () =>
 });
 
 const missingRoot = process.getuid?.() === 0 ? '' : 'only root can give files to other accounts';
-testWithPart(test, missingRoot, 'homes that other users can enter', async () => {
-  const workspace = join(folder, 'homes');
-  const modes = { ann: 0o755, bob: 0o750, 'c d': 0o711, shared: 0o777, system: 0o755 };
-  for (const [name, mode] of Object.entries(modes)) {
-    mkdirSync(join(workspace, name), { recursive: true });
-    chmodSync(join(workspace, name), mode);
-    if (name !== 'system') chownSync(join(workspace, name), 2001, 2001);
-  }
-  const grants = { accounts: ACCOUNTS_SCHEMA.parse({}) } as GrantSettings;
-  const check = async () => (await findingsOf(subjectWith({ workspace, grants }), 'homes'))[0]!;
-  const { level, todo } = await check();
-  assert.is(level, 'warning');
-  assert.ok(todo.endsWith(`chmod o-rwx ${workspace}/ann '${workspace}/c d'`), todo);
-  execSync(todo.slice(todo.indexOf('chmod')));
-  assert.is((await check()).level, 'ok');
-});
+testWithPart(
+  test,
+  missingRoot,
+  'the doctor warns of homes that other users can enter, and gives the chmod command',
+  async () => {
+    const workspace = join(folder, 'homes');
+    const modes = { ann: 0o755, bob: 0o750, 'c d': 0o711, shared: 0o777, system: 0o755 };
+    for (const [name, mode] of Object.entries(modes)) {
+      mkdirSync(join(workspace, name), { recursive: true });
+      chmodSync(join(workspace, name), mode);
+      if (name !== 'system') chownSync(join(workspace, name), 2001, 2001);
+    }
+    const grants = { accounts: ACCOUNTS_SCHEMA.parse({}) } as GrantSettings;
+    const check = async () => (await findingsOf(subjectWith({ workspace, grants }), 'homes'))[0]!;
+    const { level, todo } = await check();
+    assert.is(level, 'warning');
+    assert.ok(todo.endsWith(`chmod o-rwx ${workspace}/ann '${workspace}/c d'`), todo);
+    execSync(todo.slice(todo.indexOf('chmod')));
+    assert.is((await check()).level, 'ok');
+  },
+);
 
 const PROBED: PythonProbeResult = {
   python: '3.11.2',
@@ -211,7 +216,7 @@ const PROBED: PythonProbeResult = {
   shmMb: 64,
 };
 
-test('what a probe found in an image', () => {
+test('checkProbe and checkImagePython rate the permissions and the Python of an image', () => {
   const levels = (more: Partial<PythonProbeResult>): string[] =>
     checkProbe({ ...PROBED, ...more }).map(({ level }) => level);
   assert.equal(levels({}), ['ok', 'ok']);
@@ -231,17 +236,22 @@ test('what a probe found in an image', () => {
   assert.match(checkImagePython({ ...PROBED, python: '3.6.9' }, 'i')!.found, /3\.9 is needed/);
 });
 
-testWithPart(test, missingKernel, 'a Python is found and tried in the workspace', async () => {
-  const workspace = join(folder, 'work');
-  mkdirSync(workspace);
-  const findings = await findingsOf(subjectWith({ workspace }), 'python');
-  assert.match(findings[0]!.found, /Python 3\.\d+\.\d+, ipykernel \d/);
-  assert.match(findings[1]!.found, /can write and lock/);
-  assert.equal(readdirSync(workspace), []);
-  const named = subjectWith({ workspace, python: '/nowhere/python' });
-  const [missing] = await findingsOf(named, 'python');
-  assert.match(missing!.found, /python-missing/);
-});
+testWithPart(
+  test,
+  missingKernel,
+  'the doctor finds Python and checks that it can write and lock in the workspace',
+  async () => {
+    const workspace = join(folder, 'work');
+    mkdirSync(workspace);
+    const findings = await findingsOf(subjectWith({ workspace }), 'python');
+    assert.match(findings[0]!.found, /Python 3\.\d+\.\d+, ipykernel \d/);
+    assert.match(findings[1]!.found, /can write and lock/);
+    assert.equal(readdirSync(workspace), []);
+    const named = subjectWith({ workspace, python: '/nowhere/python' });
+    const [missing] = await findingsOf(named, 'python');
+    assert.match(missing!.found, /python-missing/);
+  },
+);
 
 function keysFile(name: string, pair: KeyPair, gateway: string): string {
   const file = join(folder, name);
@@ -251,7 +261,7 @@ function keysFile(name: string, pair: KeyPair, gateway: string): string {
   return file;
 }
 
-test('a gateway lets in whose key it knows, and is not told anything', async () => {
+test('the doctor checks that the gateway accepts a host key, without sending a hello', async () => {
   const keys = join(folder, 'keys');
   const own = await loadOrCreateKeyPair(keys, 'gateway');
   const known = newKeyPair();
@@ -292,7 +302,7 @@ test('a gateway lets in whose key it knows, and is not told anything', async () 
   }
 });
 
-test('a gateway that is not there, or an address that is none', async () => {
+test('the doctor reports an unreachable gateway and a malformed --join address', async () => {
   const [gone] = await findingsOf(subjectWith({ join: 'tcp://127.0.0.1:1' }), 'join');
   assert.match(gone!.found, /cannot be reached: ECONNREFUSED/);
   const [none] = await findingsOf(subjectWith({ join: 'somewhere' }), 'join');
@@ -315,7 +325,7 @@ test('a host that is out of service on purpose is no warning', async () => {
   }
 });
 
-test('whether all hosts of a gateway see one workspace', async () => {
+test('the doctor checks with a marker file whether all hosts see the same workspace', async () => {
   const sees = { h1: 'yes', h2: 'no', h3: 'unknown' };
   const marks: string[] = [];
   const server = createHttpServer((request, answer) => {

@@ -87,7 +87,7 @@ check("a job's app has another origin, and passes large bodies and many requests
   assert.is((await ask(new URL('/api/me', app).href, ann)).status, 404);
 });
 
-check('only its owner reaches it, and no port of another process is reached', async () => {
+check('only the owner can reach an app, and ports of other processes give 404', async () => {
   const boss = await addUser('boss', true);
   assert.equal(
     [(await ask(app, ann)).status, (await ask(app, boss)).status, (await ask(app)).status],
@@ -102,7 +102,7 @@ check('only its owner reaches it, and no port of another process is reached', as
   assert.is(status, 404);
 });
 
-check('it neither sees nor changes a login', async () => {
+check('a proxied app can neither read nor overwrite the login cookie or token', async () => {
   const { cookie } = await visit();
   const { body } = await ask(app, {
     cookie: `nbos-1=login; own=1; ${cookie}`,

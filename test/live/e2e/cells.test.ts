@@ -72,7 +72,7 @@ live('magics and hints choose GPUs, and nbos.status() tells them', async () => {
   assert.is(await text(told), `0 ${host} 2 None\n`);
 });
 
-live('an error stops the queue, and only until it', async () => {
+live('a failed cell aborts the queued cells, and later cells run', async () => {
   const { client } = await system.notebook();
   const failing = client.execute('import time; time.sleep(0.3); 1/0');
   const behind = client.execute('print("never")');
@@ -145,7 +145,7 @@ live('stdin, completion, inspection, history and kernel_info reach the kernel', 
   assert.ok(inputs.includes('someone = "Ada"'), inputs.join('|'));
 });
 
-live('every cell on another replica: the state goes along', async () => {
+live('variables follow the kernel when every cell runs on another replica', async () => {
   const { client, id } = await system.notebook();
   await system.until('all replicas are ready', async () => {
     const { replicas } = await system.kernel(id);
@@ -178,7 +178,7 @@ live('restart empties the kernel, keeps the connection, and counts from one', as
   assert.is(reply['execution_count'], 1);
 });
 
-live('the status has the promised form', async () => {
+live('nbos status --json has the documented fields', async () => {
   const { client, id } = await system.notebook();
   await client.run('f = open("/dev/null")\ny = 2');
   const listed = await system.nbos(['status', '--json']);

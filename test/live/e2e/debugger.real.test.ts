@@ -77,17 +77,25 @@ testWithPart(test, missingJupyter, 'what the user changes at a breakpoint is sav
   debugsAndSaves(['--python', JUPYTER_PYTHON]),
 );
 
-testWithPart(test, missingJupyter, 'the same with pdb', () =>
-  debugsAndSaves(['--python', JUPYTER_PYTHON], debugCellWithPdb),
+testWithPart(
+  test,
+  missingJupyter,
+  'variables that the user changes at a pdb breakpoint are saved',
+  () => debugsAndSaves(['--python', JUPYTER_PYTHON], debugCellWithPdb),
 );
 
-testWithPart(test, missingEngines, 'the same in the default image', async () => {
-  const engines = await startEngines(1);
-  try {
-    await debugsAndSaves(['--docker', engines.all[0]!.engine, '--workspace', engines.folder]);
-  } finally {
-    engines.stop();
-  }
-});
+testWithPart(
+  test,
+  missingEngines,
+  'variables that the user changes at a breakpoint are saved in the default image',
+  async () => {
+    const engines = await startEngines(1);
+    try {
+      await debugsAndSaves(['--docker', engines.all[0]!.engine, '--workspace', engines.folder]);
+    } finally {
+      engines.stop();
+    }
+  },
+);
 
 test.run();

@@ -35,7 +35,7 @@ async function hostsIn(state: HostStatus['state']): Promise<string[]> {
 
 const GPU = { KERNEL_GPUS: '1' };
 
-live('load brings hosts into use, cells run there, and quiet puts them by', async () => {
+live('load brings idle hosts into use, and they are released when the load ends', async () => {
   assert.is((await hostsIn('up')).length, 2);
   assert.is((await hostsIn('idle')).length, 2);
   const state = [await system.notebook(GPU), await system.notebook(GPU)];
@@ -67,7 +67,7 @@ live('load brings hosts into use, cells run there, and quiet puts them by', asyn
     );
 });
 
-live('an operator empties a host and takes it into service again', async () => {
+live('nbos hosts drain empties a host, which can then be put back into service', async () => {
   const { id, client } = await system.notebook();
   await client.run('there = 1');
   const { replicas } = await system.kernel(id);
@@ -87,7 +87,7 @@ live('an operator empties a host and takes it into service again', async () => {
   assert.match(unknown.stderr, 'request-invalid: no host is called h9');
 });
 
-live('a program of the user starts agents and ends them', async () => {
+live('a provisioning script is called to start and stop agents as the load changes', async () => {
   const own = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
   const path = join(own.data, 'provision');
   const nbos = `${process.execPath} ${join(PROJECT_ROOT, 'dist/cli/main.js')}`;

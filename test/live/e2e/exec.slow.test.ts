@@ -96,41 +96,56 @@ async function inLab(path: string) {
   return { session, client: await system.client(session.kernel.id) };
 }
 
-testWithPart(test, missingKernel, 'runs cells, and tells failure by its exit code', async () => {
-  assert.match((await nbos(['exec', 'a.ipynb', 'x = 1'])).stderr, /^file-not-found: .*--create/);
-  assert.is(
-    await works(['exec', 'a.ipynb', '--create', 'x = 1; print("a"); "b" + "c"']),
-    "a\n'bc'\n",
-  );
-  const failed = await nbos(['exec', 'a.ipynb', 'x = 2; 1 / 0']);
-  assert.equal([failed.status, failed.stdout], [1, '']);
-  assert.match(failed.stderr, '\nZeroDivisionError: division by zero\n');
-  await works(['exec', 'a.ipynb', '%undo']);
-  await works(['sleep', 'a.ipynb']);
-  assert.is(await works(['exec', 'a.ipynb'], { input: 'print(x)\n' }), '1\n');
-  const { state, error } = JSON.parse((await nbos(['exec', 'a.ipynb', 'y', '--json'])).stdout);
-  assert.equal([state, error.name], ['error', 'NameError']);
-  assert.match((await nbos(['exec', 'a.ipynb'])).stderr, /^usage: there is no code/);
-});
+testWithPart(
+  test,
+  missingKernel,
+  'nbos exec runs cells, and exits with 1 when a cell fails',
+  async () => {
+    assert.match((await nbos(['exec', 'a.ipynb', 'x = 1'])).stderr, /^file-not-found: .*--create/);
+    assert.is(
+      await works(['exec', 'a.ipynb', '--create', 'x = 1; print("a"); "b" + "c"']),
+      "a\n'bc'\n",
+    );
+    const failed = await nbos(['exec', 'a.ipynb', 'x = 2; 1 / 0']);
+    assert.equal([failed.status, failed.stdout], [1, '']);
+    assert.match(failed.stderr, '\nZeroDivisionError: division by zero\n');
+    await works(['exec', 'a.ipynb', '%undo']);
+    await works(['sleep', 'a.ipynb']);
+    assert.is(await works(['exec', 'a.ipynb'], { input: 'print(x)\n' }), '1\n');
+    const { state, error } = JSON.parse((await nbos(['exec', 'a.ipynb', 'y', '--json'])).stdout);
+    assert.equal([state, error.name], ['error', 'NameError']);
+    assert.match((await nbos(['exec', 'a.ipynb'])).stderr, /^usage: there is no code/);
+  },
+);
 
-testWithPart(test, missingKernel, 'a namesake in another folder has its own kernel', async () => {
-  const cwd = join(workspace, 'other');
-  assert.is((await nbos(['exec', 'a.ipynb', 'x'], { cwd })).status, 1);
-  const code = 'import os; print("x" in dir(), os.path.basename(os.getcwd()))';
-  assert.is(await works(['exec', 'a.ipynb', '--create', code], { cwd }), 'False other\n');
-});
+testWithPart(
+  test,
+  missingKernel,
+  'nbos exec gives a notebook of the same name in another folder its own kernel',
+  async () => {
+    const cwd = join(workspace, 'other');
+    assert.is((await nbos(['exec', 'a.ipynb', 'x'], { cwd })).status, 1);
+    const code = 'import os; print("x" in dir(), os.path.basename(os.getcwd()))';
+    assert.is(await works(['exec', 'a.ipynb', '--create', code], { cwd }), 'False other\n');
+  },
+);
 
-testWithPart(test, missingKernel, 'says what a new process could not restore', async () => {
-  writeFileSync(join(workspace, 'packing.py'), 'import zlib\npacker = zlib.compressobj()\n');
-  await works(['exec', 'a.ipynb', 'import packing']);
-  await works(['sleep', '--force', 'a.ipynb']);
-  const { stdout, stderr } = await nbos(['exec', 'a.ipynb', 'print(x)']);
-  assert.is(stdout, '1\n');
-  assert.match(stderr, 'NotebookOS: the import has made `packing.packer` anew');
-  await works(['exec', 'a.ipynb', 'del packing.packer']);
-});
+testWithPart(
+  test,
+  missingKernel,
+  'nbos exec reports what could not be restored after a forced hibernation',
+  async () => {
+    writeFileSync(join(workspace, 'packing.py'), 'import zlib\npacker = zlib.compressobj()\n');
+    await works(['exec', 'a.ipynb', 'import packing']);
+    await works(['sleep', '--force', 'a.ipynb']);
+    const { stdout, stderr } = await nbos(['exec', 'a.ipynb', 'print(x)']);
+    assert.is(stdout, '1\n');
+    assert.match(stderr, 'NotebookOS: the import has made `packing.packer` anew');
+    await works(['exec', 'a.ipynb', 'del packing.packer']);
+  },
+);
 
-testWithPart(test, missingKernel, 'images and long output go to files', async () => {
+testWithPart(test, missingKernel, 'nbos exec writes images and long output to files', async () => {
   const code = `display({'image/png': 'AQID', 'text/plain': 'a figure'}, raw=True)
 for i in range(9000): print(i)`;
   const { stdout, files, shortened } = JSON.parse(
@@ -144,7 +159,7 @@ for i in range(9000): print(i)`;
   assert.is(stdout, parts.join(`\n[NotebookOS: ${notice}]\n`));
 });
 
-testWithPart(test, missingKernel, 'a pipe gets all output unchanged', async () => {
+testWithPart(test, missingKernel, 'nbos exec passes all output unchanged to a pipe', async () => {
   const code = 'print("a\\rb" * 20000)';
   for (const flags of [[], ['--full']])
     assert.is(await works(['exec', 'a.ipynb', code, ...flags]), `${'a\rb'.repeat(20_000)}\n`);
@@ -259,7 +274,7 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
 testWithPart(
   test,
   missingKernel,
-  'a cell that a restart has interrupted is not silent',
+  'nbos exec and nbos logs report a cell that a server restart interrupted',
   async () => {
     const code = "steps = 7; print('begun', flush=True); import time; time.sleep(600)";
     const sent = await works(['exec', 'long.ipynb', '--create', '--detach', '--json', code]);

@@ -60,7 +60,7 @@ finally:
 const printed = async (code: string) => (await long.client.run(code)).text.trim();
 
 live(
-  'a cell stands still with its children, says so, and ends as if nothing had been',
+  'a suspended cell pauses with its child processes, reports it, and finishes normally',
   async () => {
     const { training, cell, end, neighbour } = await suspended();
     const [queued] = (await system.kernel(long.id)).queue;
@@ -75,7 +75,7 @@ live(
   },
 );
 
-live('an interrupt ends it with its variables, and the neighbour goes on', async () => {
+live('interrupting a suspended cell keeps its variables, and the other cell finishes', async () => {
   const { training, cell, neighbour } = await suspended();
   await system.json(`/api/kernels/${long.id}/interrupt`, { method: 'POST' });
   assert.is((await training.done)['ename'], 'KeyboardInterrupt');
@@ -84,7 +84,7 @@ live('an interrupt ends it with its variables, and the neighbour goes on', async
   assert.is(await printed('print(runs)'), '2');
 });
 
-live('a restart ends its processes', async () => {
+live('restarting a kernel ends the processes of its suspended cell', async () => {
   const { training, cell, pids, neighbour } = await suspended();
   await system.json(`/api/kernels/${long.id}/restart`, { method: 'POST' });
   assert.is.not((await training.done)['status'], 'ok');
@@ -123,7 +123,7 @@ train()`);
   assert.is((await training.done)['status'], 'ok');
 });
 
-live('it outlives its gateway, and goes on under the next', async () => {
+live('a suspended cell survives a gateway crash and finishes under the next gateway', async () => {
   const { training, pids, end, neighbour } = await suspended();
   system.kill((await system.status()).gateway.pid);
   await system.start(['gateway', '--port', new URL(system.url).port]);

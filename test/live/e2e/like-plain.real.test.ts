@@ -443,7 +443,7 @@ const WAKES_ON_FULL_DISK = 432_859_322;
 testWithPart(
   test,
   missingKernel || missingCgroup,
-  'the same with a tenth of the memory to spare',
+  'random notebooks behave as in plain Jupyter with a tenth of the memory to spare',
   async () => {
     const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
     const server = await StockServer.start('python3', workspace);

@@ -63,7 +63,7 @@ for (const policy of ['batch-fcfs', 'lcp']) {
   testWithPart(
     test,
     missingKernel,
-    `${policy}: state goes with the kernel to its cells`,
+    `${policy}: variables carry over from cell to cell`,
     async () => {
       const system = await System.up(['--policy', policy, '--hosts', '4']);
       try {

@@ -104,7 +104,7 @@ testWithPart(test, missingKernel, 'exit() ends the state, and writes open files'
 testWithPart(
   test,
   missingKernel,
-  "one's own kernels get all variables but secrets, and those of others the usual",
+  'kernels inherit unlisted environment variables only for the operator, never the token',
   async () => {
     const { client } = await system.notebook();
     const names = "'LAB_NAMED', 'LAB_UNNAMED', 'HF_HUB_OFFLINE', 'NBOS_TOKEN'";

@@ -78,7 +78,7 @@ live('the only host of a kernel is killed: it comes up on another one with all i
   }),
 );
 
-live('what had not come to the store is named, and is all that is lost', () =>
+live('a recovery from the store loses only unsaved cells, and names them', () =>
   within(['--policy', 'reservation'], async (system) => {
     const { id, client } = await system.notebook();
     await client.run('x = 1');
@@ -212,7 +212,7 @@ live('the user is told when a damaged snapshot leaves only an older one', () =>
   }),
 );
 
-live('what was changed in the store is refused, and the gateway need not know the kernel', () =>
+live('a restore refuses tampered store objects, and works if the gateway forgot the kernel', () =>
   within([], async (system) => {
     const { id, client } = await system.notebook();
     await client.run(STATE);
@@ -245,7 +245,7 @@ live('what was changed in the store is refused, and the gateway need not know th
   }),
 );
 
-live('a kernel that only the store knows is a kernel again', async () => {
+live('nbos recover brings back a kernel that exists only in the store', async () => {
   let id = '';
   await within([], async (system) => {
     const notebook = await system.notebook();

@@ -27,7 +27,7 @@ const BIG = 'big = bytes(range(256)) * 20_000\nimport hashlib\nsmall = {"a": [1,
 const CHECK = 'print(len(big), sum(big[:512]), small)';
 const EXPECTED = "5120000 65280 {'a': [1, 2, 3]}\n";
 
-live('state is in the store soon, enough of it to go on from', async () => {
+live('the variables of a cell soon reach the store, complete enough for a restore', async () => {
   const { id, client } = await system.notebook();
   await client.run(BIG);
   await untilSaved(system, id, 'big');
@@ -78,28 +78,31 @@ live('a kernel that was shut down leaves nothing in the store', async () => {
   await system.until('its objects are gone', async () => !(await from.kernels()).includes(id));
 });
 
-live('a store that is out holds nobody up, and is told of', async () => {
-  const endpoint = `http://127.0.0.1:${await findFreePort()}`;
-  const other = await System.up([...NO_POOL, '--store', `s3://bucket/nbos?endpoint=${endpoint}`]);
-  try {
-    const { id, client } = await other.notebook();
-    await client.run(BIG);
-    const from = performance.now();
-    for (let at = 0; at < 5; at++) await client.run(`x${at} = ${at}`);
-    // A reply that waited for the store would wait for 10 s.
-    assert.ok(performance.now() - from < 30_000);
-    assert.is((await client.run(CHECK)).text, EXPECTED);
-    await other.until('it is told', async () =>
-      /unsaved/.test((await other.nbos(['status'])).stdout),
-    );
-    const { store: standing } = await other.kernel(id);
-    assert.ok(standing !== undefined && !standing.saved && standing.behindMs > 0);
-  } finally {
-    assert.equal(await other.stop(), []);
-  }
-});
+live(
+  'cells keep running while the store is down, and nbos status shows unsaved state',
+  async () => {
+    const endpoint = `http://127.0.0.1:${await findFreePort()}`;
+    const other = await System.up([...NO_POOL, '--store', `s3://bucket/nbos?endpoint=${endpoint}`]);
+    try {
+      const { id, client } = await other.notebook();
+      await client.run(BIG);
+      const from = performance.now();
+      for (let at = 0; at < 5; at++) await client.run(`x${at} = ${at}`);
+      // A reply that waited for the store would wait for 10 s.
+      assert.ok(performance.now() - from < 30_000);
+      assert.is((await client.run(CHECK)).text, EXPECTED);
+      await other.until('it is told', async () =>
+        /unsaved/.test((await other.nbos(['status'])).stdout),
+      );
+      const { store: standing } = await other.kernel(id);
+      assert.ok(standing !== undefined && !standing.saved && standing.behindMs > 0);
+    } finally {
+      assert.equal(await other.stop(), []);
+    }
+  },
+);
 
-live('a system without a store runs as well, and keeps to that', async () => {
+live('with --store none, cells run and no store folder is created', async () => {
   const other = await System.up([...NO_POOL, '--store', 'none']);
   try {
     const { id, client } = await other.notebook();
@@ -112,7 +115,7 @@ live('a system without a store runs as well, and keeps to that', async () => {
   }
 });
 
-live('a store that cannot be is refused at the start', async () => {
+live('nbos up refuses an invalid --store URL', async () => {
   const said = await system.nbos(['up', '--store', 'ftp://x', '--data', join(system.data, 'no')]);
   assert.is(said.status, 1, said.stderr);
   assert.match(said.stderr, /^config-bad-value: --store: "ftp:\/\/x"/m);

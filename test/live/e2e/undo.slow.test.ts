@@ -269,7 +269,7 @@ check('a fork has the variables, shares their blobs, and outlives its original',
 testWithPart(
   test,
   missingKernel,
-  'unnamed states give way at a quota, named ones do not',
+  'unnamed undo states are evicted at the state quota, and named ones are kept',
   async () => {
     for (const { id } of (await system.status()).kernels)
       await system.fetch(`/api/kernels/${id}`, { method: 'DELETE' });

@@ -9,7 +9,7 @@ import type { NbosError } from '../../../core/errors.ts';
 const data = mkdtempSync(join(tmpdir(), 'nbos-lock-'));
 test.after(() => rmSync(data, { recursive: true }));
 
-test('a damaged lock is taken, and still keeps a second gateway out', async () => {
+test('lockDataFolder takes over a damaged lock, and still refuses a second gateway', async () => {
   for (const damaged of ['CURRENT', 'MANIFEST'])
     for (const content of ['', 'noise']) {
       await (await lockDataFolder(data))();

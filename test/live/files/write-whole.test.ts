@@ -11,7 +11,7 @@ test.before.each(async () => {
 });
 test.after.each(() => rm(folder, { recursive: true }));
 
-test('of many writers at once one whole text is left, and nothing else', async () => {
+test('concurrent writeFileAtomically calls leave one complete file and no temporary files', async () => {
   const file = join(folder, 'f');
   const texts = Array.from({ length: 20 }, (_, at) => `${at}`.repeat(10_000));
   await Promise.all(texts.map((text) => writeFileAtomically(file, text)));

@@ -142,7 +142,7 @@ test('a replica moves to the host that has none', async () => {
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
-test('with as many hosts as replicas it says why it cannot', async () => {
+test('migrate is refused when there are only as many hosts as replicas', async () => {
   stopKit(kit);
   start(3);
   const kernel = await create(kit);
@@ -168,7 +168,7 @@ test('status names GPUs that are out of use, and hosts that are reserved or susp
   assert.is(h2!.excludedGpus, undefined);
 });
 
-test('unknown names are said', async () => {
+test('migrate and fault reject unknown kernels, replicas and hosts with request-invalid', async () => {
   const kernel = await create(kit);
   const wrong = [
     () => admin.migrate('nobody', {}),
@@ -198,7 +198,7 @@ test('faults go to the agents that they concern', async () => {
   assert.ok(kit.controlPlane.moveEveryCell);
 });
 
-test('cells: what they were, with their source', async () => {
+test('cellsOf and outputsOf return the cells of a kernel and their outputs', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const done = client.run('print 1', { cellId: 'c1' });
@@ -222,7 +222,7 @@ test('cells: what they were, with their source', async () => {
   assert.is(kit.controlPlane.kernels.outputsOf(kernel, 'unknown'), undefined);
 });
 
-test('a drain waits for what runs, and refuses what is new', async () => {
+test('a gateway drain waits for running cells, and refuses new cells and kernels', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const running = client.run('hang');

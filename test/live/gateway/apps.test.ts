@@ -120,7 +120,7 @@ test('a ticket works once, and only in the browser that has asked for it', async
     assert.is((await ask(own.link, { ...OPENED, cookie: own.cookie })).status, status);
 });
 
-test('an app sees its own requests as through an ssh tunnel, and no foreign one so', async () => {
+test('the app proxy rewrites Host, Origin and Referer to localhost, and refuses other origins', async () => {
   const seen = await seenByApp({ ...ann, origin, referer: `${app}runs?a=1` });
   assert.equal(
     [seen['host'], seen['origin'], seen['referer'], `http://${seen['x-forwarded-host']}`],

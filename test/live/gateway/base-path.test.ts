@@ -9,7 +9,7 @@ import { served } from './http-server.ts';
 
 // `/nbos` is also how the admin API begins.
 for (const base of ['/team/notebooks', '/nbos'])
-  test(`below ${base}, whether the proxy strips it or not`, async () => {
+  test(`the gateway serves under ${base}, whether or not the proxy strips the prefix`, async () => {
     const origin = 'https://example.org';
     const http = await served({ publicUrl: origin + base, behindProxy: true });
     const top = `http://127.0.0.1:${http.server.port}`;

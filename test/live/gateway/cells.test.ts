@@ -13,7 +13,7 @@ test.after.each(() => {
   stopKit(kit);
 });
 
-test('a cell: busy, input, output, reply, idle, in this order, once', async () => {
+test('a cell sends busy, input, outputs, reply and idle once and in this order', async () => {
   const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const id = client.run('print 3');
   await client.reply(id);
@@ -56,7 +56,7 @@ test('after a failure what waits is aborted, what comes later runs', async () =>
   assert.is(kit.agents.runs.size, 2);
 });
 
-test('stop_on_error false lets them run', async () => {
+test('cells behind a failed cell still run when stop_on_error is false', async () => {
   const client = new Client('s').attach(kit.controlPlane, await create(kit));
   const failing = client.run('fail', {}, { stop_on_error: false });
   const behind = client.run('print 1');
@@ -78,7 +78,7 @@ test('the same request again is answered again and not run again', async () => {
   assert.equal([...kit.agents.runs.values()], [1]);
 });
 
-test('need: the kernel, a first line, metadata; nothing for silent requests', async () => {
+test('the GPUs of a cell come from its kernel, a hint or metadata; silent cells get none', async () => {
   const kernel = await create(kit, { KERNEL_GPUS: '2' });
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const needs = [
@@ -179,7 +179,7 @@ test('a kernel whose processes do not start is refused with the reason', async (
   assert.is(kit.controlPlane.kernels.list({ id: 'ann', admin: true }).length, 0);
 });
 
-test('a kernel that wants more GPUs than any host has is a mistake of who asks', async () => {
+test('creating a kernel with more GPUs than any host has fails with request-invalid', async () => {
   const refused = await create(kit, { KERNEL_GPUS: '3' }).catch((error: NbosError) => error);
   const { code, message } = refused as NbosError;
   assert.is(code, 'request-invalid');
@@ -195,7 +195,7 @@ test('outputs that are lost on the way are fetched again, in order', async () =>
   assert.is(client.text(id), lines.join(''));
 });
 
-test('requests of all kinds go to the process that speaks for the kernel, and back', async () => {
+test('replies to complete and kernel_info requests go only to the client that asked', async () => {
   const kernel = await create(kit);
   const [one, other] = [new Client('a'), new Client('b')];
   one.attach(kit.controlPlane, kernel);
@@ -207,7 +207,7 @@ test('requests of all kinds go to the process that speaks for the kernel, and ba
   assert.is(other.received.filter(({ channel }) => channel === 'shell').length, 0);
 });
 
-test('a busy kernel says what it is at once', async () => {
+test('kernel_info_request is answered at once while a cell runs', async () => {
   const kernel = await create(kit);
   const client = new Client('a').attach(kit.controlPlane, kernel);
   await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');

@@ -115,7 +115,7 @@ test('all hosts are away while cells wait: these run in their order', async () =
   );
 });
 
-test('a host that comes back with its log goes on, without a new member', async () => {
+test('a host that returns with its log keeps its replica, and no new member is added', async () => {
   stopKit(kit);
   kit = startKit({ hosts: 3 });
   const kernel = await create(kit);
@@ -140,7 +140,7 @@ test('a host that comes back with its log goes on, without a new member', async 
   );
 });
 
-test('of replicas that come back and those in their place, three stay in the group', async () => {
+test('a group returns to three replicas when a lost replica and its replacement both return', async () => {
   const kernel = await create(kit);
   const { addresses, members } = kit.agents.groups.get(kernel)!;
   const lost = [...addresses.values()][2]!;
@@ -161,7 +161,7 @@ test('of replicas that come back and those in their place, three stay in the gro
   }
 });
 
-test('a new replica that leads its group before it is known to be in it: cells go on', async () => {
+test('cells keep running when a new replica becomes leader before it is known to have joined', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -176,7 +176,7 @@ test('a new replica that leads its group before it is known to be in it: cells g
   assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
 });
 
-test('a host that is only not heard for a while comes back without a hello', async () => {
+test('a host that was only disconnected counts as up again without a new hello', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -203,7 +203,7 @@ test('a cell that ended although its host is not heard any more keeps its result
   assert.is((await client.reply(client.run('print 1')))['status'], 'ok');
 });
 
-test('all replicas on busy hosts: one moves, and the cell runs there', async () => {
+test('when all hosts of a kernel are busy, one replica migrates and the cell runs there', async () => {
   const kernel = await create(kit, { KERNEL_GPUS: '2' });
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -229,7 +229,7 @@ test('all replicas on busy hosts: one moves, and the cell runs there', async () 
   assert.is(kit.agents.groups.get(kernel)!.members.size, 3);
 });
 
-test('a new executor before each cell', async () => {
+test('moveEveryCell runs each cell on a different replica than the one before', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   const live = kit.controlPlane.table.get(kernel)!;
@@ -245,7 +245,7 @@ test('a new executor before each cell', async () => {
   for (let cell = 1; cell < 10; cell++) assert.is.not(executors[cell], executors[cell - 1]);
 });
 
-test('a host on which no process starts is left to others', async () => {
+test('replicas are placed on other hosts when processes fail to start on one host', async () => {
   kit.agents.broken.add('h1');
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);

@@ -53,7 +53,7 @@ function lines(client: Client, parent: string): string[] {
   return shown.map(({ data }) => (data as Record<string, string>)['text/plain']!);
 }
 
-test('says so and for how long, goes on after the neighbour, and holds no GPUs meanwhile', async () => {
+test('a suspended cell shows its wait, resumes later, and uses no GPU-hours meanwhile', async () => {
   const { long, quick, training } = await suspended();
   await pause(20_000);
   assert.match(
@@ -77,7 +77,7 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   assert.is(Math.round(kit.controlPlane.quotas.history().sinceStart.get('ann')!), 162);
 });
 
-test("is interrupted without waiting for the neighbour's slice, which then goes on", async () => {
+test('a suspended cell can be interrupted without waiting for the time slice of another', async () => {
   const { long, quick, training, cell } = await suspended();
   await kit.controlPlane.kernels.interrupt(long.id);
   await until(() => long.client.of(training, 'execute_reply').length > 0, 'it stops', 5_000);
@@ -86,7 +86,7 @@ test("is interrupted without waiting for the neighbour's slice, which then goes 
   assert.is((await quick.client.reply(cell))['status'], 'ok');
 });
 
-test('has time to stop after an interrupt, also when slices are short', async () => {
+test('a suspended cell gets time to stop after an interrupt, even with short time slices', async () => {
   kit = startKit({ ...OPTIONS, config: { ...OPTIONS.config, timeSliceMs: 500 } });
   const [long, quick] = [await notebook('long'), await notebook('quick')];
   long.client.run(`# nbos: gpus=2\n# nbos: background\nhang`, PERSON);
@@ -103,7 +103,7 @@ test('has time to stop after an interrupt, also when slices are short', async ()
   assert.ok(long.run()!.isSuspended);
 });
 
-test('is interrupted by a message on the control channel too', async () => {
+test('a suspended cell can be interrupted by interrupt_request on the control channel', async () => {
   const { long, training } = await suspended();
   await long.client.reply(
     long.client.ask('interrupt_request', {}, {}, 'control'),
@@ -112,7 +112,7 @@ test('is interrupted by a message on the control channel too', async () => {
   await until(() => long.client.of(training, 'execute_reply').length > 0, 'it stops', 5_000);
 });
 
-test('ends with a restart of its kernel, and leaves the neighbour alone', async () => {
+test('a kernel restart ends its suspended cell, and does not suspend the other cell', async () => {
   const { long, quick, training } = await suspended();
   await kit.controlPlane.kernels.restart(long.id);
   assert.is.not((await long.client.reply(training))['status'], 'ok');
@@ -120,7 +120,7 @@ test('ends with a restart of its kernel, and leaves the neighbour alone', async 
   assert.not.ok(quick.run()!.isSuspended);
 });
 
-test('is answered when its host is lost', async () => {
+test('a suspended cell gets an error reply when its host is lost', async () => {
   const { long, training } = await suspended();
   kit.agents.kill('h1');
   await until(() => kit.controlPlane.loop.core.state.queue.size === 0, 'it is given up');
@@ -129,7 +129,7 @@ test('is answered when its host is lost', async () => {
 });
 
 for (const policy of [fairPolicy, notebookosPolicy])
-  test(`is taken over by the next gateway, under ${policy.name}`, async () => {
+  test(`the next gateway takes over a suspended cell, under ${policy.name}`, async () => {
     const { long, quick, training } = await suspended();
     kit.controlPlane.close();
     await pause(20);
@@ -146,7 +146,7 @@ for (const policy of [fairPolicy, notebookosPolicy])
     assert.is((await client.reply(training))['status'], 'ok');
   });
 
-test('returns to the queue if its host finds no room, and counts as suspended once', async () => {
+test('a suspended cell is requeued if its resumption is refused, and counts as suspended once', async () => {
   const { long, quick, training } = await suspended();
   const { loop } = kit.controlPlane;
   const kinds: string[] = [];
@@ -165,14 +165,14 @@ test('returns to the queue if its host finds no room, and counts as suspended on
   assert.match(lines(long.client, training).at(-1)!, 'was suspended once');
 });
 
-test('goes on on a host that is being drained', async () => {
+test('a suspended cell resumes on a host that is being drained', async () => {
   const { long, quick } = await suspended();
   kit.controlPlane.drains.begin(kit.controlPlane.hosts.get('h1')!);
   kit.agents.end(quick.id);
   await until(() => !long.run()!.isSuspended, 'it goes on');
 });
 
-test('does not count its suspension against maxCellMs', async () => {
+test('the time that a cell is suspended does not count against maxCellMs', async () => {
   const { long, quick, training } = await suspended();
   kit.controlPlane.limits.maxCellMs = 90_000;
   await pause(50_000);
@@ -182,7 +182,7 @@ test('does not count its suspension against maxCellMs', async () => {
 });
 
 for (const isResumed of [false, true])
-  test(`nor after a gateway restart ${isResumed ? 'after' : 'during'} the suspension`, async () => {
+  test(`suspended time is not charged to maxCellMs if the gateway restarts ${isResumed ? 'after' : 'during'} the suspension`, async () => {
     const { long, quick } = await suspended();
     await pause(50_000);
     if (isResumed) kit.agents.end(quick.id);
@@ -199,7 +199,7 @@ for (const isResumed of [false, true])
     assert.not.ok(long.run(), 'it has run for more than 90 s');
   });
 
-test("is not counted in its user's limit on GPUs, and goes on only within that limit", async () => {
+test('a suspended cell does not count against the GPU quota, and resumes only within it', async () => {
   kit = startKit({ ...OPTIONS, hosts: 2 });
   const [long, quick, other] = [await notebook('a'), await notebook('b'), await notebook('c')];
   const hostOf = ({ id }: typeof long) =>
@@ -254,7 +254,7 @@ test('a process that cannot be parked keeps its cell running', async () => {
   assert.is((await quick.client.reply(cell))['status'], 'ok');
 });
 
-test('keeps its duration and gives a reason after a gateway restart', async () => {
+test('a suspended cell keeps its duration and gives a reason after a gateway restart', async () => {
   const { long, quick } = await suspended();
   await pause(40_000);
   kit.controlPlane.close();

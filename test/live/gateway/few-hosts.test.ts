@@ -41,7 +41,7 @@ function voters(kernel: string): number {
   return kit.agents.groups.get(kernel)!.addresses.size;
 }
 
-test('a new kernel that no host is up for is refused in time, with what is missing', async () => {
+test('creating a kernel while no host is up times out with an error that counts the hosts', async () => {
   kit = startKit({ connected: ['h1'], limits: { hostsMs: 50 } });
   await kit.controlPlane.recovery.done;
   await lose('h1');

@@ -41,7 +41,7 @@ const body = fc.oneof(
   }),
 );
 
-test('no body breaks a route', async () => {
+test('random request bodies cause no internal server error', async () => {
   const routes = fc.constantFrom<[string, string]>(
     ['POST', '/api/kernels'],
     ['POST', '/api/sessions'],
@@ -63,7 +63,7 @@ test('no body breaks a route', async () => {
   assert.equal(wrong, [], repeat);
 });
 
-test('no path breaks the server, and none gets by without a token', async () => {
+test('random paths cause no 5xx, and all but /healthz need a token', async () => {
   const part = fc.oneof(
     fc.constantFrom('api', 'kernels', 'sessions', 'contents', 't', 'nbos', '..', '%2e%2e', '%', ''),
     fc.string({ maxLength: 12 }).map(encodeURIComponent),
@@ -95,7 +95,7 @@ function upgraded(): Promise<Socket> {
   });
 }
 
-test('no bytes after the upgrade harm anyone else', async () => {
+test('random bytes on a WebSocket leave the server serving, and leak no client', async () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 300 });
   const check = fc.asyncProperty(
     fc.array(bytes, { minLength: 1, maxLength: 4 }),
@@ -113,7 +113,7 @@ test('no bytes after the upgrade harm anyone else', async () => {
   assert.is((await http.ask('/api')).status, 200);
 });
 
-test('no bytes in place of HTTP harm anyone else', async () => {
+test('random bytes instead of an HTTP request leave the server serving', async () => {
   const line = fc.oneof(
     fc.uint8Array({ maxLength: 100 }).map((each) => Buffer.from(each)),
     fc.string().map((text) => Buffer.from(`GET ${text} HTTP/1.1\r\nHost: ${text}\r\n\r\n`)),

@@ -85,7 +85,7 @@ test('a cell says why it waits while no majority of its hosts is linked', async 
   assert.is((await client.reply(cell))['status'], 'ok');
 });
 
-test('a host that is down is no gap', async () => {
+test('PartitionDetector ignores hosts that are down', async () => {
   kit = startKit({ hosts: 3 });
   kit.agents.kill('h3');
   await pause(10_000);

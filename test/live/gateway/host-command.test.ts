@@ -57,7 +57,7 @@ async function refused(promise: Promise<unknown>): Promise<string> {
   return error!.message;
 }
 
-test('its words are up HOST and down HOST; it sees what it may, and its output is logged', async () => {
+test('CommandProvisioner runs up HOST and down HOST without secrets, and logs the output', async () => {
   const log: string[] = [];
   const own = command(
     program('echo "$@" >> said; env >> said; echo "bringing $2 $NBOS_INVITATION"'),
@@ -79,7 +79,7 @@ test('its words are up HOST and down HOST; it sees what it may, and its output i
   assert.not.match(said(), 'secret');
 });
 
-test('a run that fails says how it ended', async () => {
+test('CommandProvisioner reports the exit code of a failed command', async () => {
   const own = command(program('echo no quota >&2; exit 3'));
   assert.match(
     await refused(own.up('h1', ORDER, AbortSignal.timeout(60_000))),
@@ -87,7 +87,7 @@ test('a run that fails says how it ended', async () => {
   );
 });
 
-test('a run that hangs is ended with all that it started', async () => {
+test('CommandProvisioner kills a command that times out, with its child processes', async () => {
   const own = command(program('sleep 60 & echo $! > child; wait'), { runMs: 2_000 });
   assert.match(
     await refused(own.up('h1', ORDER, AbortSignal.timeout(60_000))),
@@ -97,7 +97,7 @@ test('a run that hangs is ended with all that it started', async () => {
   await until(() => !isRunning(child), 'the child has ended');
 });
 
-test('a run that fails leaves no children', async () => {
+test('CommandProvisioner kills the child processes of a failed command', async () => {
   const own = command(program('sleep 600 & echo $! > child; exit 1'));
   await refused(own.up('h1', ORDER, AbortSignal.timeout(60_000)));
   const child = Number(readFileSync(join(folder, 'child'), 'utf8'));
@@ -112,7 +112,7 @@ function isRunning(pid: number): boolean {
   }
 }
 
-test('what is no program is refused at once', () => {
+test('CommandProvisioner rejects a missing program with file-not-found', () => {
   const path = join(folder, 'absent');
   assert.throws(
     () => command(path),

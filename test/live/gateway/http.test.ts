@@ -99,7 +99,7 @@ test('kernels are made, shown, interrupted, restarted and removed', async () => 
   await http.service.remove((await defaulted.json()).id);
 });
 
-test('whoever opens the address reads how to connect, and no token', async () => {
+test('the front page explains how to connect, and contains no token', async () => {
   const { url } = http.server;
   const secret = pathSecret(http.token);
   const expected = { '': 403, [`/?token=${http.token}`]: 200, [`/t/${secret}/`]: 200 };
@@ -342,7 +342,7 @@ test('a gateway that has just started makes its clients wait, not believe kernel
   await other.stop();
 });
 
-test('when its agents stay silent for long, they are told to come again', async () => {
+test('requests get 503 with Retry-After when the gateway is not ready within readyWaitMs', async () => {
   const other = await served({ limits: { readyWaitMs: 100 } });
   other.admin.state = { ready: false, draining: false, reason: 'kernels are being reported' };
   const late = await other.ask('/api/kernels/some');

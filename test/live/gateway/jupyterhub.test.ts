@@ -29,7 +29,7 @@ const tokenOf = (name: string): string => name.padEnd(32, '0');
 const as = (token: string, path = '/api/kernels', init: RequestInit = {}) =>
   fetched(`${http.server.url}${path}`, { headers: { authorization: `token ${token}` }, ...init });
 
-test('come in as themselves, and the hub is asked once', async () => {
+test('a JupyterHub token authenticates its owner, and the hub is asked only once', async () => {
   await start();
   hub.owners.set(tokenOf('ada'), ownerOf('ada'));
   const body = JSON.stringify({ name: 'python3' });
@@ -52,7 +52,7 @@ test('come in as themselves, and the hub is asked once', async () => {
   assert.equal(hub.asked, [tokenOf('ada'), tokenOf('bob')]);
 });
 
-test('stay out once the hub no longer knows their token, or does not answer', async () => {
+test('a JupyterHub token is refused once the hub forgets it or does not answer', async () => {
   await start({ hubAnswerMs: 0, hubWaitMs: 1_000 });
   hub.owners.set(tokenOf('ada'), ownerOf('ada'));
   assert.is((await as(tokenOf('ada'))).status, 200);
@@ -66,7 +66,7 @@ test('stay out once the hub no longer knows their token, or does not answer', as
   assert.is((await http.ask('/api/kernels')).status, 200);
 });
 
-test('are administrators only where the operator says so', async () => {
+test('JupyterHub admins are administrators only if the operator enables that', async () => {
   hub.owners.set(tokenOf('eve'), ownerOf('eve', { admin: true }));
   await start();
   assert.is((await as(tokenOf('eve'), '/nbos/tokens')).status, 403);
@@ -75,7 +75,7 @@ test('are administrators only where the operator says so', async () => {
   assert.is((await as(tokenOf('eve'), '/nbos/tokens')).status, 200);
 });
 
-test('cannot take names that are not theirs, or come with a token for something else', async () => {
+test('JupyterHub logins with reserved or invalid names, or unrelated tokens, are refused', async () => {
   await start();
   const refusals: [string, object, RegExp][] = [
     ['admin', ownerOf('admin'), /owns this system/],
@@ -98,7 +98,7 @@ test('cannot take names that are not theirs, or come with a token for something 
   );
 });
 
-test('guesses do not reach the hub, and do not shut out who was there before', async () => {
+test('token guesses are throttled before the hub, and do not lock out known users', async () => {
   await start({ guesses: 2, hubAnswerMs: 0 });
   for (const name of ['ada', 'bob']) hub.owners.set(tokenOf(name), ownerOf(name));
   assert.is((await as('short')).status, 403);

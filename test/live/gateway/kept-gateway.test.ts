@@ -72,7 +72,7 @@ test('a gateway whose scheduler has failed starts again at the same addresses', 
   await kept.close(false);
 });
 
-test('limits change while it serves, and stay when it starts again', async () => {
+test('RestartingGateway.change applies new limits while the gateway serves', async () => {
   const options = { ...optionsOf(0, () => undefined), limits: { kernelsPerUser: 5 } };
   const kept = await RestartingGateway.start(options);
   const max = (): number => kept.admin.usageOf('ann').kernels.most;
@@ -82,7 +82,7 @@ test('limits change while it serves, and stay when it starts again', async () =>
   await kept.close(false);
 });
 
-test('what is wrong with a second gateway is said before it stands by', async () => {
+test('RestartingGateway.start rejects an insecure address before it waits as a standby', async () => {
   const options = optionsOf(0, () => undefined);
   const leadership = { gained: () => assert.unreachable('it stands by') } as never;
   const http = { host: '0.0.0.0', port: 0 };
@@ -166,7 +166,7 @@ test('a host with plain processes and a second user exclude each other', async (
   }
 });
 
-test('one that fails each time is given up', async () => {
+test('RestartingGateway gives up on a gateway that fails at every start', async () => {
   const why: unknown[] = [];
   const kept = await RestartingGateway.start(optionsOf(1_000, (error) => why.push(error)));
   await eventually(() => why.length === 1);

@@ -199,7 +199,7 @@ function answered(following: GatewayVoter, request: LeadershipRequest): unknown 
 
 const tokensOf = (data: string): string => readFileSync(join(data, 'keys', 'tokens.json'), 'utf8');
 
-test('who takes over knows the last change, though a host has an older state', async (context) => {
+test('a gateway that takes over has the latest state, even if a voter has an older one', async (context) => {
   const parts = new Parts(context.folder, GATEWAY_LIMITS.followMs);
   try {
     const first = await parts.gateway('first');
@@ -242,12 +242,12 @@ test('a standby that most voters stay with tries again after a takeover has time
   }
 });
 
-test('a host whose memory is damaged does not vote', async ({ folder }) => {
+test('GatewayVoter.open rejects a corrupt state file', async ({ folder }) => {
   writeFileSync(join(folder, 'gateway-state.json'), '{"v":1,"claimed":7');
   assert.is((await errorOf(GatewayVoter.open(folder))).code, 'file-corrupt');
 });
 
-test('one that most voters have left takes no change, and says so', async ({ folder }) => {
+test('a leader that loses most voters refuses changes with no-quorum', async ({ folder }) => {
   const parts = new Parts(folder, GATEWAY_LIMITS.followMs);
   try {
     const { leadership, data, ...place } = await parts.gateway('first');

@@ -54,7 +54,7 @@ async function crowded() {
   return { ann, bob, client, cell, notices };
 }
 
-test('is told why, stays on its GPU, and continues when the memory is free', async () => {
+test('a cell that waits for GPU memory says why, stays on its GPU, and continues later', async () => {
   const { ann, client, cell, notices } = await crowded();
   assert.match(notices(), /waiting \d+ s so far for GPU memory that other cells hold/);
   assert.not.ok(kit.agents.requests.some(({ t }) => t === 'suspend-cell'));
@@ -63,19 +63,19 @@ test('is told why, stays on its GPU, and continues when the memory is free', asy
   assert.match(notices(), /this cell waited \d+ s for GPU memory/);
 });
 
-test('is listed with all the memory that it needs', async () => {
+test('clusterUsage lists a waiting cell with all the GPU memory that it needs', async () => {
   await crowded();
   const { state } = kit.controlPlane.loop.core;
   assert.is(clusterUsage(state, state.now).waiting[0]!.neededMb, 7_000);
 });
 
-test("is shown as waiting for memory in JupyterLab's toolbar", async () => {
+test('the JupyterLab toolbar shows that a cell waits for GPU memory', async () => {
   const { client } = await crowded();
   const asked = client.ask(NOTEBOOK_REQUEST, {}, {}, 'control');
   assert.is((await client.reply(asked, NOTEBOOK_REPLY))['waitsForMemory'], true);
 });
 
-test('is told "started after" once and before its output, although its host hands it back', async () => {
+test('a cell that its host hands back shows "started after" once, before its output', async () => {
   const { ann, bob } = await crowded();
   const cy = await create(kit);
   const client = new Client(cy).attach(kit.controlPlane, cy);
@@ -107,7 +107,7 @@ test('a cell is listed on its GPU before it has memory there', async () => {
   assert.equal([holder?.state, holder?.memoryMb], ['running', 0]);
 });
 
-test("is told of a driver that its host cannot read, as are the host's status and the summary", async () => {
+test('a GPU driver error appears under the waiting cell, in the host status and the summary', async () => {
   const { notices } = await crowded();
   const { controlPlane } = kit;
   const notice = controlPlane.notice.bind(controlPlane);
@@ -151,7 +151,7 @@ for (const [when, timeSliceMs] of [
   ['waits', 3_600_000],
   ['has its turn', 2_000],
 ] as const)
-  test(`that has run least, and ${when}, is told of a free GPU, and goes there when run again`, async () => {
+  test(`the cell that has run least, and ${when}, is told of a free GPU and moves on a rerun`, async () => {
     const { ann, bob, cell } = await besideIdleGpu(timeSliceMs);
     assert.equal([ann.isAdvised(), bob.isAdvised()], [false, true]);
     await kit.controlPlane.kernels.interrupt(bob.id);
@@ -163,7 +163,7 @@ for (const [when, timeSliceMs] of [
     assert.is(kit.controlPlane.loop.core.state.queue.size, 0);
   });
 
-test('that has left an unsaved value is told why it stays', async () => {
+test('a waiting cell is told that an unsaved variable keeps it from moving to a free GPU', async () => {
   const { bob, cell } = await besideIdleGpu(3_600_000);
   await kit.controlPlane.kernels.interrupt(bob.id);
   await bob.client.reply(cell);
@@ -175,7 +175,7 @@ test('that has left an unsaved value is told why it stays', async () => {
   assert.match(texts(bob.client).at(-1)!, /cannot move to the free GPU.*batches: a generator/);
 });
 
-test('waits for the GPU on which its host has kept it, and not for the planned one', async () => {
+test('a cell waits for memory on the GPU that its host chose, not on the planned one', async () => {
   const { ann, bob, cell } = await besideIdleGpu(3_600_000);
   await kit.controlPlane.kernels.interrupt(bob.id);
   await bob.client.reply(cell);
@@ -197,14 +197,14 @@ test('waits for the GPU on which its host has kept it, and not for the planned o
   );
 });
 
-test('ends at an interrupt, and suspends nobody for that', async () => {
+test('interrupting a cell that waits for GPU memory ends it without suspending other cells', async () => {
   const { bob, client, cell } = await crowded();
   await kit.controlPlane.kernels.interrupt(bob);
   assert.is((await client.reply(cell))['status'], 'error');
   assert.not.ok(kit.agents.requests.some(({ t }) => t === 'suspend-cell'));
 });
 
-test('keeps waiting under the next gateway', async () => {
+test('a cell keeps waiting for GPU memory across a gateway restart', async () => {
   const { ann, bob, cell } = await crowded();
   kit.controlPlane.close();
   kit.controlPlane = controlPlaneOver(kit.agents, OPTIONS);

@@ -21,7 +21,7 @@ test.after.each(() => {
   stopKit(kit);
 });
 
-test('a kernel known from one old member is put right when others tell, and none is removed', async () => {
+test('recovery from one stale replica is corrected by later reports, and removes no member', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -61,7 +61,7 @@ test('a kernel known from one old member is put right when others tell, and none
   assert.is((await page.reply(page.run('print 1')))['status'], 'ok');
 });
 
-test('numbers of members do not come again when the clock was set back', async () => {
+test('member numbers are not reused after the clock is set back', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));

@@ -40,7 +40,7 @@ function cutAtStart(host: string): void {
 }
 
 for (const session of ['s', 'a reloaded page'])
-  test(`what is not kept is told in the cell, for ${session}`, async () => {
+  test(`a reconnecting client is told how many output messages were dropped, for ${session}`, async () => {
     const kernel = await create(kit);
     const id = await longCell(new Client('s').attach(kit.controlPlane, kernel), kernel);
     const again = new Client(session).attach(kit.controlPlane, kernel);
@@ -55,7 +55,7 @@ for (const session of ['s', 'a reloaded page'])
     await again.reply(id);
   });
 
-test('an executor that was one before, and is cut off as its cell starts: nothing is shown twice', async () => {
+test('no output is repeated when a former executor is disconnected as its next cell starts', async () => {
   const kernel = await create(kit);
   kit.controlPlane.moveEveryCell = true;
   const client = new Client('s').attach(kit.controlPlane, kernel);
@@ -79,7 +79,7 @@ test('an executor that was one before, and is cut off as its cell starts: nothin
   assert.equal([client.text(id), again.text(id)], ['0\n1\n', '']);
 });
 
-test('a replica that spoke before the first cell hides nothing of it', async () => {
+test('messages sent before the first cell do not hide the outputs of that cell', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   kit.controlPlane.table.get(kernel)!.audience.streams.last = 1;
@@ -89,7 +89,7 @@ test('a replica that spoke before the first cell hides nothing of it', async () 
   assert.is(client.text(id), '0\n');
 });
 
-test('outputs are waited for while the link of their host is down', async () => {
+test('a reply waits for the outputs of its cell while the link to the host is down', async () => {
   stopKit(kit);
   kit = startKit({ limits: { outputWaitMs: 50, patienceLeastMs: 10_000 } });
   const kernel = await create(kit);
@@ -107,7 +107,7 @@ test('outputs are waited for while the link of their host is down', async () => 
   assert.is(client.text(id), '0\n1\n2\n');
 });
 
-test('who has missed nothing that is gone is told nothing', async () => {
+test('a reconnecting client that missed nothing gets no note about dropped output', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 3'));

@@ -76,7 +76,7 @@ class Browser {
   }
 }
 
-test('sign in, see the page, and make a token for a program', async () => {
+test('an OpenID user signs in, opens the dashboard, and creates a token', async () => {
   await start();
   const browser = new Browser();
   const door = await browser.open('/');
@@ -130,7 +130,7 @@ test('only a login that the provider has just confirmed makes tokens', async () 
   assert.is(http.users.list().length, 2);
 });
 
-test('only with the answer to an own question, and once', async () => {
+test('the OpenID callback works once, and only in the browser that began the sign-in', async () => {
   await start();
   const [browser, other] = [new Browser(), new Browser()];
   const address = await browser.begin();
@@ -152,7 +152,7 @@ test('only with the answer to an own question, and once', async () => {
   assert.is((await thief.open('/')).status, 403);
 });
 
-test('with a token of the provider that was made for this', async () => {
+test('sign-in refuses an ID token with a wrong audience, nonce or signature', async () => {
   await start();
   for (const wrong of [{ aud: 'another' }, { nonce: 'another' }, { isForged: true }]) {
     provider.wrong = wrong;
@@ -164,7 +164,7 @@ test('with a token of the provider that was made for this', async () => {
   assert.is((await new Browser().signIn()).status, 303);
 });
 
-test('only who is allowed to, and under a name of their own', async () => {
+test('sign-in refuses users who are not allowed, and reserved or invalid names', async () => {
   await start({ claim: 'nick', allow: { groups: ['lab'], email: ['eve@example.org'] } });
   const refusals: [object, RegExp][] = [
     [{ nick: 'eve', groups: ['others'] }, /eve may not use this system/],

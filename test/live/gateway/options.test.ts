@@ -84,7 +84,7 @@ test("neither the scheduler nor the live system reads what is called a simulator
   );
 });
 
-test('a wrong one is refused, with the name that was probably meant', () => {
+test('parseSetArguments rejects bad values, and suggests a name for a misspelled option', () => {
   const table = { ...OPTIONS, ...LIVE_OPTIONS };
   assert.equal(parseSetArguments(['suspectMs=900', 'replicas=1'], table), {
     suspectMs: 900,

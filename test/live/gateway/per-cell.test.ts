@@ -279,7 +279,7 @@ test('batch-fcfs: there is no process between cells', async () => {
   assert.is(kit.controlPlane.loop.core.state.containers.size, 0);
 });
 
-test('a beginning that fails: the cell is rejected as the store says, the kernel goes on', async () => {
+test('a failed restore rejects the cell with the error of the store, and the next cell runs', async () => {
   start(batchFcfsPolicy, 2, { saveMs: 20 });
   const { client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -292,7 +292,7 @@ test('a beginning that fails: the cell is rejected as the store says, the kernel
   assert.is.not(hostOf(live), lost);
 });
 
-test('a process that does not start anywhere: the cell is rejected, the next one runs', async () => {
+test('a cell is rejected if its process starts on no host, and the next cell runs', async () => {
   start(batchFcfsPolicy, 2);
   for (const host of kit.agents.hosts) kit.agents.broken.add(host);
   const { client } = await notebook();
@@ -316,7 +316,7 @@ test('lcp: the process stays for the next cell, and goes when another kernel nee
   kit.controlPlane.loop.core.check();
 });
 
-test('lcp: back in its container after it was elsewhere', async () => {
+test('lcp: a kernel keeps its execution count when it moves to another host and back', async () => {
   start(lcpPolicy, 2);
   const { client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -347,7 +347,7 @@ test('lcp: a process that has died between cells is started again', async () => 
   assert.equal([reply['status'], reply['execution_count']], ['ok', 2]);
 });
 
-test('an agent that starts again while a process comes: the cell is placed anew', async () => {
+test('a cell is placed again if its agent restarts while the process is starting', async () => {
   start(lcpPolicy, 1);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -362,7 +362,7 @@ test('an agent that starts again while a process comes: the cell is placed anew'
   assert.is(reply['status'], 'ok', JSON.stringify(reply));
 });
 
-test('a process that ends before its cell, without a word: the cell is placed anew', async () => {
+test('a cell is placed again if its process silently ends before the cell starts', async () => {
   start(batchFcfsPolicy, 1);
   const { kernel, client } = await notebook();
   await client.reply(client.run('print 1'));
@@ -373,7 +373,7 @@ test('a process that ends before its cell, without a word: the cell is placed an
   assert.is(reply['status'], 'ok', JSON.stringify(reply));
 });
 
-test('lcp: the host is lost while a process comes: the cells run in their order', async () => {
+test('lcp: cells keep their order if the host is lost while their process is starting', async () => {
   start(lcpPolicy);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -386,7 +386,7 @@ test('lcp: the host is lost while a process comes: the cells run in their order'
   assert.is((await client.reply(first))['execution_count'], 2);
 });
 
-test('what a gateway before this one had begun elsewhere is told to go', async () => {
+test('a replica that an earlier gateway restored on another host is stopped', async () => {
   start(batchFcfsPolicy, 2);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));

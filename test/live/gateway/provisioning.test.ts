@@ -41,7 +41,7 @@ function placesOf(kernel: string): string[] {
   return [...kit.agents.groups.get(kernel)!.members.values()].map(({ host }) => host).sort();
 }
 
-test('a burst brings hosts into use; when it is quiet they are emptied and put by', async () => {
+test('a burst of cells brings hosts into use, which are emptied and released afterwards', async () => {
   start();
   await until(() => up().length === 2, 'the fewest are in use');
   const kernels = [await create(kit), await create(kit), await create(kit)];
@@ -122,7 +122,7 @@ test('a host that dies while it is drained is lost, and its kernels go on', asyn
   );
 });
 
-test('after a restart hosts with kernels are in use, whatever the fewest are', async () => {
+test('after a gateway restart, hosts with kernels stay in use even above the minimum', async () => {
   start({ config: { ...CONFIG, scaleInHoldMs: 60_000 } });
   const kernel = await create(kit);
   const places = placesOf(kernel);
@@ -174,7 +174,7 @@ test('a drain goes on after a restart of the gateway', async () => {
   assert.is((await again.reply(again.run('print 1')))['status'], 'ok');
 });
 
-test('where all hosts are in use one can be drained, if there are more than replicas', async () => {
+test('without a provisioner, a drain empties a host only if hosts outnumber replicas', async () => {
   start({ provisioner: undefined });
   await until(() => up().length === 4, 'all are up');
   const kernel = await create(kit);

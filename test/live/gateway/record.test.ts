@@ -105,7 +105,7 @@ async function linesOf(source: JournalRecorder): Promise<JournalLine[]> {
   return lines;
 }
 
-test('a journal given to core again gives the same effects', async () => {
+test('replaying a journal through SchedulerCore gives the same effects', async () => {
   await work();
   const lines = await linesOf(journal);
   const [start] = lines;
@@ -127,7 +127,7 @@ test('a journal given to core again gives the same effects', async () => {
     assert.ok(kinds.has(kind as SchedulerEvent['kind']), kind);
 });
 
-test('a part that has become large is followed by one that goes on with the same state', async () => {
+test('the journal starts a new part at partBytes, and every part replays on its own', async () => {
   await startAgain({ partBytes: 4_000 });
   await work();
   const lines = await linesOf(journal);

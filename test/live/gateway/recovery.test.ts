@@ -88,7 +88,7 @@ test('a kernel for which its host has no GPUs left to reserve waits, with its va
   assert.equal([...kit.agents.variablesOf(second)], ['x', 'y']);
 });
 
-test('kernels are known again, idle, with their names', async () => {
+test('a restarted gateway lists its kernels as idle, and their execution counts continue', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -246,7 +246,7 @@ test('old replies are not repeated when hosts and then the gateway have restarte
   assert.is(again.of(id, 'execute_reply').length, 0);
 });
 
-test('what one replica said is not known because another one said more', async () => {
+test('a restarted gateway tracks the seen outputs of each replica separately', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   kit.controlPlane.moveEveryCell = true;
@@ -320,7 +320,7 @@ test('a kernel that was shut down while a host was away does not come back with 
   await until(() => kit.agents.groups.get(kernel)!.members.size === 0, 'its replica is gone');
 });
 
-test('nor does it after a restart of the gateway', async () => {
+test('a deleted kernel does not come back with a returning host after a gateway restart', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-removed-'));
   const log = pino({ level: 'silent' });
   try {

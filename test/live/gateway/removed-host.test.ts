@@ -66,7 +66,7 @@ test('with two hosts left, a kernel keeps its process and no longer needs the ot
   assert.is(kit.agents.groups.get(kernel)!.log.meta!.replicas, 1);
 });
 
-test('it shrinks if its last cell ran on the retired host', async () => {
+test('a kernel shrinks to one voter if its last cell ran on the removed host', async () => {
   await open(3);
   retire(hostsOfKernel()[0]);
   await until(() => voters().length === 1, 'the kernel shrinks');

@@ -107,7 +107,7 @@ test('a notebook that is known only by its name is told that the variables may b
   }
 });
 
-test('a restart, and nothing run since, leaves nothing to give back', async () => {
+test('a reopened notebook gets a new kernel if nothing ran since the last kernel restart', async () => {
   start();
   const id = await open();
   await use(id);
@@ -156,7 +156,7 @@ test('what a killed Jupyter server leaves behind goes to the next one, and to on
   assert.is(both.filter((each) => each === id).length, 1);
 });
 
-test('other users, kernels of other needs and other notebooks do not get it', async () => {
+test('a retained kernel is not given to another user, notebook or GPU request', async () => {
   start();
   writeFileSync(join(folder, 'b.ipynb'), CODE);
   const id = await open();

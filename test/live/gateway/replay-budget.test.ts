@@ -14,7 +14,7 @@ function say(buffer: ReplayBuffer, budget: ReplayBudget, text: string): void {
   budget.add(buffer, { channel: 'iopub', message, cell: 1, known: false, to: '' });
 }
 
-test('what many notebooks have said is bounded together, and the oldest goes first', () => {
+test('ReplayBudget bounds the output of all kernels together, and drops the oldest first', () => {
   const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MAX_BYTES });
   const quiet = new ReplayBuffer();
   say(quiet, budget, 'first');
@@ -30,7 +30,7 @@ test('what many notebooks have said is bounded together, and the oldest goes fir
   for (const talker of talkers) assert.ok(talker.bytes > 0, 'each keeps what it said last');
 });
 
-test('the memory of what is dropped is free at once', async () => {
+test('ReplayBudget frees the memory of dropped output at once', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const held = async (): Promise<number> => {
@@ -49,7 +49,7 @@ test('the memory of what is dropped is free at once', async () => {
   assert.ok(now <= 2 * MAX_BYTES, `${now} bytes are held`);
 });
 
-test('what a kernel that is gone had said counts no more', () => {
+test('ReplayBudget.forget frees the share of a deleted kernel', () => {
   const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MAX_BYTES });
   const text = 'x'.repeat(100_000);
   const gone = new ReplayBuffer();

@@ -54,7 +54,7 @@ test('the one host of a kernel is lost: it goes on elsewhere with what was saved
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 4);
 });
 
-test('from an older copy on request: a cell that ran is lost, and what was not saved is named', async () => {
+test('recovery from an older stored copy loses the running cell, and names unsaved cells', async () => {
   start(3);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -104,7 +104,7 @@ test('a recovery after a repair does not get the failure of an earlier attempt',
   assert.ok(kit.agents.groups.get(kernel)!.log.units.has('x'));
 });
 
-test('a restart, when the store was asked in vain, begins empty', async () => {
+test('a kernel restart after a failed restore from the store begins with no variables', async () => {
   start(3, 1);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
@@ -151,7 +151,7 @@ test('a host that comes back with its log goes on with it, and the store is left
   assert.is(live.members.size, 1);
 });
 
-test('what is taken back while the store is read does not run', async () => {
+test('a cell that is interrupted during a restore from the store never runs', async () => {
   start(3);
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));

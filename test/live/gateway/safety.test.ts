@@ -121,7 +121,7 @@ test('a cell that ends while hosts are still waited for is answered', async () =
 });
 
 for (const when of ['before', 'after'] as const)
-  test(`entries of a dead gateway that commit late, ${when} those of the next`, async () => {
+  test(`no cell runs twice if entries of a dead gateway commit late, ${when} those of the next`, async () => {
     const kernel = await create(kit);
     const client = new Client('s').attach(kit.controlPlane, kernel);
     await client.reply(client.run('print 1'));
@@ -232,7 +232,7 @@ test('an interrupt that meets a START on its way never says that nothing ran', a
   assert.equal([status, ran], ['aborted', 0]);
 });
 
-test('hosts that lag are no reason to forget what the others know', async () => {
+test('recovery uses the newest replica state when one host lags', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));
@@ -330,7 +330,7 @@ function recovering(agents: FakeAgents): void {
   };
 }
 
-test('a kernel that has lost two of three goes on from the third when it is told to', async () => {
+test('recover continues a kernel from its last replica after two of three are lost', async () => {
   stopKit(kit);
   kit = startKit({ hosts: 5 });
   recovering(kit.agents);

@@ -18,7 +18,7 @@ async function post(json: unknown, status = 201) {
 }
 const all = async () => (await http.ask('/api/sessions')).json();
 
-test('a session is made once a path, also when asked for at once', async () => {
+test('POST /api/sessions creates one session per path, also for concurrent requests', async () => {
   http.service.createMs = 30;
   const [one, two] = await Promise.all([post(NOTEBOOK), post(NOTEBOOK)]);
   assert.equal(one, two);
@@ -51,7 +51,7 @@ test("a notebook's new session shares the kernel that another tab uses for it", 
   assert.is.not((await asked()).kernel.id, kernel.id);
 });
 
-test('a kernel is given up when all who wait for it have left', async () => {
+test('a kernel start is aborted when all clients that wait for it disconnect', async () => {
   http.service.createMs = 300;
   const leave = [new AbortController(), new AbortController()];
   const [one, two] = leave.map(({ signal }) =>
@@ -75,12 +75,12 @@ test('a kernel is given up when all who wait for it have left', async () => {
   await eventually(() => http.service.signals[1]!.aborted);
 });
 
-test('a client that has its answer may leave', async () => {
+test('a completed POST /api/sessions does not abort the start of its kernel', async () => {
   await post(NOTEBOOK);
   assert.not.ok(http.service.signals[0]!.aborted);
 });
 
-test('it is kept with its kernel, and ends with it', async () => {
+test('a session is stored with its kernel, and deleting the session deletes the kernel', async () => {
   const session = await post({ ...NOTEBOOK, kernel: undefined });
   const kernel = session.kernel.id;
   assert.equal(http.service.sessionOf(kernel), {
@@ -94,7 +94,7 @@ test('it is kept with its kernel, and ends with it', async () => {
   assert.is((await http.ask(`/api/sessions/${session.id}`)).status, 404);
 });
 
-test('a session of a kernel that goes while it is deleted is 410', async () => {
+test('DELETE of a session answers 410 if its kernel disappears meanwhile', async () => {
   const session = await post(NOTEBOOK);
   const remove = http.service.remove.bind(http.service);
   http.service.remove = async (kernel) => {
@@ -179,13 +179,13 @@ test('kernels that are not there answer 501, as in Jupyter', async () => {
   assert.is(gone.message, 'Kernel does not exist: nope');
 });
 
-test('the older form with notebook is understood', async () => {
+test('POST /api/sessions accepts the legacy notebook.path field', async () => {
   const session = await post({ notebook: { path: 'old.ipynb' }, kernel: { name: 'python3' } });
   assert.is(session.path, 'old.ipynb');
   assert.is(session.type, 'notebook');
 });
 
-test('one path is a session for each user', async () => {
+test('each user gets their own session for the same path', async () => {
   const { token } = await http.users.add('ada', false);
   const mine = await post(NOTEBOOK);
   const headers = { authorization: `token ${token}` };

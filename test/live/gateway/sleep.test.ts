@@ -48,7 +48,7 @@ async function asleep(id: string): Promise<void> {
   await until(() => processes(kit, id).every((each) => each === 'resting'), 'no process is left');
 }
 
-scenario('a kernel that nobody uses has no process, and its next cell brings it back', async () => {
+scenario('an idle kernel hibernates, and its next cell wakes it', async () => {
   kit = startKit({ limits: SOON });
   const id = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, id);
@@ -145,7 +145,7 @@ scenario('kernels that fall asleep together end a few processes of a host at a t
 });
 
 scenario(
-  'a user puts a kernel to sleep, not under a cell, and what would be lost is said',
+  'a manual hibernation is refused during a cell, and names what would be lost',
   async () => {
     kit = startKit({ limits: { hibernateAfterMin: 0, standbyWarmMin: 0 } });
     const id = await create(kit);
@@ -178,25 +178,28 @@ scenario(
   },
 );
 
-scenario('a question wakes it, what a page asks when it is opened does not', async () => {
-  kit = startKit({ limits: SOON });
-  const id = await create(kit);
-  const client = new Client('s').attach(kit.controlPlane, id);
-  await client.reply(client.run('print 1'));
-  await asleep(id);
-  await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
-  await client.reply(client.ask('comm_info_request', {}), 'comm_info_reply');
-  await pause(50);
-  assert.ok(kit.controlPlane.table.get(id)!.isAsleep);
-  await client.reply(
-    client.ask('complete_request', { code: 'pri', cursor_pos: 3 }),
-    'complete_reply',
-  );
-  assert.not.ok(kit.controlPlane.table.get(id)!.isAsleep);
-});
+scenario(
+  'complete_request wakes a hibernated kernel, and kernel_info_request does not',
+  async () => {
+    kit = startKit({ limits: SOON });
+    const id = await create(kit);
+    const client = new Client('s').attach(kit.controlPlane, id);
+    await client.reply(client.run('print 1'));
+    await asleep(id);
+    await client.reply(client.ask('kernel_info_request', {}), 'kernel_info_reply');
+    await client.reply(client.ask('comm_info_request', {}), 'comm_info_reply');
+    await pause(50);
+    assert.ok(kit.controlPlane.table.get(id)!.isAsleep);
+    await client.reply(
+      client.ask('complete_request', { code: 'pri', cursor_pos: 3 }),
+      'complete_reply',
+    );
+    assert.not.ok(kit.controlPlane.table.get(id)!.isAsleep);
+  },
+);
 
 scenario(
-  'what cannot be brought back keeps a kernel awake, and its status names that',
+  'an unsaveable variable keeps a kernel awake, and its status names the variable',
   async () => {
     kit = startKit({ limits: SOON });
     const id = await create(kit);
@@ -291,7 +294,7 @@ scenario('a kernel sleeps on under the next gateway, and wakes under it', async 
 });
 
 scenario(
-  'a host that the next gateway hears late has its replica asleep too, and woken',
+  'a replica that reports late to a new gateway hibernates and wakes with its kernel',
   async () => {
     const limits = { hibernateAfterMin: 0, standbyWarmMin: 0 };
     kit = startKit({ limits });
@@ -344,7 +347,7 @@ function logsOf({ agents }: Kit, id: string): number {
 }
 
 scenario(
-  'a kernel that sleeps for long is in the store only, and its next cell brings it back',
+  'a long-hibernated kernel is archived to the store, and its next cell restores it',
   async () => {
     kit = startKit({ limits: SOON });
     const id = await create(kit);
@@ -375,7 +378,7 @@ scenario(
 );
 
 scenario(
-  'a list from a backup is older than what hosts have of a kernel: it goes on from them',
+  'a kernel listed as archived in a backup continues from the newer state on its hosts',
   async () => {
     kit = startKit();
     const id = await create(kit);
@@ -397,18 +400,21 @@ scenario(
   },
 );
 
-scenario('a kernel whose list cannot be written stays on its hosts', async () => {
-  let asked = 0;
-  const write = (): void => {
-    asked++;
-    throw new Error('no space');
-  };
-  kit = startKit({ limits: FORGET, files: { archived: { ...storedList(), write } } });
-  const id = await create(kit);
-  await until(() => asked > 0, 'the list was to be written');
-  assert.not.ok(kit.controlPlane.table.get(id)!.isArchived);
-  assert.is(logsOf(kit, id), 3);
-});
+scenario(
+  'a kernel stays on its hosts if the list of archived kernels cannot be written',
+  async () => {
+    let asked = 0;
+    const write = (): void => {
+      asked++;
+      throw new Error('no space');
+    };
+    kit = startKit({ limits: FORGET, files: { archived: { ...storedList(), write } } });
+    const id = await create(kit);
+    await until(() => asked > 0, 'the list was to be written');
+    assert.not.ok(kit.controlPlane.table.get(id)!.isArchived);
+    assert.is(logsOf(kit, id), 3);
+  },
+);
 
 /** A kernel that has run a cell, under a gateway whose list of stored kernels outlives it. */
 async function used(options: KitOptions = {}) {
@@ -488,20 +494,17 @@ scenario(
   },
 );
 
-scenario(
-  'a question that wakes a kernel goes to a replica with its variables, which stays in front',
-  async () => {
-    const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
-    await sleep();
-    kernel.own.line.executor = 0;
-    const [first, joining, last] = [...kernel.members.values()];
-    joining!.joined = false;
-    client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
-    for (const { host, member } of [joining!, last!, first!])
-      kit.controlPlane.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
-    assert.is(kernel.front(), last);
-  },
-);
+scenario('a request that wakes a kernel goes to a replica that has its variables', async () => {
+  const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
+  await sleep();
+  kernel.own.line.executor = 0;
+  const [first, joining, last] = [...kernel.members.values()];
+  joining!.joined = false;
+  client.ask('complete_request', { code: 'pri', cursor_pos: 3 });
+  for (const { host, member } of [joining!, last!, first!])
+    kit.controlPlane.notice(host, { t: 'replica-ready', kernel: kernel.id, member, pid: 1 }, []);
+  assert.is(kernel.front(), last);
+});
 
 scenario('a kernel sleeps while one of its hosts is lost', async () => {
   const { kernel } = await used({ hosts: 3 });
@@ -546,7 +549,7 @@ async function fallingAsleep(answer: (rest: () => Promise<unknown>) => Promise<u
 }
 
 scenario(
-  'until the last changes are in the log, no standby wakes and the store waits',
+  'no standby wakes and no archiving starts until the last changes are in the log',
   async () => {
     const kernel = await fallingAsleep(() => new Promise(() => {}));
     await archive(kit, kernel);

@@ -92,7 +92,7 @@ async function letIn(token: string): Promise<void> {
 
 const events = ({ lines }: Reader): number => lines.filter(({ t }) => t === 'event').length;
 
-test('a page has the journal from its last snapshot on, and goes on where it was cut', async () => {
+test('the journal stream starts at the last snapshot, and resumes after a reconnect', async () => {
   happen(2 * PART_EVENTS + 20);
   await journal.flush();
   const page = await open();
@@ -140,7 +140,7 @@ test('users see no names of others, nor folders of the operator; totals are whol
   page.leave();
 });
 
-test('so many pages may be open, of one user and of all; a removed user loses theirs', async () => {
+test('open streams are limited per user and in total, and close when their user is removed', async () => {
   const { token } = await http.users.add('ann', false);
   const pages = [await open(token), await open(token)];
   assert.is((await open(token)).status, 503);

@@ -23,7 +23,7 @@ function executorOf({ controlPlane }: Kit, id: string): string {
 
 const GRACE_PERIOD = { patienceLeastMs: 300, outageWaitMs: 1_500 };
 
-test('a host that returns in time goes on as if nothing had been', async () => {
+test('a suspect host that returns within the grace period keeps its running cell', async () => {
   kit = startKit({ limits: GRACE_PERIOD });
   const id = await create(kit);
   const client = new Client('a').attach(kit.controlPlane, id);

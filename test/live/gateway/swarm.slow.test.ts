@@ -101,10 +101,10 @@ test('kernels keep their cells and variables through random lives and failures',
 test('jobs beside them end as their commands did, and run no more often than allowed', () =>
   liveAll(seedsWith(Math.ceil(SEEDS / 10), JOB_REGRESSIONS), 'old', 'jobs'));
 
-test('they keep them when the disks of hosts become full, too', () =>
+test('kernels keep their cells and variables in random runs with full disks', () =>
   liveAll(seedsWith(Math.ceil(SEEDS / 10), DISK_REGRESSIONS), 'old', 'full disks'));
 
-test('all that holds on a new site, with shared GPUs of unequal size and little RAM', () =>
+test('random runs keep all invariants on a new site with unequal shared GPUs and little RAM', () =>
   liveAll(seedsWith(SEEDS, NEW_SITE_REGRESSIONS), 'new'));
 
 for (const extra of ['jobs', 'full disks'] as const)
@@ -116,7 +116,7 @@ for (const extra of ['outages', 'closed ports', 'a removed host'] as const)
     liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
 
 for (const extra of ['joining hosts', 'a failing cloud'] as const)
-  test(`it holds on a growing site with ${extra}`, () =>
+  test(`random runs keep all invariants on a growing site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 10), GROWTH_REGRESSIONS), 'new', extra));
 
 /** These would take most of the time of a batch of fresh seeds, and find nothing new. */
@@ -133,27 +133,27 @@ withFixedSeeds('cells of a new site share GPUs and take turns, and kernels hiber
     assert.ok(history.includes(event), event);
 });
 
+withFixedSeeds('the random runs cover suspended and resumed cells and forked kernels', async () => {
+  let history = '';
+  for (const seed of [5, 11, 17, 23, 29]) history += await live(seed, 'old');
+  assert.match(history, 'suspend-cell');
+  assert.match(history, 'resume-cell');
+  assert.match(history, 'forked');
+});
+
 withFixedSeeds(
-  'cells are suspended and resumed, and kernels are forked, in those lives',
+  'the random runs cover growing kernels, and rented and released machines',
   async () => {
     let history = '';
-    for (const seed of [5, 11, 17, 23, 29]) history += await live(seed, 'old');
-    assert.match(history, 'suspend-cell');
-    assert.match(history, 'resume-cell');
-    assert.match(history, 'forked');
+    for (let seed = 1; seed <= 4; seed++)
+      for (const extra of ['joining hosts', 'a failing cloud'] as const)
+        history += await live(seed, 'new', extra);
+    for (const event of ['a kernel grows', 'cloud: up', 'cloud: down', 'down fails'])
+      assert.ok(history.includes(event), event);
   },
 );
 
-withFixedSeeds('kernels grow, and machines are rented and given back, in those lives', async () => {
-  let history = '';
-  for (let seed = 1; seed <= 4; seed++)
-    for (const extra of ['joining hosts', 'a failing cloud'] as const)
-      history += await live(seed, 'new', extra);
-  for (const event of ['a kernel grows', 'cloud: up', 'cloud: down', 'down fails'])
-    assert.ok(history.includes(event), event);
-});
-
-withFixedSeeds('trainings are cut off, ports close and hosts leave, in those lives', async () => {
+withFixedSeeds('the random runs cover outages, closed ports and removed hosts', async () => {
   let history = '';
   for (let seed = 1; seed <= 3; seed++)
     for (const extra of ['outages', 'closed ports', 'a removed host'] as const)

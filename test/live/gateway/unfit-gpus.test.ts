@@ -56,7 +56,7 @@ test('a GPU goes out of use, and comes back when its agent finds it well', async
   assert.is(noteOf('h1'), '');
 });
 
-test('a foreign program costs no cell: its GPU goes when one is free', async () => {
+test('a GPU with a foreign process is excluded only after the running cell ends', async () => {
   await start({ hosts: 1, config: { replicas: 1 } });
   const kernel = await create(kit, { KERNEL_GPUS: '2' });
   const client = new Client('a').attach(kit.controlPlane, kernel);
@@ -94,7 +94,7 @@ test('the cell of a dead GPU ends with an error that names it, and others go on'
   assert.is((await clients[1]!.reply(clients[1]!.run('print 1')))['status'], 'ok');
 });
 
-test('a host that comes back is told of anew', async () => {
+test('a failed GPU is excluded again after its host reconnects', async () => {
   await start({ hosts: 2, config: { replicas: 1 } });
   unfit.set('h1', [{ gpu: 0, ...LOST }]);
   await until(() => stateOf('h1').excludedDevices === 1, 'it is out');

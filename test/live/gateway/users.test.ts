@@ -72,7 +72,7 @@ test('changes at the same time all count, and a removed token stays out after a 
   }
 });
 
-test('users come and go', async () => {
+test('users can be added and removed, and duplicate or invalid names are refused', async () => {
   const { users } = await openUsers(keys);
   const ada = await users.add('ada', true);
   assert.equal(
@@ -145,7 +145,7 @@ test('the first admin may have further tokens, also where nobody else may come',
     assert.equal(next.withToken(token)?.user, { id: FIRST_USER, admin: true });
 });
 
-test('who signs in elsewhere is known, and keeps cookies while the record is renewed', async () => {
+test('an OpenID user keeps a valid cookie when their record is renewed or reloaded', async () => {
   const { users } = await openUsers(keys);
   const pass = await users.vouched('ada', false, 'openid', 1);
   const cookie = users.cookieFor(pass);
@@ -161,7 +161,7 @@ test('who signs in elsewhere is known, and keeps cookies while the record is ren
   assert.is(next.withCookie(cookie)?.user.id, 'ada');
 });
 
-test('hosts that keep nobody apart have one user', async () => {
+test('a second user is refused with users-exposed when hosts cannot isolate users', async () => {
   const alone = await openUsers(keys, '', false);
   assert.is(await codeOf(alone.users.add('ada', false)), 'users-exposed');
   const trusting = await openUsers(keys);
@@ -188,7 +188,7 @@ test('a broken or newer file is named, not overwritten', async () => {
   }
 });
 
-test('what logs show has no secrets', () => {
+test('redactUrl hides tokens, secret paths and sign-in codes', () => {
   assert.is(redactUrl('/api?a=1&token=abc&b=2'), '/api?a=1&token=…&b=2');
   assert.is(
     redactUrl('http://h:1/t/0123/api/kernels?TOKEN=x'),

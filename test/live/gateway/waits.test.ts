@@ -127,7 +127,7 @@ for (const [user, hint, config, policy, expected] of [
   ['bob', '', { userPriorities: { ann: 1 } }, fairPolicy, /lower priority/],
   ['ann', '', {}, fairPolicy, /may finish its time slice first/],
 ] as const)
-  test(`it reads ${expected.source}`, async () => {
+  test(`the notice of a waiting cell matches ${expected.source}`, async () => {
     start(config, { policy, witness: ({ quotas }) => ({ observers: [quotas.observe] }) });
     await training('ann');
     const waiting = await training(user, hint);

@@ -107,7 +107,7 @@ test('the subprotocol is chosen when offered, and only then', async () => {
   plain.close();
 });
 
-test('who may not is refused before the upgrade', async () => {
+test('a bad token, wrong host or unknown kernel is refused before the WebSocket upgrade', async () => {
   const { token } = http;
   const none: Record<string, string> = {};
   assert.is(await refused(connect(kernel, { headers: none })), 403);
@@ -281,7 +281,7 @@ test('a client that never reads is dropped; the others are not', async () => {
   fast.close();
 });
 
-test('all clients together have a limit too', async () => {
+test('slow clients are dropped when their backlogs together exceed totalBacklogBytes', async () => {
   const other = await served({ limits: { totalBacklogBytes: 3 * 2 ** 20 } });
   const id = await newKernel(other);
   const slow = await Promise.all([1, 2, 3].map(() => opened(connect(id, { on: other }))));
@@ -352,7 +352,7 @@ test('above its limit a server refuses WebSockets and serves on', async () => {
   await other.stop();
 });
 
-test('what is no HTTP gets 400, and nobody else notices', async () => {
+test('malformed HTTP gets 400, and the server keeps serving', async () => {
   const { port } = http.server;
   const answerTo = (bytes: string | Buffer): Promise<string> =>
     new Promise((resolve) => {

@@ -89,7 +89,7 @@ function report(player: string, more: Partial<PlayerReport> = {}): PlayerReport 
 
 const ROW = { letters: '.w', kernel: 'k1', reason: '', host: '' };
 
-test('a player reads what is wanted; a second one of the same name is refused', async () => {
+test('a workload player gets its settings in the reply, and a second player is refused', async () => {
   const { ask } = await asking(await opened());
   const notify = (json: PlayerReport) =>
     ask('/nbos/workloads/big/report', { method: 'POST', json });

@@ -60,7 +60,7 @@ test("a container's cgroup is found by its process, by both of the engine's driv
   }
 });
 
-test("no cgroup but a container's is ever written, and it is said why", async () => {
+test('devicesCgroup refuses a cgroup that is not that of a container, and says why', async () => {
   const service = devicesCgroup(7, version1('service', '/system.slice/ssh.service'));
   assert.match(
     (service as { reason: string }).reason,
@@ -81,7 +81,7 @@ test("no cgroup but a container's is ever written, and it is said why", async ()
   assert.is(await containerProcesses(9, second), undefined);
 });
 
-test('where it cannot be enforced, leases are granted and the reason is told once', async () => {
+test('GPU leases are granted where cgroups cannot enforce them, with one warning', async () => {
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   const inventory = await findGpus({ devices: ['/dev/zero'], count: undefined });
@@ -117,7 +117,7 @@ test('where it cannot be enforced, leases are granted and the reason is told onc
   assert.is(lines.filter((line) => line.includes('not enforced')).length, 1);
 });
 
-test('open devices are seen through the descriptors of a process and its children', async () => {
+test('findOpenDevices finds GPUs in the file descriptors of a process tree', async () => {
   const [node] = (await findGpus({ devices: ['/dev/full'], count: 1 })).gpus;
   assert.equal(await findOpenDevices([process.pid], [node!.node!]), []);
   openSync('/dev/full', 'r');

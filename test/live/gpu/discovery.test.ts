@@ -67,7 +67,7 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
   );
 });
 
-test('a host without a driver has none; a driver that fails or hangs is told', async () => {
+test('nvidiaGpus returns no GPUs without a driver, and fails if the driver errors or hangs', async () => {
   const absent = { ...driver(''), program: join(folder, 'nowhere') };
   assert.equal(await nvidiaGpus(absent), []);
   assert.equal(await gpuUuidsByPid(absent), new Map());
@@ -111,7 +111,7 @@ test('engines are told of GPUs by CDI only where they have it switched on', asyn
   assert.is(cellMemoryMb(inventory, 500), 2 * 81_059);
 });
 
-test("what the driver's list of processes says is found of a kernel and its children", async () => {
+test('usedBy maps the process list of the driver to the GPUs that each kernel uses', async () => {
   const gpu = { name: 'card', index: 0, uuid: 'GPU-aa11', memoryMb: 0, node: undefined };
   const gpus = [gpu, { ...gpu, index: 1, uuid: 'GPU-bb22' }];
   const inventory = { kind: 'nvidia', gpus } as const;

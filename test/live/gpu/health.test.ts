@@ -102,7 +102,7 @@ test('GPUs that are lost, need a reset or are not listed are dead', async () => 
   }
 });
 
-test('a driver that cannot go on because of one GPU names it; else it tells of none', async () => {
+test('the health check blames the GPU that nvidia-smi names, and throws on other failures', async () => {
   const { access, says } = twoGpus();
   await access.check([], 100);
   says(['Unable to determine the device handle for GPU1: 0000:5E:00.0: Unknown Error'], 15);
@@ -117,7 +117,7 @@ test('a driver that cannot go on because of one GPU names it; else it tells of n
   }
 });
 
-test('what an older driver does not know is not asked again, and is no fault', async () => {
+test('the health check drops query fields that an older driver rejects', async () => {
   const { access, says, file } = twoGpus();
   writeFileSync(file('refused'), '--query\ngpu_recovery_action\n');
   says([WELL[0]!, 'GPU-bb, 00000000:5E:00.0, 41, P0, 2']);
@@ -238,7 +238,7 @@ async function judged(answers: readonly Answer[], guard: DeviceGuard): Promise<s
   return told;
 }
 
-test('a dead GPU counts at once; a silent driver, and health, must be seen again', async () => {
+test('DeviceGuard believes a dead GPU at once, but recovery and timeouts only if repeated', async () => {
   const guard = new DeviceGuard(1, undefined, log);
   const dead = { cause: 'dead', reason: 'lost' } as const;
   const silent = new Error('no answer');

@@ -69,7 +69,7 @@ test('devices are leased whole, all or none, and shared where asked', () => {
   assert.equal(gpus.take('k4', 2, [1], WHOLE), [0], 'asked again, it has the same');
 });
 
-test('a process has the devices again that it sees, whichever the state names', () => {
+test('HostGpuLedger gives a kernel the GPUs that its process is bound to', () => {
   const gpus = new HostGpuLedger(3);
   assert.equal(gpus.take('k1', 1, [0], WHOLE), [0]);
   assert.equal(gpus.take('k2', 1, [1], WHOLE), [1]);
@@ -95,7 +95,7 @@ test('a process has the devices again that it sees, whichever the state names', 
   assert.equal(gpus.take('k2', 4, [1], WHOLE), [0], 'the first that it sees');
 });
 
-test('a device that is kept without a lease is asked back before another kernel has it', () => {
+test('HostGpuLedger reclaims a GPU from an idle process before leasing it to another kernel', () => {
   const gpus = new HostGpuLedger(2);
   gpus.take('k1', 1, [0, 1], WHOLE);
   gpus.bind('k1', [0, 1]);
@@ -115,7 +115,7 @@ test('a device that is kept without a lease is asked back before another kernel 
   assert.equal(gpus.take('k2', 1, [0], WHOLE), [0]);
 });
 
-test('contexts of CUDA and shares must fit into the memory of a device', () => {
+test('HostGpuLedger counts CUDA contexts and shares against the memory of a GPU', () => {
   const gpus = new HostGpuLedger(1, { memoryMb: [10_000], contextMb: 500 });
   assert.equal(gpus.take('k1', 1, [0], shareOf(4_000)), [0]);
   assert.is(gpus.take('k2', 1, [0], shareOf(5_001)), 'busy', '9001 and two contexts');
@@ -149,7 +149,7 @@ function kept(count: number, memory: Partial<LedgerSettings> = {}): HostGpuLedge
   return gpus;
 }
 
-test('a keeper that cannot let go is passed over, and the one idle longest is parked', () => {
+test('HostGpuLedger parks the longest-idle kernel, and skips one that cannot be parked', () => {
   const gpus = kept(3);
   gpus.describe('k0', { canPark: false, canRestart: false });
   assert.is(gpus.keptBy('k0')?.state, 'stuck');
@@ -213,7 +213,7 @@ test('a GPU is opened only when the memory of its last process has fallen', asyn
   }
 });
 
-test('devices in use bind a kernel to those it could see, and tell what is not its own', () => {
+test('HostGpuLedger.seen binds a kernel to its visible GPUs, and reports unleased use', () => {
   const gpus = new HostGpuLedger(3);
   gpus.take('k1', 1, [0, 1], WHOLE);
   assert.equal(gpus.seen('k1', [1]), { never: [], taken: [] });
@@ -228,7 +228,7 @@ test('devices in use bind a kernel to those it could see, and tell what is not i
   assert.equal(gpus.keptBy('k1'), undefined);
 });
 
-test('a device used without CUDA being told of is taken from its user when another has it', async () => {
+test('DeviceGuard evicts a process that uses a GPU leased to another kernel', async () => {
   const [used, said]: [Record<string, number[]>, string[]] = [{}, []];
   const guard = new DeviceGuard(2, fakeAccess(used, said), pino({ level: 'silent' }));
   const [one, two] = ['k1', 'k2'].map((name) => guard.devicesOf(name));
@@ -261,7 +261,7 @@ test('a device used without CUDA being told of is taken from its user when anoth
   assert.is(two!.watch(0, 0), undefined);
 });
 
-test('devices that do nothing while a cell has them are told, until one of them works', async () => {
+test('idleMs reports how long the GPUs of a cell have been idle, and resets on activity', async () => {
   let busy = [0, 7];
   const access = {
     ...fakeAccess({}, []),
@@ -288,7 +288,7 @@ test('devices that do nothing while a cell has them are told, until one of them 
   assert.is(devices.memory!(), undefined);
 });
 
-test('a poll that fails is told once, and the next one comes', async () => {
+test('DeviceGuard logs a failing poll once, and keeps polling', async () => {
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   let fails = 3;

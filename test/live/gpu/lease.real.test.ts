@@ -62,7 +62,7 @@ testWithPart(
 testWithPart(
   test,
   missing,
-  'a device that is kept is asked back; one that was taken ends its user',
+  'a GPU kept after its lease is reclaimed, and a process that uses a foreign one is ended',
   async () => {
     const devices = pretendDevices();
     const engines = await startEngines(1);

@@ -238,7 +238,7 @@ test('if only exportable memory fails or hangs, other processes are still parked
 testWithPart(
   test,
   NO_LIBRARY,
-  'the stand-in is blamed only for what works without it',
+  'a trial of the CUDA stand-in fails only for steps that pass without the stand-in',
   async () => {
     for (const [failing, expected] of [
       [/nothing/, 'passed'],

@@ -51,7 +51,7 @@ async function containersOf(uid: number) {
 testWithPart(
   test,
   missing,
-  'a container is its user, with their data sets and secrets',
+  'a container runs as its user, with the data sets and secrets of that user',
   async () => {
     await site.ask('ann', 'PUT', '/nbos/secrets/HF_TOKEN', { value: 'hf_0123456789' });
     site.make('home/ann/project', ANN, ANN, 0o700);

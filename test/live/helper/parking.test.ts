@@ -8,7 +8,7 @@ import { runPython } from './python.ts';
 testWithPart(
   test,
   missingPython,
-  'parking under Slurm, on Arm, and with a GPU left out',
+  'the parking helper handles Slurm, Arm and an excluded GPU',
   async () => {
     const argv = ['test/live/helper/parking_cases.py', 'live/helper'].map((each) =>
       join(PROJECT_ROOT, each),

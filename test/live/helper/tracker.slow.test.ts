@@ -40,7 +40,7 @@ async function cases(how: 'pages' | 'hash', seed: number): Promise<Record<string
 const hashed = missing === '' ? await cases('hash', FIRST_SEED) : {};
 const first = missing === '' ? await cases('pages', FIRST_SEED) : {};
 
-testWithPart(test, missing, 'hashing finds what changed', () => {
+testWithPart(test, missing, 'the change tracker finds changed buffers by hashing', () => {
   const { pages, reason, unchangedReads, ...seen } = hashed;
   assert.is(pages, 'hash');
   assert.equal(seen, SEEN);

@@ -23,7 +23,7 @@ test('GPUs that a host lacks are never given out', async () => {
   }
 });
 
-test('GPUs beyond what the gateway counts with are named', async () => {
+test('the host status warns when a host has more GPUs than --gpus-per-host', async () => {
   const kit = startKit({ hosts: 1, config: { gpusPerHost: 1, replicas: 1 } });
   try {
     const { hosts } = kit.controlPlane;
@@ -37,7 +37,7 @@ test('GPUs beyond what the gateway counts with are named', async () => {
   }
 });
 
-test('an id is taken while its host is heard, but for that host', async () => {
+test('rivalOf refuses a second agent with the id of a connected host', async () => {
   const kit = startKit({ hosts: 2 });
   try {
     const { hosts } = kit.controlPlane;

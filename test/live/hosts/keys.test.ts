@@ -44,7 +44,7 @@ test('each host gets a file that only its owner reads, with what it needs to joi
   assert.is(keysOf('h1').hosts['h2'], keysOf('h2').pair.publicKey);
 });
 
-test('keys that are there stay; --renew makes new ones and shuts the old ones out', async () => {
+test('nbos keys keeps existing keys, and --renew replaces and revokes them', async () => {
   const [first, shared] = [keysOf('h1'), keysOf(SHARED_KEY_PAIR_NAME)];
   await works(['keys', '--data', data, '--hosts', 'h1,h3', '--out', out], env);
   assert.equal(keysOf('h1').pair, first.pair);
@@ -77,7 +77,7 @@ test('a gateway elsewhere takes its keys from a file, and no other gateway does'
   assert.equal(new AllowList(other).names().size, 0);
 });
 
-test('what is wrong about keys is said, with what to do', async () => {
+test('nbos keys and nbos agent refuse invalid key options with a usage hint', async () => {
   const keys = ['keys', '--data', data];
   await refuses([...keys, '--hosts', 'a/b', '--out', out], env, /^usage: --hosts: "a\/b" cannot/);
   await refuses([...keys, '--hosts', 'gateway', '--out', out], env, /^usage: --hosts: "gateway"/);
@@ -105,7 +105,7 @@ test('what is wrong about keys is said, with what to do', async () => {
   );
 });
 
-test('a file that others read, or that is none, is refused', async () => {
+test('readHostKeys refuses a malformed, newer or group-readable file', async () => {
   const path = join(folder, 'bad.keys');
   const codeOf = () => readHostKeys(path).catch((error) => error.code);
   writeFileSync(path, '{"v": 1}', { mode: 0o600 });
@@ -118,7 +118,7 @@ test('a file that others read, or that is none, is refused', async () => {
   assert.is(await codeOf(), 'key-invalid');
 });
 
-test('bytes of a key and its text are the same', () => {
+test('encodeZ85 and decodeZ85 round-trip a public key', () => {
   for (let times = 0; times < 50; times++) {
     const { publicKey } = newKeyPair();
     assert.is(decodeZ85(publicKey).length, 32);
@@ -126,7 +126,7 @@ test('bytes of a key and its text are the same', () => {
   }
 });
 
-test('only who holds a key can claim its host, towards the one it is meant for', () => {
+test('a host id is accepted only with a proof made by its key for this recipient', () => {
   const [gateway, h1, h2, shared, stranger] = Array.from({ length: 5 }, newKeyPair);
   const names = new Map([
     [h1!.publicKey, 'h1'],
@@ -149,7 +149,7 @@ test('only who holds a key can claim its host, towards the one it is meant for',
   assert.match(refusal('h1', shared), /keys of its own/);
 });
 
-test('a host lets in those of its file, and those that the gateway names', () => {
+test('AcceptedPeers accepts keys from the key file and keys that the gateway names', () => {
   const [own, other, late, shared] = Array.from({ length: 4 }, () => newKeyPair());
   const hosts = { h2: other!.publicKey, [SHARED_KEY_PAIR_NAME]: shared!.publicKey };
   const keys = { v: 1 as const, pair: own!, gateway: '', hosts, seal: '' };

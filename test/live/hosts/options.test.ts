@@ -42,7 +42,7 @@ test('--docker alone takes the usual engine and image, without a network', () =>
   assert.is(resolveDockerSettings({}, undefined), undefined);
 });
 
-test('what is given wins over what was said before, and none ends it', () => {
+test('resolveDockerSettings prefers new flags to stored ones, and --docker none clears them', () => {
   const before = resolveDockerSettings(
     { docker: 'unix:///run/a', pids: 50, image: 'mine' },
     undefined,
@@ -54,7 +54,7 @@ test('what is given wins over what was said before, and none ends it', () => {
   assert.is(resolveDockerSettings({ docker: 'none' }, before), undefined);
 });
 
-test('options that mean nothing, or are of a wrong shape, are named', () => {
+test('invalid Docker options and addresses are refused with the name of the option', () => {
   const of = (given: object) => refusal(() => resolveDockerSettings({ ...given }, undefined));
   assert.match(of({ image: 'mine' }), /^usage: --image applies to containers/);
   assert.match(of({ docker: 'here' }), /^usage: --docker: expected unix:/);
@@ -68,7 +68,7 @@ test('options that mean nothing, or are of a wrong shape, are named', () => {
   assert.equal(parseAddressOption('listen', 'node-1.lan:7400'), { host: 'node-1.lan', port: 7400 });
 });
 
-test('a system moves every cell until it is told to stop', async () => {
+test('--move-every-cell stays in the cluster file until it is switched off', async () => {
   const moving = await buildClusterFile({ 'move-every-cell': true }, join(data, 'moving'));
   assert.is(moving.moveEveryCell, true);
   writeClusterFile(join(data, 'moving'), moving);

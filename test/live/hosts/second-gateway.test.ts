@@ -15,7 +15,7 @@ test('a gateway is one of two when it has voters', () => {
   assert.is(resolveFailoverSettings({ voters: ['none'] }, second as never, true), undefined);
 });
 
-test('voters that could not decide are refused', () => {
+test('--voters is refused unless it names 3 or 5 distinct hosts', () => {
   for (const voters of ['h1', 'h1,h2', 'h1,h2,h3,h4', 'h1,h1,h2', 'h1,h2,', ''])
     assert.throws(() => said({ voters }), /--voters: expected 3 or 5 ids/);
   assert.throws(() => said({ voters: 'h1,h2,h3' }, false), /join both gateways/);

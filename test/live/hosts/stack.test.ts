@@ -50,32 +50,42 @@ function stack(): Stack {
   return JSON.parse(read.stdout);
 }
 
-testWithPart(test, missing, 'its commands and options are those of the program', async () => {
-  const { gateway, agent } = stack().services;
-  for (const { command } of [gateway, agent]) {
-    const help = await works([command[0]!, '--help'], process.env);
-    for (const word of command.slice(1)) {
-      const [option] = word.split('=');
-      assert.match(help, new RegExp(`^\\s+${option}\\s`, 'm'), word);
+testWithPart(
+  test,
+  missing,
+  'every option in the Swarm stack file appears in the help of its command',
+  async () => {
+    const { gateway, agent } = stack().services;
+    for (const { command } of [gateway, agent]) {
+      const help = await works([command[0]!, '--help'], process.env);
+      for (const word of command.slice(1)) {
+        const [option] = word.split('=');
+        assert.match(help, new RegExp(`^\\s+${option}\\s`, 'm'), word);
+      }
     }
-  }
-});
+  },
+);
 
-testWithPart(test, missing, 'what a service names is there, and secrets are nowhere else', () => {
-  const { services, networks, secrets, volumes } = stack();
-  for (const { command, environment = {}, secrets: own = [], ...service } of Object.values(
-    services,
-  )) {
-    for (const name of service.networks) assert.ok(name in networks, name);
-    for (const name of own) assert.ok(name in secrets, name);
-    const words = [...command, ...Object.values(environment)].join(' ');
-    const used = [...words.matchAll(/\/run\/secrets\/([\w.]+)/g)].map((found) => found[1]);
-    assert.equal(used.sort(), own.toSorted());
-    for (const volume of service.volumes)
-      assert.ok(volume.startsWith('/') || volume.split(':')[0]! in volumes, volume);
-  }
-  for (const [name, { file }] of Object.entries(secrets)) assert.ok(file.endsWith(`/${name}`));
-});
+testWithPart(
+  test,
+  missing,
+  'stack services use only declared networks, volumes and secrets',
+  () => {
+    const { services, networks, secrets, volumes } = stack();
+    for (const { command, environment = {}, secrets: own = [], ...service } of Object.values(
+      services,
+    )) {
+      for (const name of service.networks) assert.ok(name in networks, name);
+      for (const name of own) assert.ok(name in secrets, name);
+      const words = [...command, ...Object.values(environment)].join(' ');
+      const used = [...words.matchAll(/\/run\/secrets\/([\w.]+)/g)].map((found) => found[1]);
+      assert.equal(used.sort(), own.toSorted());
+      for (const volume of service.volumes)
+        assert.ok(volume.startsWith('/') || volume.split(':')[0]! in volumes, volume);
+    }
+    for (const [name, { file }] of Object.entries(secrets)) assert.ok(file.endsWith(`/${name}`));
+  },
+);
 
 testWithPart(test, missing, 'agents run on all nodes, under the same paths as the engine', () => {
   const { agent, gateway } = stack().services;
@@ -108,20 +118,25 @@ testWithPart(test, missing, 'the gateway is the user of kernels, and may write i
   assert.match(dockerfile, new RegExp(`^RUN install -d -o ${uid} -g ${gid} ${data}$`, 'm'));
 });
 
-testWithPart(test, missing, 'a second gateway is as the first, and there is none at first', () => {
-  const { agent, gateway, second } = stack().services;
-  const { replicas, placement, ...place } = second.deploy;
-  // Each has a node of its own, because its volume is there.
-  assert.match(JSON.stringify(placement), /\$\{NBOS_SECOND_PLACE:-/);
-  assert.match(JSON.stringify(gateway.deploy['placement']), /\$\{NBOS_PLACE:-/);
-  assert.match(String(replicas), /^\$\{NBOS_SECOND:-0\}$/);
-  assert.equal(
-    { ...second, deploy: { ...place, replicas: 1, placement: gateway.deploy['placement'] } },
-    gateway,
-  );
-  assert.match(gateway.command.join(' '), /--voters=\$\{NBOS_VOTERS:-none\}/);
-  assert.match(agent.command.join(' '), /--join=\$\{NBOS_JOIN:-tcp:\/\/gateway:7400\}/);
-});
+testWithPart(
+  test,
+  missing,
+  'the second gateway of the stack mirrors the first, and has no replicas by default',
+  () => {
+    const { agent, gateway, second } = stack().services;
+    const { replicas, placement, ...place } = second.deploy;
+    // Each has a node of its own, because its volume is there.
+    assert.match(JSON.stringify(placement), /\$\{NBOS_SECOND_PLACE:-/);
+    assert.match(JSON.stringify(gateway.deploy['placement']), /\$\{NBOS_PLACE:-/);
+    assert.match(String(replicas), /^\$\{NBOS_SECOND:-0\}$/);
+    assert.equal(
+      { ...second, deploy: { ...place, replicas: 1, placement: gateway.deploy['placement'] } },
+      gateway,
+    );
+    assert.match(gateway.command.join(' '), /--voters=\$\{NBOS_VOTERS:-none\}/);
+    assert.match(agent.command.join(' '), /--join=\$\{NBOS_JOIN:-tcp:\/\/gateway:7400\}/);
+  },
+);
 
 testWithPart(
   test,

@@ -31,8 +31,11 @@ testWithPart(test, missingServer, "a cell and its script get room under their us
   Server.use({ gpus: 1 }, (server) => askForRoom(server, '--python /opt/lab/bin/python')),
 );
 
-testWithPart(test, missingServer || missingEngines, 'and in a container of that account', () =>
-  Server.use({ gpus: 1, hasDocker: true }, (server) => askForRoom(server, '--docker')),
+testWithPart(
+  test,
+  missingServer || missingEngines,
+  'a cell and its script get GPU memory in a container of their account',
+  () => Server.use({ gpus: 1, hasDocker: true }, (server) => askForRoom(server, '--docker')),
 );
 
 test.run();

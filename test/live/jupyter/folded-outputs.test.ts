@@ -87,7 +87,7 @@ test('text is written over as on a terminal', () => {
   assert.is(shown('one\n', 'two\r'), 'one\ntwo');
 });
 
-test('clear_output takes all away, with wait only when something follows', () => {
+test('clear_output clears at once, or with wait only when the next output arrives', () => {
   const wait: Step = ['clear_output', { wait: true }];
   assert.equal(brief(folded(print('a'), ['clear_output', { wait: false }])), []);
   assert.equal(brief(folded(print('a'), wait)), ['stdout: a']);
@@ -98,7 +98,7 @@ test('clear_output takes all away, with wait only when something follows', () =>
   ]);
 });
 
-test('updates reach all displays of their id and make none', () => {
+test('update_display_data updates all displays with its id, and creates none', () => {
   const update = display('new', 'p', 'update_display_data');
   const steps = [display('old', 'p'), display('other', 'q'), display('old', 'p')];
   assert.equal(brief(folded(...steps, update, display('x', 'z', 'update_display_data'))), [
@@ -108,7 +108,7 @@ test('updates reach all displays of their id and make none', () => {
   ]);
 });
 
-test('results and errors are as nbformat has them, other messages nothing', () => {
+test('results and errors become nbformat outputs, and other messages are ignored', () => {
   const result = { data: { 'text/plain': '1' }, metadata: {}, execution_count: 4 };
   const error = { ename: 'E', evalue: 'v', traceback: ['t'] };
   assert.equal(
@@ -120,7 +120,7 @@ test('results and errors are as nbformat has them, other messages nothing', () =
   );
 });
 
-test('outputs beyond the limit are left out, and said', () => {
+test('outputs beyond the size limit are dropped, with a note that counts them', () => {
   const large = 'x'.repeat(20 * 1024 * 1024);
   const outputs = folded(display(large), display(large), print('end'));
   assert.is(outputs.length, 3);

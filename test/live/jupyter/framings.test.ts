@@ -87,7 +87,7 @@ test('numbers keep the form they were written in', () => {
   assert.is(String(decodeLegacy(Buffer.from(text), false).message.content), content);
 });
 
-test('members are found in whatever JSON', () => {
+test('splitJsonMembers splits any JSON object, and rejects other text', () => {
   const check = fc.property(object, fc.nat(3), (value, indent) => {
     const members = splitJsonMembers(JSON.stringify(value, null, indent));
     assert.equal([...members.keys()].sort(), Object.keys(value).sort());

@@ -85,14 +85,14 @@ test('fields are read where JSON.parse finds them', () => {
   }
 });
 
-test('what is no object has no fields', () => {
+test('readField and parseObject return undefined for text that is not a JSON object', () => {
   for (const text of ['', '[]', '["msg_id","x"]', '5', '"msg_id"', '{"msg_id":', '{"msg_id":"x'])
     assert.is(readField(encodeUtf8(text), 'msg_id'), undefined, text);
   assert.is(parseObject(encodeUtf8('[1]')), undefined);
   assert.is(parseHeader(encodeUtf8('{"msg_id":"x"}')), undefined);
 });
 
-test('a note answers the request it is given', () => {
+test('streamOutput builds a stderr message with the given parent header', () => {
   const note = streamOutput('text\n', message.header, 'nbos');
   assert.equal(parseObject(note.parent), parseObject(message.header));
   assert.equal(parseObject(note.content), { name: 'stderr', text: 'text\n' });

@@ -36,7 +36,7 @@ async function resent(outputs: KernelOutputs, from: number): Promise<SentOutput[
   return all;
 }
 
-test('numbers that other executors have used are no gap: each output says what it follows', async () => {
+test('each output names its predecessor, so numbers skipped by advanceTo are not a gap', async () => {
   const { outputs } = make();
   const added = [print(outputs, 0, 'a'), print(outputs, 0, 'b')];
   outputs.advanceTo(7);
@@ -66,7 +66,7 @@ test('outputs are numbered and sent again from any number', async () => {
   );
 });
 
-test('they are let go once they are seen and their cell is decided', async () => {
+test('buffered outputs are freed once they are seen and their cell is decided', async () => {
   const { outputs } = make();
   print(outputs, 0, 'a');
   outputs.outputsSeen(0);
@@ -80,7 +80,7 @@ test('they are let go once they are seen and their cell is decided', async () =>
   assert.equal(await resent(outputs, 0), []);
 });
 
-test('what memory does not hold comes back from files, in order', async () => {
+test('outputs beyond the memory limit spill to files, and are resent in order', async () => {
   const { outputs, path } = make({ memoryBytes: 3_000_000 });
   const text = 'x'.repeat(100_000);
   for (let i = 0; i < 100; i++) print(outputs, 0, `${i} ${text}`);
@@ -131,7 +131,7 @@ test('files have a limit: the oldest outputs are given up first', async () => {
   await outputs.close();
 });
 
-test('a disk that takes nothing costs the outputs in question, no more', async () => {
+test('outputs that cannot be spilled to disk are replaced by a note, and later ones stay', async () => {
   const { outputs, path } = make({ memoryBytes: 1_000_000 });
   writeFileSync(path, 'a file where the folder should be');
   for (let i = 0; i < 30; i++) print(outputs, 0, 'x'.repeat(100_000));
@@ -142,7 +142,7 @@ test('a disk that takes nothing costs the outputs in question, no more', async (
   await outputs.close();
 });
 
-test('files survive any content; cut ones are not believed', () => {
+test('decodeOutputs round-trips any outputs, and never reads a truncated file as whole', () => {
   const { seed, next } = seeded();
   const list = Array.from({ length: 20 }, (_, seq) => ({
     seq,

@@ -114,7 +114,7 @@ testWithPart(
 testWithPart(
   test,
   MISSING_PYTHON,
-  'a program that is not there, or ends, fails the start',
+  'start fails with kernel-failed if the program is missing or exits',
   async () => {
     const starts = async (kernel: TestKernel): Promise<string> => {
       const outcome = await kernel.runtime.start().catch((error: Error) => error);
@@ -176,7 +176,7 @@ testWithPart(test, MISSING_PYTHON, 'a process whose helper is late is not used',
   assert.match(String(outcome), 'no answer within 1 ms');
 });
 
-test('what an agent left is ended, a stranger with the number is not', async () => {
+test('leftover processes of an agent are killed, but not a process that reused the pid', async () => {
   const root = join(folder, 'left');
   const start = (): number => {
     const child = spawn('sleep', ['100'], { detached: true, stdio: 'ignore' });
@@ -280,9 +280,13 @@ for command in ['python show.py', f'{V}=1 python show.py', f'env -u {V} python s
   }
 });
 
-testWithPart(test, MISSING_PYTHON, 'so does a Python of any other environment', async () => {
-  const kernel = new TestKernel();
-  const code = `import subprocess, venv
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  'a child Python of another virtual environment also counts the GPUs of the lease',
+  async () => {
+    const kernel = new TestKernel();
+    const code = `import subprocess, venv
 venv.create('own')
 open('train.py', 'w').write('''import os, sys
 os.environ['CUDA_VISIBLE_DEVICES'] = '1'
@@ -291,13 +295,14 @@ print(subprocess.getoutput('own/bin/python train.py'))
 print(subprocess.getoutput('PYTHONPATH=. python train.py'))
 open('sitecustomize.py', 'w').write('print("customized")')
 print(subprocess.getoutput('PYTHONPATH=\${PYTHONPATH%%:*}:. own/bin/python train.py'))`;
-  try {
-    await kernel.runtime.start();
-    await kernel.run(code, { devices: [1, 3] });
-    assert.is(kernel.printed(), '3 False\n3 False\ncustomized\n3 False\n');
-  } finally {
-    await kernel.stop();
-  }
-});
+    try {
+      await kernel.runtime.start();
+      await kernel.run(code, { devices: [1, 3] });
+      assert.is(kernel.printed(), '3 False\n3 False\ncustomized\n3 False\n');
+    } finally {
+      await kernel.stop();
+    }
+  },
+);
 
 test.run();

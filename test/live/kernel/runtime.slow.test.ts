@@ -35,27 +35,24 @@ function kernelTest(name: string, body: (kernel: TestKernel) => Promise<void>): 
   });
 }
 
-kernelTest(
-  'a cell: outputs in order, reply and idle kept, the record picked up',
-  async (kernel) => {
-    const result = await kernel.run("x = 41\nprint('one')\nx + 1", { count: 17 });
-    assert.equal(contentOf(result.reply)['execution_count'], 17);
-    assert.equal(contentOf(result.reply)['status'], 'ok');
-    const types = kernel.messages.map(({ type }) => type);
-    assert.equal(types, ['status', 'execute_input', 'stream', 'execute_result']);
-    assert.equal(kernel.messages[0]!.content, { execution_state: 'busy' });
-    assert.equal(kernel.messages[1]!.content['execution_count'], 17);
-    assert.equal(result.helperError, '');
-    const names = result.delta!.units.flatMap((unit) => unit.names);
-    assert.ok(names.includes('x'), names.join());
-    const spooled = readdirSync(spoolOf(kernel));
-    assert.equal(
-      spooled.filter((name) => name !== '.mark'),
-      [],
-    );
-    assert.is(kernel.runtime.state, 'ready');
-  },
-);
+kernelTest('a cell yields ordered outputs, a reply and its changed variables', async (kernel) => {
+  const result = await kernel.run("x = 41\nprint('one')\nx + 1", { count: 17 });
+  assert.equal(contentOf(result.reply)['execution_count'], 17);
+  assert.equal(contentOf(result.reply)['status'], 'ok');
+  const types = kernel.messages.map(({ type }) => type);
+  assert.equal(types, ['status', 'execute_input', 'stream', 'execute_result']);
+  assert.equal(kernel.messages[0]!.content, { execution_state: 'busy' });
+  assert.equal(kernel.messages[1]!.content['execution_count'], 17);
+  assert.equal(result.helperError, '');
+  const names = result.delta!.units.flatMap((unit) => unit.names);
+  assert.ok(names.includes('x'), names.join());
+  const spooled = readdirSync(spoolOf(kernel));
+  assert.equal(
+    spooled.filter((name) => name !== '.mark'),
+    [],
+  );
+  assert.is(kernel.runtime.state, 'ready');
+});
 
 kernelTest('a shutdown leaves outputs open for the last status message', async (kernel) => {
   // Delays the control thread after its reply, as a busy server does. IPython clears the globals.
@@ -238,18 +235,21 @@ finally:
   assert.is(kernel.printed().trimEnd().split('\n').length, 5_000);
 });
 
-kernelTest('a killed process is told, with its signal, and ends the cell', async (kernel) => {
-  const cell = kernel.run("import time\nprint('last words')\ntime.sleep(60)");
-  const outcome = cell.then(
-    () => 'ended',
-    (error: { code: string }) => error.code,
-  );
-  await kernel.until(({ type }) => type === 'stream');
-  process.kill(kernel.runtime.pid, 'SIGKILL');
-  assert.is(await outcome, 'kernel-died');
-  assert.match(kernel.exit, /SIGKILL: killed/);
-  assert.is(kernel.runtime.state, 'dead');
-});
+kernelTest(
+  'killing the kernel process fails its cell with kernel-died and names the signal',
+  async (kernel) => {
+    const cell = kernel.run("import time\nprint('last words')\ntime.sleep(60)");
+    const outcome = cell.then(
+      () => 'ended',
+      (error: { code: string }) => error.code,
+    );
+    await kernel.until(({ type }) => type === 'stream');
+    process.kill(kernel.runtime.pid, 'SIGKILL');
+    assert.is(await outcome, 'kernel-died');
+    assert.match(kernel.exit, /SIGKILL: killed/);
+    assert.is(kernel.runtime.state, 'dead');
+  },
+);
 
 kernelTest('a crash in native code says what it was', async (kernel) => {
   const cell = kernel.run('import os, signal\nos.kill(os.getpid(), signal.SIGSEGV)');
@@ -271,7 +271,7 @@ kernelTest('children go with the kernel; nothing of it is left', async (kernel) 
   assert.is(kernel.exit, '');
 });
 
-kernelTest('state goes to another process', async (kernel) => {
+kernelTest('apply loads the variables of one kernel process into another', async (kernel) => {
   const { delta } = await kernel.run("words = ['a', 'b']\nn = 3");
   const other = new TestKernel({}, { blobs: kernel.options.blobs });
   try {
@@ -309,7 +309,7 @@ kernelTest('a save inside a cell is handed over while it runs', async (kernel) =
   assert.ok(delta!.units.some(({ names }) => names.includes('x')));
 });
 
-kernelTest('stopped while it starts, nothing is left', async () => {
+kernelTest('stopping a kernel during its start leaves no process or directory', async () => {
   const kernel = new TestKernel();
   const started = kernel.runtime.start().then(
     () => 'started',
@@ -343,20 +343,23 @@ testWithPart(test, MISSING_PYTHON, 'the OOM killer takes a verifying process fir
   }
 });
 
-kernelTest('paused it stands still, resumed it goes on', async (kernel) => {
-  const cell = kernel.run('for i in range(100):\n    import time; time.sleep(0.02); print(i)');
-  await kernel.until(({ type }) => type === 'stream');
-  kernel.runtime.pause();
-  // What it had said before may still be on its way.
-  for (let before = -1; before < kernel.messages.length; ) {
-    before = kernel.messages.length;
-    await after(400);
-  }
-  assert.not.match(kernel.printed(), /^99$/m);
-  kernel.runtime.resume();
-  await cell;
-  assert.match(kernel.printed(), /99\n$/);
-});
+kernelTest(
+  'pause stops the output of a running cell, and resume lets it finish',
+  async (kernel) => {
+    const cell = kernel.run('for i in range(100):\n    import time; time.sleep(0.02); print(i)');
+    await kernel.until(({ type }) => type === 'stream');
+    kernel.runtime.pause();
+    // What it had said before may still be on its way.
+    for (let before = -1; before < kernel.messages.length; ) {
+      before = kernel.messages.length;
+      await after(400);
+    }
+    assert.not.match(kernel.printed(), /^99$/m);
+    kernel.runtime.resume();
+    await cell;
+    assert.match(kernel.printed(), /99\n$/);
+  },
+);
 
 kernelTest('private: a 0700 directory, a 0600 file, no port, no secrets', async (kernel) => {
   const { directory } = kernel.options;

@@ -58,7 +58,7 @@ test('a lower limit kills nothing, and follows the memory in use down but not up
 testWithPart(
   test,
   process.platform === 'linux' ? '' : '/proc',
-  'parked GPU memory does not count',
+  'parked GPU memory does not count against the memory limit of its user',
   async () => {
     let members: number[] = [];
     const kernel = { pid: 0, members: () => members };

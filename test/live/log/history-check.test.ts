@@ -57,7 +57,7 @@ test('each kind of violation is found', () => {
   assert.is(violation?.kind, 'diverged');
 });
 
-test('a log whose beginning is compacted away is told from its state on', () => {
+test('checkHistory checks a compacted log from its snapshot on', () => {
   const log = new KernelLogStateMachine();
   for (const [at, entry] of TWO.slice(0, 3).entries()) log.apply(at + 1, entry);
   const rest = history(1, TWO.slice(3), 4);

@@ -93,7 +93,7 @@ test('whichever of END and ABORT comes first decides', () => {
   );
 });
 
-test('an ABORT must know the attempt that runs', () => {
+test('an ABORT wins only with the attempt and epoch of the running cell', () => {
   const fed = new Fed();
   fed.feed(submitOf(0, 'x'));
   fed.feed(start(0, 1, 1));
@@ -153,7 +153,7 @@ test('a request is taken once, also under another number', () => {
   assert.is(duplicate(submitOf(6, 'x', 'cell-5')), true, 'of a decided cell');
 });
 
-test('what is remembered of requests and decided cells is bounded', () => {
+test('the log state keeps a bounded number of recent requests and decided cells', () => {
   const fed = new Fed();
   for (let cell = 0; cell < MAX_RECENT_REQUESTS + 10; cell++) fed.cell(cell, cell + 1);
   const state = fed.log.state();
@@ -162,7 +162,7 @@ test('what is remembered of requests and decided cells is bounded', () => {
   assert.is(fed.log.open.size, 0);
 });
 
-test('STATE counts once, of the executor in its epoch, and not after the END that has it', () => {
+test('a STATE entry applies once, only from the current executor, and not after a later END', () => {
   const fed = new Fed();
   fed.cell(0, 1, 1);
   const state = (n: number, epoch: number, executor: number, units: StateUnit[]): LogEntry => ({
@@ -210,7 +210,7 @@ test('the first entry names the kernel, later ones annotate it', () => {
   assert.is(fed.log.saved, 7);
 });
 
-test('of a per-cell kernel, that a cell has run is to be saved, whatever it changed', () => {
+test('for a per-cell kernel, every cell advances changedAt, even if it changed no variable', () => {
   for (const [meta, changedAt] of [
     [META, 1],
     [{ ...META, visits: true as const, replicas: 1 }, 4],
@@ -222,7 +222,7 @@ test('of a per-cell kernel, that a cell has run is to be saved, whatever it chan
   }
 });
 
-test('a log goes on from its state as if it had all entries', () => {
+test('KernelLogStateMachine.from(state) continues exactly like the original log', () => {
   const fed = new Fed();
   fed.feed({ v: 1, type: 'create', meta: META });
   fed.cell(0, 1, 1, { units: [unitOf('x', 1, '1'), unitOf('y', 1, '1')] });

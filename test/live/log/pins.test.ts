@@ -15,7 +15,7 @@ import type { StateReport } from '../../../live/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
 
-test('the kind decides, whatever the reason says', () => {
+test('a pin is classified by its kind, not by the text of its reason', () => {
   const state = { pinned: ['the saved state lags: a file'], pinKinds: ['value'], unreplicated: [] };
   assert.equal([unsavedCellsText(state), unsavedStateText(state)], ['', state.pinned[0]]);
   assert.is(unsavedStateText({ ...state, pinKinds: ['graph'] }), '');
@@ -32,7 +32,7 @@ test('a pin names its variable in a field, and in logs up to 0.4 by its text', (
   assert.equal(variablesWithAutograd({ pinned: [`loss: ${GRAPH}`], pinKinds }), ['loss']);
 });
 
-test('caveats lose nothing, and say how long a process is kept', () => {
+test('caveats do not pin a kernel, but raise its keep level', () => {
   const state = {
     pinned: ['loss: graph', 'mol: untested', 'model.py has changed'],
     pinKinds: ['graph', 'opaque', 'changed'],

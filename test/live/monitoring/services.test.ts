@@ -37,22 +37,27 @@ function read(name: string): { file: () => File } {
 const [compose, stack] = [read('compose.yml'), read('stack.yml')];
 const missing = missingModule('yaml', 'pyyaml');
 
-testWithPart(test, missing, 'what a service names is there', () => {
-  for (const { services, volumes, configs, secrets } of [compose.file(), stack.file()])
-    for (const [name, service] of Object.entries(services)) {
-      for (const volume of service.volumes) {
-        const [from] = volume.split(':') as [string];
-        if (from.startsWith('./')) assert.ok(existsSync(join(FOLDER, from)), volume);
-        else assert.ok(from in volumes || /^[/$]/.test(from), volume);
+testWithPart(
+  test,
+  missing,
+  'every volume, config and secret that a monitoring service uses exists',
+  () => {
+    for (const { services, volumes, configs, secrets } of [compose.file(), stack.file()])
+      for (const [name, service] of Object.entries(services)) {
+        for (const volume of service.volumes) {
+          const [from] = volume.split(':') as [string];
+          if (from.startsWith('./')) assert.ok(existsSync(join(FOLDER, from)), volume);
+          else assert.ok(from in volumes || /^[/$]/.test(from), volume);
+        }
+        for (const { source } of service.configs ?? []) {
+          const { file, content } = configs[source]!;
+          assert.ok(content ?? existsSync(join(FOLDER, file!)), source);
+        }
+        for (const secret of service.secrets ?? [])
+          assert.ok(secret in secrets, `${name}: ${secret}`);
       }
-      for (const { source } of service.configs ?? []) {
-        const { file, content } = configs[source]!;
-        assert.ok(content ?? existsSync(join(FOLDER, file!)), source);
-      }
-      for (const secret of service.secrets ?? [])
-        assert.ok(secret in secrets, `${name}: ${secret}`);
-    }
-});
+  },
+);
 
 testWithPart(
   test,
@@ -74,13 +79,18 @@ testWithPart(
   },
 );
 
-testWithPart(test, missing, 'a Swarm runs the same as one machine, with all dashboards', () => {
-  const images = ({ services }: File) =>
-    Object.entries(services).map(([name, { image }]) => `${name} ${image}`);
-  assert.equal(images(stack.file()), images(compose.file()));
-  const shown = stack.file().services['grafana']!.configs!.map(({ target }) => target);
-  for (const name of readdirSync(join(FOLDER, 'dashboards')))
-    assert.ok(shown.includes(`/var/lib/dashboards/${name}`), name);
-});
+testWithPart(
+  test,
+  missing,
+  'the Swarm stack has the same images as the Compose file, and all dashboards',
+  () => {
+    const images = ({ services }: File) =>
+      Object.entries(services).map(([name, { image }]) => `${name} ${image}`);
+    assert.equal(images(stack.file()), images(compose.file()));
+    const shown = stack.file().services['grafana']!.configs!.map(({ target }) => target);
+    for (const name of readdirSync(join(FOLDER, 'dashboards')))
+      assert.ok(shown.includes(`/var/lib/dashboards/${name}`), name);
+  },
+);
 
 test.run();

@@ -6,7 +6,7 @@ import type { PlayedSession } from '../../../live/client/replay/session-player.t
 
 const ALWAYS = new AbortController().signal;
 
-test('who waits for a moment follows each change of speed, and pauses', async () => {
+test('WorkloadClock.until follows pauses and changes of speed', async () => {
   const clock = new WorkloadClock(1);
   let isOver = false;
   const waited = clock.until(3_600_000, ALWAYS).then((goesOn) => {

@@ -159,7 +159,7 @@ test('cells run one after the other with their GPUs, then the session closes', a
   assert.equal([seen.outcomes, seen.closed, seen.notes], [['ok', 'ok'], 1, []]);
 });
 
-test('errors, answers of others and missing replies are told apart', async () => {
+test('the player records error replies and missing replies, and ignores foreign replies', async () => {
   let cell = 0;
   const seen = await played(SESSION, (kernel, header) => {
     reply(kernel, newHeaderBytes(), 'ok');
@@ -199,7 +199,7 @@ test('a cell that could not allocate causes a warning', async () => {
 const newHeaderBytes = (): Uint8Array =>
   buildMessage({ header: newHeader('execute_request', 'other') }).header;
 
-test('the end of everything closes the session at once', async () => {
+test('aborting a replay closes the session at once, and records its cell as lost', async () => {
   const stop = new AbortController();
   const seen = await played(SESSION, () => stop.abort(), stop.signal);
   assert.equal([seen.outcomes, seen.closed, seen.requests.length], [['lost'], 1, 1]);
@@ -261,7 +261,7 @@ test('a trace is played on a gateway, and its journal becomes a run folder', () 
     }
   }));
 
-test('workloads are changed by name', async () => {
+test('nbos replay subcommands change the speed of a named workload, or stop it', async () => {
   const gateway = await FakeGateway.start();
   try {
     const cells = { total: 4, ok: 2, error: 0, lost: 0 };

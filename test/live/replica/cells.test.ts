@@ -69,7 +69,7 @@ test('a process that dies ends its cell with an error, and the next sees what wa
   await world.close();
 });
 
-test('a former executor with threads starts over from the table', async () => {
+test('a former executor with live threads gets a new process with the committed variables', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1;thread', 1);
   const before = world.hosts[0]!.python;
@@ -165,7 +165,7 @@ test('devices are held while a cell runs; where they are not free, it is yielded
   await world.close();
 });
 
-test('a fault ends the process of the next cell', async () => {
+test('the fail-next fault aborts the next cell only', async () => {
   const world = await started();
   world.hosts[0]!.replica!.fault({ kind: 'fail-next', kernel: 'k1' });
   assert.is((await runCell(world, 0, 'x=1;sleep 50', 1))?.type, 'abort');
@@ -207,7 +207,7 @@ test('an interrupt before the process is reached ends the cell', async () => {
   await world.close();
 });
 
-test('a unit that ends every process that loads it is left out and told', async () => {
+test('a variable whose loading crashes the process is skipped and reported', async () => {
   const world = await started();
   world.hosts[2]!.pythonOf.poison = new Set(['bad']);
   await runCell(world, 0, 'good=1;bad=2;other=3', 1);

@@ -11,7 +11,7 @@ import { Host, startOf, submitOf, TICK_MS, World } from './world.ts';
 
 const SMALL = { group: { ...GROUP_LIMITS, snapshotEntries: 10, keptEntries: 2 } };
 
-test('a new group leads itself within a few ticks', async () => {
+test('a new replica group elects a leader within a few ticks', async () => {
   const world = new World({ seed: 3 });
   await Promise.all([...world.hosts.map((host) => host.start()), world.run(5)]);
   const leads = (): boolean =>
@@ -51,14 +51,14 @@ test('the only replica begins no cell until the gateway has had time to take it 
   await world.close();
 });
 
-test('a kernel of one replica needs nobody', async () => {
+test('a kernel with one replica runs cells without peers', async () => {
   const world = await started({ hosts: 1 });
   assert.is((await runCell(world, 0, 'x=1;sleep 5000', 1))?.type, 'end');
   await sound(world);
   await world.close();
 });
 
-test('the leadership follows the executor, and an idle group rests', async () => {
+test('Raft leadership moves to the executor, and an idle group writes nothing', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1;sleep 200', 3);
   assert.is(world.hosts[2]!.replica!.position().role, 'leader');
@@ -130,7 +130,7 @@ test('all agents killed at once go on with everything that was committed', async
   await world.close();
 });
 
-test('a cut off executor stands still, and ends once it learns that the others went on', async () => {
+test('a partitioned executor pauses, and is replaced once it learns that others continued', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1', 1);
   const [first, second] = world.hosts;
@@ -157,14 +157,14 @@ test('a cut off executor stands still, and ends once it learns that the others w
   await world.close();
 });
 
-test('a cell that is cut off stands still before its host counts as lost', () => {
+test('the default limits pause a partitioned cell before its host counts as lost', () => {
   const { fenceMarginMs, group } = REPLICA_LIMITS;
   const { beatMs, patienceLeastMs } = GATEWAY_LIMITS;
   assert.ok(beatMs + 2 * TICK_MS <= fenceMarginMs);
   assert.ok(group.raft.electionTicks! * TICK_MS < patienceLeastMs - fenceMarginMs);
 });
 
-test('a short cut pauses the cell and lets it go on', async () => {
+test('a short partition pauses the cell, which then finishes', async () => {
   const world = await started();
   const [first] = world.hosts;
   const entries = [submitOf(0, 'x=2;sleep 6000'), startOf(0, 1, nextEpoch(), 1)];
@@ -199,7 +199,7 @@ test('a disk that fails stops its replica alone; its cell is ended by the others
   await world.close();
 });
 
-test('two of three lost: the one left says so, and takes nothing', async () => {
+test('the last of three replicas reports lost-quorum, and rejects proposals', async () => {
   const world = await started();
   world.hosts[1]!.kill();
   world.hosts[2]!.kill();
@@ -247,7 +247,7 @@ test('entries and snapshots of a large state never hold up the loop in one piece
   await world.close();
 });
 
-test('what a former executor kept to itself while it was cut off is not told later', async () => {
+test('uncommitted changes of a partitioned executor are discarded when it rejoins', async () => {
   const world = await started({ limits: SMALL });
   const [first, second, third] = world.hosts;
   await runCell(world, 0, 'x=1', 1);

@@ -34,7 +34,7 @@ function deltaOf(delta: Partial<Delta>): Delta {
   return { ...nothing, ...delta };
 }
 
-test('a fence stops a cell before the gateway gives it up, and lets it go on after that', () => {
+test('IsolationFence pauses before the grace period ends, and resumes after stable contact', () => {
   const gracePeriod = gracePeriodOf(1_000);
   const fence = new IsolationFence({ gracePeriod, marginMs: 200, contactMs: 100 });
   assert.is(fence.check(0, 800), undefined);
@@ -47,7 +47,7 @@ test('a fence stops a cell before the gateway gives it up, and lets it go on aft
   assert.is(fence.paused, false);
 });
 
-test('a majority is heard as long as its slowest member', () => {
+test('isolatedForMs is the time since a majority of the members was last heard', () => {
   const heard: Record<string, number> = { a: 90, b: 40 };
   const lastContact = (host: string): number => heard[host] ?? Number.NEGATIVE_INFINITY;
   const peers = {
@@ -127,7 +127,7 @@ test('a lost cell names what is lost first, and own data before modules and outp
   assert.match(table.survivors(), /All variables are lost/);
 });
 
-test('what a process lacks is what differs in version', () => {
+test('diffStateUnits returns the units whose version differs, and the dropped ones', () => {
   const table = new Map([unitOf('x', 2, '2'), unitOf('y', 1, '1')].map((unit) => [unit.id, unit]));
   const { units, dropped } = diffStateUnits(
     table,
@@ -140,7 +140,7 @@ test('what a process lacks is what differs in version', () => {
   assert.equal([units.map(({ id }) => id), dropped], [['x'], ['z']]);
 });
 
-test('two changes are as one, whatever was dropped between', () => {
+test('mergeDeltas combines two deltas, including units that were dropped or added again', () => {
   const first = deltaOf({ units: [unitOf('x', 1, '1'), unitOf('y', 1, '1')], dropped: ['z'] });
   const second = deltaOf({ units: [unitOf('z', 1, '9')], dropped: ['y'], stateBytes: 5 });
   const merged = mergeDeltas(first, second);
@@ -182,7 +182,7 @@ test('definitions load first, and what failed is told by name', () => {
   ]);
 });
 
-test('what a host keeps beside a log is read back, and damage is refused', async () => {
+test('replica identity and snapshot data round-trip, and damaged text is refused', async () => {
   const members = [{ member: 1, host: 'h1' }];
   const identity = { member: 1, meta: META, members };
   const text = encodeIdentity(identity);

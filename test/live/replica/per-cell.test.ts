@@ -99,7 +99,7 @@ test('a per-cell run ends with its process; the next one has what was committed'
   await world.close();
 });
 
-test('a member at rest takes cells, drops them, is reset and renamed without a process', async () => {
+test('a resting replica applies submit, abort, reset and rename without starting a process', async () => {
   const { world, host } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const { python } = host;
@@ -131,7 +131,7 @@ test('a member at rest takes cells, drops them, is reset and renamed without a p
   await world.close();
 });
 
-test('an agent that starts again finds it at rest, and aborts the cell that ran', async () => {
+test('after an agent restart, a per-cell replica rests and its running cell is aborted', async () => {
   const { world, host } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const start = startOf(1, 2, nextEpoch(), 1);
@@ -152,7 +152,7 @@ test('an agent that starts again finds it at rest, and aborts the cell that ran'
   await world.close();
 });
 
-test('a START that finds it at rest has its process; one that dies is started as ever', async () => {
+test('a START wakes a resting replica, and a process that dies is restarted', async () => {
   const { world, host } = await perCellSetup();
   await within(world, host.replica!.rest());
   assert.is((await runCell(world, 0, 'x=4', 1))?.type, 'end');
@@ -163,7 +163,7 @@ test('a START that finds it at rest has its process; one that dies is started as
   await world.close();
 });
 
-test('a process that is at rest while it starts, or runs, ends there', async () => {
+test('rest ends a process that is starting or running a cell', async () => {
   const { world, host } = await perCellSetup();
   await within(world, host.replica!.rest());
   host.replica!.wake();
@@ -182,7 +182,7 @@ test('a process that is at rest while it starts, or runs, ends there', async () 
   await world.close();
 });
 
-test('a save that is asked for waits for nothing, and says when it is done', async () => {
+test('save writes to the store without delay, and resolves when it is done', async () => {
   const { world, host, raw, store } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   const asked = world.now;
@@ -212,7 +212,7 @@ test('a save that is asked for waits for nothing, and says when it is done', asy
   await world.close();
 });
 
-test('what its user has thrown away is out of the store at once', async () => {
+test('a reset clears the variables in the store without the usual delay', async () => {
   const { world, host, store } = await perCellSetup();
   await runCell(world, 0, 'x=1', 1);
   await within(world, host.replica!.save());
@@ -226,7 +226,7 @@ test('what its user has thrown away is out of the store at once', async () => {
   await world.close();
 });
 
-test('a save that cannot be is refused with what the store says, and made up for later', async () => {
+test('save fails with the error of the store, and succeeds once the store recovers', async () => {
   const { world, host, raw } = await perCellSetup();
   for (const [trouble, said] of [
     ['outage', 'store-unreachable'],

@@ -16,7 +16,7 @@ async function recovered(world: World): Promise<void> {
   await Promise.all([first!.restart(), world.run(50)]);
 }
 
-test('a kernel goes on from one replica, with what that one knows', async () => {
+test('recovery from one replica keeps its variables and execution count', async () => {
   const world = await started();
   const [first, second, third] = world.hosts;
   for (let cell = 0; cell < 5; cell++) await runCell(world, cell, 'x+=1', 1 + (cell % 3));
@@ -32,7 +32,7 @@ test('a kernel goes on from one replica, with what that one knows', async () => 
   await world.close();
 });
 
-test('a cell that ran is aborted, one that waited still waits', async () => {
+test('recovery aborts the running cell, and keeps the queued cell', async () => {
   const world = await started();
   const [first, second, third] = world.hosts;
   await runCell(world, 0, 'x=1', 1);
@@ -56,7 +56,7 @@ test('a cell that ran is aborted, one that waited still waits', async () => {
   await world.close();
 });
 
-test('the members that it left behind cannot disturb it, nor agree on anything with it', async () => {
+test('old members that return after a recovery cannot disturb the recovered replica', async () => {
   const world = await started();
   const [first, second, third] = world.hosts;
   await runCell(world, 0, 'x=1', 1);

@@ -63,7 +63,7 @@ function say(host: Host, entries: LogEntry[]): void {
   host.replica!.propose(entries).catch(() => undefined);
 }
 
-test('a kernel goes on with the table that was saved, on a host that never had it', async () => {
+test('a restore brings the saved variables to a host that never had the kernel', async () => {
   const world = await started({ hosts: 2 });
   const [first] = world.hosts;
   for (let cell = 0; cell < 3; cell++) await runCell(world, cell, 'x+=1', 1);
@@ -108,7 +108,7 @@ test('a cell that ran is aborted; one that waits is kept when it is asked for ag
   await world.close();
 });
 
-test('what was saved before a restart of the kernel is not its state any more', async () => {
+test('a restore ignores state that was saved before the last kernel restart', async () => {
   const world = await started({ hosts: 2 });
   await runCell(world, 0, 'x=1', 1);
   const table = tableOf(world.hosts[0]!);
@@ -118,7 +118,7 @@ test('what was saved before a restart of the kernel is not its state any more', 
   await world.close();
 });
 
-test('a kernel of which nothing was saved begins empty, beyond all that anybody heard of', async () => {
+test('a restore without saved state starts empty, at an index above all known ones', async () => {
   for (const how of [{}, { empty: true }]) {
     const world = await started({ hosts: 2 });
     await runCell(world, 0, 'x=1', 1);
@@ -132,7 +132,7 @@ test('a kernel of which nothing was saved begins empty, beyond all that anybody 
   }
 });
 
-test('files that do not come leave the host as it was', async () => {
+test('restoreGroup leaves no log on the host when fetching the blobs fails', async () => {
   const world = await started({ hosts: 2 });
   const [first, second] = world.hosts;
   await runCell(world, 0, 'x=1', 1);

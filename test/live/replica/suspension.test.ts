@@ -61,7 +61,7 @@ test('a request about another attempt changes nothing', async () => {
   await world.close();
 });
 
-test('it goes on by itself when the gateway has been silent for a minute', async () => {
+test('a suspended cell resumes by itself when the gateway has been silent for a minute', async () => {
   const { world } = await suspended();
   world.gatewaySilentMs = 59_000;
   assert.not.ok(await world.run(10_000, () => decisionOf(world, 0) !== undefined));

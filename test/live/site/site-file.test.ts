@@ -46,7 +46,7 @@ async function started(flags: object = {}) {
   return cluster;
 }
 
-test('a mistake is told with its place', async () => {
+test('a mistake in the site file is reported with the path of the setting', async () => {
   const mistakes: [unknown, RegExp][] = [
     [{ gateway: { tlscert: 'a' } }, /gateway: unknown member "tlscert".*tlsCert/],
     [{ docker: { imag: 'a' } }, /docker: unknown member "imag".*image/],

@@ -67,13 +67,18 @@ function textOfCell(file: string, index: number): string {
   return cells[index]!.outputs.map(({ text }) => [text ?? ''].flat().join('')).join('');
 }
 
-testWithPart(test, missingJupyter, 'nbconvert --execute', async () => {
-  const file = notebook('convert.ipynb', ['x = 20', 'print(x + 22)']);
-  const words = ['-m', 'nbconvert', '--to', 'notebook', '--execute', '--inplace', file];
-  const { status, output } = await runProgram(JUPYTER_PYTHON, words, { env });
-  assert.is(status, 0, output);
-  assert.is(textOfCell(file, 1), '42\n');
-});
+testWithPart(
+  test,
+  missingJupyter,
+  'nbconvert --execute runs a notebook and stores its outputs',
+  async () => {
+    const file = notebook('convert.ipynb', ['x = 20', 'print(x + 22)']);
+    const words = ['-m', 'nbconvert', '--to', 'notebook', '--execute', '--inplace', file];
+    const { status, output } = await runProgram(JUPYTER_PYTHON, words, { env });
+    assert.is(status, 0, output);
+    assert.is(textOfCell(file, 1), '42\n');
+  },
+);
 
 testWithPart(test, missingJupyter, 'papermill', async () => {
   const file = notebook('mill.ipynb', ['x = 1', 'print(x + 1)']);
@@ -87,7 +92,7 @@ testWithPart(test, missingJupyter, 'papermill', async () => {
 testWithPart(
   test,
   missingJupyter,
-  'nbclient through a gateway kernel manager, without headers',
+  'nbclient runs a notebook through a gateway kernel manager, without headers',
   async () => {
     const file = notebook('gateway.ipynb', ['x = 20', 'print(x + 22)']);
     const program = `
@@ -109,7 +114,7 @@ print("shows", book.cells[1].outputs[0].text)
 testWithPart(
   test,
   missingJupyter || (NBCLIENT ? '' : "nbclient's own tests are not there"),
-  "nbclient's own notebooks",
+  'the notebook tests of nbclient pass',
   async () => {
     const words = ['-m', 'pytest', '-q', '--color=no', '-p', 'no:cacheprovider', '-W', 'default'];
     // One of them sets the name of the cell's file through the environment of its own kernels.

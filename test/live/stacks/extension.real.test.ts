@@ -149,7 +149,7 @@ async function choose(label: string): Promise<void> {
 testWithPart(
   test,
   missing,
-  'JupyterLab: chosen, awaited, held, suspended, pinned, hibernated',
+  'the JupyterLab toolbar chooses GPUs, and shows waiting, suspension and hibernation',
   async () => {
     await page.goto(`${url}/lab/tree/train.ipynb?token=lab-token`);
     await says('1 GPU on demand');
@@ -225,7 +225,7 @@ testWithPart(
 testWithPart(
   test,
   missing,
-  'JupyterLab: a prompt gives way, and an error gets a hint',
+  'JupyterLab: a cell at an input prompt lends its GPUs, and an error gets a hint',
   async () => {
     await page.goto(`${url}/lab/tree/ask.ipynb?reset`);
     await says('1 GPU on demand');

@@ -211,8 +211,11 @@ testWithPart(
 testWithPart(test, missingKernel || missingJupyter, 'jupyter_server 2', () =>
   serves(JUPYTER_PYTHON, 'jupyter_server'),
 );
-testWithPart(test, missingKernel || missingDebianJupyter, 'notebook 6.4 of Debian', () =>
-  serves(DEBIAN_PYTHON, 'notebook'),
+testWithPart(
+  test,
+  missingKernel || missingDebianJupyter,
+  'notebook 6.4 of Debian works in gateway mode',
+  () => serves(DEBIAN_PYTHON, 'notebook'),
 );
 
 testWithPart(

@@ -141,7 +141,7 @@ testWithPart(
 testWithPart(
   test,
   missing,
-  'the page is reloaded in a cell: busy, usable, nothing lost',
+  'reloading the page during a cell shows the kernel as busy, and loses no output',
   async () => {
     await runCell(2);
     await shows(2, 'line 3');

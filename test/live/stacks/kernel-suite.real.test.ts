@@ -50,12 +50,18 @@ async function passes(python: string, way: string): Promise<void> {
 }
 
 for (const way of ['v1', 'legacy', 'kernelspec']) {
-  testWithPart(test, missingJupyter, `through ${way}, today's kernel`, () =>
-    passes(JUPYTER_PYTHON, way),
+  testWithPart(
+    test,
+    missingJupyter,
+    `the kernel test suite passes through ${way} with the current ipykernel`,
+    () => passes(JUPYTER_PYTHON, way),
   );
 }
-testWithPart(test, missingJupyter || missingDebianJupyter, "through v1, Debian's kernel", () =>
-  passes(DEBIAN_PYTHON, 'v1'),
+testWithPart(
+  test,
+  missingJupyter || missingDebianJupyter,
+  'the kernel test suite passes through v1 with the ipykernel of Debian',
+  () => passes(DEBIAN_PYTHON, 'v1'),
 );
 
 test.run();

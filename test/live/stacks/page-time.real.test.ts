@@ -27,7 +27,7 @@ async function opened(browser: Browser, { url, token }: System): Promise<Page> {
 testWithPart(
   test,
   missing,
-  'goes back in time by keyboard, tries another policy, and lives on after a gateway has ended',
+  'the dashboard rewinds by keyboard, tries another policy, and survives a gateway crash',
   async () => {
     const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2', '--split']);
     const browser = await launchChromium();

@@ -52,64 +52,74 @@ class Line {
   }
 }
 
-testWithPart(test, missing, 'it says what is wrong, and goes on by itself', async () => {
-  const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
-  const browser = await launchChromium();
-  const port = await findFreePort();
-  const line = new Line(port, Number(new URL(system.url).port));
-  try {
-    const page = await browser.newPage();
-    await page.goto(`http://127.0.0.1:${port}/?token=${system.token}`);
-    await page.getByText('Everything is in order.').waitFor();
-    const past = page.getByText('The system as it was at this moment');
-    await page.getByRole('slider').waitFor();
+testWithPart(
+  test,
+  missing,
+  'the dashboard reports a gateway that is not responding, and reconnects by itself',
+  async () => {
+    const system = await System.up([...NO_POOL, '--hosts', '3', '--gpus-per-host', '2']);
+    const browser = await launchChromium();
+    const port = await findFreePort();
+    const line = new Line(port, Number(new URL(system.url).port));
+    try {
+      const page = await browser.newPage();
+      await page.goto(`http://127.0.0.1:${port}/?token=${system.token}`);
+      await page.getByText('Everything is in order.').waitFor();
+      const past = page.getByText('The system as it was at this moment');
+      await page.getByRole('slider').waitFor();
 
-    line.isBad = true;
-    await page.getByText('The gateway sent an incomplete response').waitFor();
-    await page.getByRole('slider').focus();
-    await page.keyboard.press('Home');
-    await page.getByText('Viewing the past').waitFor();
-    assert.is(await past.count(), 0, 'nobody could say how it was');
-    line.isBad = false;
-    await past.waitFor();
-    await page.getByText(/The gateway is not responding/).waitFor({ state: 'hidden' });
-    await page.getByRole('button', { name: 'Back to now' }).click();
-    await page.getByText('Everything is in order.').waitFor();
-  } finally {
-    await browser.close();
-    line.close();
-    await system.stop();
-  }
-});
+      line.isBad = true;
+      await page.getByText('The gateway sent an incomplete response').waitFor();
+      await page.getByRole('slider').focus();
+      await page.keyboard.press('Home');
+      await page.getByText('Viewing the past').waitFor();
+      assert.is(await past.count(), 0, 'nobody could say how it was');
+      line.isBad = false;
+      await past.waitFor();
+      await page.getByText(/The gateway is not responding/).waitFor({ state: 'hidden' });
+      await page.getByRole('button', { name: 'Back to now' }).click();
+      await page.getByText('Everything is in order.').waitFor();
+    } finally {
+      await browser.close();
+      line.close();
+      await system.stop();
+    }
+  },
+);
 
-testWithPart(test, missing, 'it names the module whose slow import a cell waits for', async () => {
-  const workspace = mkdtempSync(join(tmpdir(), 'nbos-page-'));
-  const waits = "import os, time\nwhile os.path.exists('hold'):\n    time.sleep(0.1)\n";
-  writeFileSync(join(workspace, 'slowlib.py'), waits);
-  const place = ['--hosts', '1', '--workspace', workspace];
-  const system = await System.up([...NO_POOL, ...place, ...LONG_HOST_TIMEOUT]);
-  const browser = await launchChromium();
-  try {
-    const { id, client } = await system.notebook();
-    await client.run('import slowlib');
-    await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
-    await system.until('it sleeps', async () => (await system.kernel(id)).state === 'asleep');
-    writeFileSync(join(workspace, 'hold'), '');
-    const page = await browser.newPage();
-    await page.goto(`${system.url}/?token=${system.token}`);
-    await page.getByText('Everything is in order.').waitFor();
-    const cell = client.execute('pass');
-    const said = page.getByText('loading variables (importing slowlib)').first();
-    await said.waitFor({ timeout: WAIT_MS });
-    rmSync(join(workspace, 'hold'));
-    await cell.done;
-    await said.waitFor({ state: 'hidden' });
-  } finally {
-    await browser.close();
-    await system.stop();
-    rmSync(workspace, { recursive: true, force: true });
-  }
-});
+testWithPart(
+  test,
+  missing,
+  'the dashboard names the module whose slow import a cell waits for',
+  async () => {
+    const workspace = mkdtempSync(join(tmpdir(), 'nbos-page-'));
+    const waits = "import os, time\nwhile os.path.exists('hold'):\n    time.sleep(0.1)\n";
+    writeFileSync(join(workspace, 'slowlib.py'), waits);
+    const place = ['--hosts', '1', '--workspace', workspace];
+    const system = await System.up([...NO_POOL, ...place, ...LONG_HOST_TIMEOUT]);
+    const browser = await launchChromium();
+    try {
+      const { id, client } = await system.notebook();
+      await client.run('import slowlib');
+      await system.json(`/nbos/kernels/${id}/sleep`, { method: 'POST', body: '{}' });
+      await system.until('it sleeps', async () => (await system.kernel(id)).state === 'asleep');
+      writeFileSync(join(workspace, 'hold'), '');
+      const page = await browser.newPage();
+      await page.goto(`${system.url}/?token=${system.token}`);
+      await page.getByText('Everything is in order.').waitFor();
+      const cell = client.execute('pass');
+      const said = page.getByText('loading variables (importing slowlib)').first();
+      await said.waitFor({ timeout: WAIT_MS });
+      rmSync(join(workspace, 'hold'));
+      await cell.done;
+      await said.waitFor({ state: 'hidden' });
+    } finally {
+      await browser.close();
+      await system.stop();
+      rmSync(workspace, { recursive: true, force: true });
+    }
+  },
+);
 
 testWithPart(
   test,

@@ -62,7 +62,7 @@ for kind in "plotly.v1", "unknown": display({f"application/vnd.{kind}+json": {}}
     },
   );
 
-  check('neither can act as its visitor', async () => {
+  check('neither an app frame nor a file frame can act as the signed-in user', async () => {
     const events = socketTo(`${site.url}/api/events/subscribe`);
     assert.is(await ann.evaluate(events), 'open');
     for (const frame of [frameOf('/proxy/'), frameOf('/files/')]) {

@@ -16,7 +16,7 @@ function pair(stallMs = 60_000): { raw: ShakyStore; store: RetryingStore } {
   return { raw, store: new RetryingStore(raw, { ...FAST, stallMs }) };
 }
 
-test('a passing outage is not seen, a lasting one is told', async () => {
+test('RetryingStore hides a short outage, and fails with store-unreachable on a long one', async () => {
   const { raw, store } = pair();
   const content = contentOf(Buffer.from('x'));
   raw.trouble = 'outage';
@@ -56,7 +56,7 @@ test('a read without a checksum does not join two versions of an object', async 
   assert.equal(await store.readWhole('k', ''), Buffer.alloc(8, 2));
 });
 
-test('what another try does not mend is told at once', async () => {
+test('RetryingStore does not retry when access is denied or the store is full', async () => {
   for (const [trouble, code] of [
     ['denied', 'store-denied'],
     ['full', 'disk-full'],
@@ -68,14 +68,14 @@ test('what another try does not mend is told at once', async () => {
   }
 });
 
-test('a store that says nothing is left after the time limit', async () => {
+test('RetryingStore times out each try on a silent store, and then fails', async () => {
   const { raw, store } = pair(100);
   raw.trouble = 'silence';
   await rejects(store.head('k'), 'store-unreachable');
   assert.is(raw.asked.length, FAST.tries);
 });
 
-test('a slow one is not: as long as something comes', async () => {
+test('RetryingStore does not time out a slow read while data keeps arriving', async () => {
   const { raw, store } = pair(1_000);
   const content = contentOf(randomBytes(1_000_000));
   await store.put('k', content);
@@ -84,7 +84,7 @@ test('a slow one is not: as long as something comes', async () => {
   assert.equal(raw.asked.filter((each) => each.startsWith('get')).length, 1);
 });
 
-test('a reading that breaks off goes on where it was', async () => {
+test('RetryingStore resumes an interrupted read at its offset', async () => {
   const { raw, store } = pair();
   const data = randomBytes(1_000_000);
   const { sha256 } = contentOf(data);
@@ -105,7 +105,7 @@ test('a reading that breaks off goes on where it was', async () => {
   await rejects(store.readWhole('k', sha256), 'store-unreachable');
 });
 
-test('damaged bytes are never given as good', async () => {
+test('RetryingStore fails with store-corrupt when the checksum does not match', async () => {
   const { raw, store } = pair();
   const content = contentOf(randomBytes(200_000));
   await store.put('k', content);
@@ -113,7 +113,7 @@ test('damaged bytes are never given as good', async () => {
   await rejects(store.readWhole('k', content.sha256), 'store-corrupt');
 });
 
-test('where it is taken to may fail: it is told as it is, once', async () => {
+test('RetryingStore.read does not retry when writing to the destination fails', async () => {
   const { raw, store } = pair();
   const content = contentOf(randomBytes(200_000));
   await store.put('k', content);
@@ -124,7 +124,7 @@ test('where it is taken to may fail: it is told as it is, once', async () => {
   assert.is(raw.asked.filter((each) => each.startsWith('get')).length, 1);
 });
 
-test('closing ends what waits', async () => {
+test('RetryingStore.close rejects pending and later requests', async () => {
   const { raw } = pair();
   const store = new RetryingStore(raw, { tries: 3, retryMs: 1, stallMs: 60_000 });
   raw.trouble = 'silence';
@@ -134,7 +134,7 @@ test('closing ends what waits', async () => {
   await rejects(store.head('k'), 'store-unreachable');
 });
 
-test('URLs name stores, and wrong ones are told as such', () => {
+test('store URLs are normalized, and invalid ones are refused without showing secrets', () => {
   const names = {
     'file:/var/nbos': 'file:/var/nbos',
     'file:///var/nbos/': 'file:/var/nbos',

@@ -183,7 +183,7 @@ test('file: 600 MB', async () => {
 testWithPart(
   test,
   missingRedis,
-  'redis: a full server, a wrong password, parts that went',
+  'redis: a full server, a wrong password and missing parts are reported as errors',
   async () => {
     const server = await startRedis(['--maxmemory', '30mb', '--requirepass', 'secret']);
     try {
@@ -220,7 +220,7 @@ testWithPart(
 testWithPart(
   test,
   missingHdfs,
-  'webhdfs: a folder of somebody else, and one with a quota',
+  'webhdfs: writes fail in a folder of another user, and beyond a quota',
   async () => {
     const server = await startHdfs();
     try {

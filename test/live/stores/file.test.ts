@@ -19,7 +19,7 @@ storeContract(test, {
   open: async () => new FileStore(join(root, `s${++made}`, 'deep')),
 });
 
-test('a file of the same disk is stored by a second name', async () => {
+test('FileStore stores a file from the same disk as a hard link', async () => {
   const path = join(root, 'source');
   const { sha256 } = contentOf(Buffer.from('a blob'));
   await writeFile(path, 'a blob');
@@ -33,7 +33,7 @@ test('a file of the same disk is stored by a second name', async () => {
   assert.equal(await readdir(join(folder, '.parts')), []);
 });
 
-test('empty folders go with their last object; old parts of processes that died go', async () => {
+test('FileStore removes empty folders and stale partial files', async () => {
   const folder = join(root, 'tidy');
   await mkdir(join(folder, '.parts'), { recursive: true });
   for (const [name, hours] of Object.entries({ old: 2, fresh: 0 })) {
@@ -58,14 +58,14 @@ test('empty folders go with their last object; old parts of processes that died 
   assert.equal(await readdir(join(folder, '.parts')), []);
 });
 
-test('a place that is no folder is told of', async () => {
+test('FileStore fails with store-unreachable when its path is not a folder', async () => {
   await writeFile(join(root, 'plain'), 'x');
   const limits = { tries: 1 };
   const store = new RetryingStore(new FileStore(join(root, 'plain', 'sub')), limits);
   await rejects(store.put('k/x', contentOf(Buffer.from('x'))), 'store-unreachable');
 });
 
-test('a folder that may not be written is told of', async () => {
+test('FileStore fails with store-denied when its folder is read-only', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'nbos-closed-'));
   const closed = new RetryingStore(new FileStore(folder), { tries: 1 });
   await chmod(folder, 0o555);

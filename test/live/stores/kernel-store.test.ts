@@ -39,7 +39,7 @@ function make(key = randomBytes(32)): { raw: ShakyStore; store: KernelStore } {
   };
 }
 
-test('a table comes back as the state that it was, of any size', async () => {
+test('KernelStore round-trips a state table of any size, and stores it encrypted', async () => {
   for (const count of [0, 1, 300]) {
     const { raw, store } = make();
     const units = Array.from({ length: count }, (_, at) => unit(`u${at}`, 'x'.repeat(at * 20)));
@@ -93,7 +93,7 @@ test('a table of another kernel, another time or another system is not taken', a
   assert.equal(await store.kernels(), ['k2']);
 });
 
-test('of a kernel that began anew only what its generation saved counts', async () => {
+test('after a restore, latestTable ignores later saves of the older generation', async () => {
   const { raw, store } = make();
   const save = async (index: number, generation: number): Promise<string> => {
     const state = logOf([unit('a', `${index}`)]).state();

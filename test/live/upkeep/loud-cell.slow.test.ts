@@ -12,7 +12,7 @@ const LOUD = 'lines = 0\nwhile True:\n    lines += 1\n    print("x" * 999)\n    
 testWithPart(
   test,
   missingKernel,
-  'a cell that puts out too much ends, not its kernel',
+  'a cell that exceeds maxOutputMb is stopped, and its kernel keeps its variables',
   async () => {
     const system = await System.up([...NO_POOL, '--hosts', '1', '--set', 'maxOutputMb=0.2']);
     let left: unknown[] = [];

@@ -59,7 +59,7 @@ const ODD = [
   '['.repeat(1000),
 ];
 
-test('nothing that comes as a message throws, and what is taken has its fields', () => {
+test('random bytes never crash the message parser, and accepted messages have their fields', () => {
   const dice = new Dice(FIRST_SEED);
   let taken = 0;
   for (let round = 0; round < ROUNDS; round++) {
@@ -82,7 +82,7 @@ test('nothing that comes as a message throws, and what is taken has its fields',
   assert.ok(taken > ROUNDS / 20, `${taken} of ${ROUNDS} were whole`);
 });
 
-test('raft frames in any disorder give members only what is a message', () => {
+test('decodeRaftGroups returns only valid messages from randomly damaged frames', () => {
   const dice = new Dice(FIRST_SEED);
   const entry = { v: 1, term: 1, index: 1, kind: 'data', data: 'x' } as const;
   const envelope = { from: 1, to: 2, term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };

@@ -330,7 +330,7 @@ bothWays('a newer format is refused with a message', async () => {
   links.close();
 });
 
-test('garbage, strangers to the words and messages before hello are dropped and counted', async () => {
+test('garbage, invalid messages and messages before hello are dropped and counted', async () => {
   const { links, hellos, notices } = await gateway();
   const raw = new Dealer({
     linger: 0,
@@ -354,7 +354,7 @@ test('garbage, strangers to the words and messages before hello are dropped and 
   links.close();
 });
 
-bothWays('words and fields that a newer host adds are passed over, the others count', async () => {
+bothWays('unknown message types and fields from a newer host are ignored', async () => {
   const { links, notices } = await gateway();
   const { client } = agent(links.endpoint);
   const added = { t: 'tea-is-ready', cups: 2 } as unknown as AgentNotification;
@@ -389,24 +389,27 @@ async function taken(endpoint: string): Promise<string> {
   );
 }
 
-bothWays('an agent that comes anew replaces its old link; one that left is noticed', async () => {
-  const { links, hellos, lost } = await gateway();
-  const first = agent(links.endpoint);
-  await eventually(() => hellos.length === 1);
-  const second = agent(links.endpoint);
-  await eventually(() => hellos.length === 2);
-  assert.equal(links.hosts(), ['h1']);
-  first.client.close();
-  second.client.close();
-  await eventually(() => {
-    links.notify('h1', { t: 'gateway-beat', at: 1 });
-    return lost.length === 1;
-  });
-  assert.equal(links.hosts(), []);
-  links.close();
-});
+bothWays(
+  'a reconnecting agent replaces its old link, and a closed link is reported as lost',
+  async () => {
+    const { links, hellos, lost } = await gateway();
+    const first = agent(links.endpoint);
+    await eventually(() => hellos.length === 1);
+    const second = agent(links.endpoint);
+    await eventually(() => hellos.length === 2);
+    assert.equal(links.hosts(), ['h1']);
+    first.client.close();
+    second.client.close();
+    await eventually(() => {
+      links.notify('h1', { t: 'gateway-beat', at: 1 });
+      return lost.length === 1;
+    });
+    assert.equal(links.hosts(), []);
+    links.close();
+  },
+);
 
-test('a notice that fails does not take those behind it; an answer is a sign of life', async () => {
+test('a throwing notice handler does not drop later notices; an answer counts as contact', async () => {
   const seen: string[] = [];
   const links = await new AgentLinks({
     endpoint: 'tcp://127.0.0.1:0',
@@ -434,7 +437,7 @@ test('a notice that fails does not take those behind it; an answer is a sign of 
   }
 });
 
-bothWays('an answer takes the notices of its turn along, but not to an older gateway', async () => {
+bothWays('an answer is batched with pending notices, except to an older gateway', async () => {
   const seen: string[] = [];
   let isOlder = false;
   const links = await new AgentLinks({

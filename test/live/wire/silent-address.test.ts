@@ -40,39 +40,44 @@ const SILENT_MS = 11_500;
 const NEXT_ATTEMPT_MS = 19_000 - SILENT_MS;
 
 const missing = process.platform === 'linux' ? missingPython : 'only Linux is silent like that';
-testWithPart(test, missing, 'a link is there soon after its address answers again', async () => {
-  const port = await findFreePort();
-  const endpoint = `tcp://127.0.0.1:${port}`;
-  const silent = await silence(port);
-  const server = { ...newKeyPair(), socket: new Router() };
-  let up = 0;
-  const client = new LinkClient({
-    endpoint,
-    serverKey: server.publicKey,
-    keys: newKeyPair(),
-    words: agentMessageValidator,
-    log: pino({ level: 'silent' }),
-    hello: () => ({ t: 'hello' }),
-    onUp: () => (up = performance.now()),
-    onDown: () => undefined,
-    onMessage: () => undefined,
-  });
-  try {
-    await sleep(SILENT_MS);
-    assert.is(up, 0);
-    silent.kill('SIGKILL');
-    await once(silent, 'exit');
-    const answers = performance.now();
-    server.socket.curveServer = true;
-    server.socket.curveSecretKey = server.secretKey;
-    await server.socket.bind(endpoint);
-    while (up === 0 && performance.now() < answers + 2 * NEXT_ATTEMPT_MS) await sleep(50);
-    assert.ok(up > 0 && up - answers < NEXT_ATTEMPT_MS - 2_000, `after ${up - answers} ms`);
-  } finally {
-    client.close();
-    server.socket.close();
-    silent.kill('SIGKILL');
-  }
-});
+testWithPart(
+  test,
+  missing,
+  'LinkClient connects soon after a silent address starts to answer',
+  async () => {
+    const port = await findFreePort();
+    const endpoint = `tcp://127.0.0.1:${port}`;
+    const silent = await silence(port);
+    const server = { ...newKeyPair(), socket: new Router() };
+    let up = 0;
+    const client = new LinkClient({
+      endpoint,
+      serverKey: server.publicKey,
+      keys: newKeyPair(),
+      words: agentMessageValidator,
+      log: pino({ level: 'silent' }),
+      hello: () => ({ t: 'hello' }),
+      onUp: () => (up = performance.now()),
+      onDown: () => undefined,
+      onMessage: () => undefined,
+    });
+    try {
+      await sleep(SILENT_MS);
+      assert.is(up, 0);
+      silent.kill('SIGKILL');
+      await once(silent, 'exit');
+      const answers = performance.now();
+      server.socket.curveServer = true;
+      server.socket.curveSecretKey = server.secretKey;
+      await server.socket.bind(endpoint);
+      while (up === 0 && performance.now() < answers + 2 * NEXT_ATTEMPT_MS) await sleep(50);
+      assert.ok(up > 0 && up - answers < NEXT_ATTEMPT_MS - 2_000, `after ${up - answers} ms`);
+    } finally {
+      client.close();
+      server.socket.close();
+      silent.kill('SIGKILL');
+    }
+  },
+);
 
 test.run();

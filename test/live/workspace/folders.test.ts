@@ -47,7 +47,7 @@ test('the same workspace elsewhere is found by its name', async () => {
   assert.is(await folder(elsewhere, ''), workspace);
 });
 
-test('a folder that is not there is told, with the way out', async () => {
+test('a missing working directory falls back to the workspace, with a hint', async () => {
   for (const wished of ['/home/nobody/work', join(workspace, 'file'), join(workspace, 'no')]) {
     const { cwd, notice } = await folderOf(wished, '');
     assert.is(cwd, workspace);
@@ -102,7 +102,7 @@ test('kernels in containers start in the workspace', async () => {
   assert.match(notice, /is not on/);
 });
 
-test('it is told once, under the first cell that counts', async () => {
+test('the note about a missing working directory appears once, under the first visible cell', async () => {
   const kit = startKit();
   try {
     const kernel = await create(kit, { KERNEL_WORKING_DIR: '/home/nobody/work' });

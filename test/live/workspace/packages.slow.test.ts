@@ -76,15 +76,20 @@ async function installs(python: string, shared: string, below: string): Promise<
   }
 }
 
-testWithPart(test, MISSING_PYTHON, 'an interpreter whose packages could be written', async () => {
-  const shared = workspace('plain');
-  await installs(PYTHON.path, shared, join(shared, '.nbos', 'test', 'packages'));
-  const ignore = readFileSync(join(shared, '.nbos', 'test', '.gitignore'), 'utf8');
-  assert.match(ignore, /^\*$/m);
-  const [name, ...others] = readdirSync(join(shared, '.nbos', 'test', 'packages'));
-  assert.equal(others, []);
-  assert.match(name!, /^3\.\d+-[0-9a-f]{8}$/);
-});
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  '%pip installs into the workspace even if the interpreter is writable',
+  async () => {
+    const shared = workspace('plain');
+    await installs(PYTHON.path, shared, join(shared, '.nbos', 'test', 'packages'));
+    const ignore = readFileSync(join(shared, '.nbos', 'test', '.gitignore'), 'utf8');
+    assert.match(ignore, /^\*$/m);
+    const [name, ...others] = readdirSync(join(shared, '.nbos', 'test', 'packages'));
+    assert.equal(others, []);
+    assert.match(name!, /^3\.\d+-[0-9a-f]{8}$/);
+  },
+);
 
 testWithPart(test, MISSING_PYTHON, 'a virtual environment elsewhere stays as it is', async () => {
   const shared = workspace('beside');
@@ -102,10 +107,15 @@ testWithPart(test, MISSING_PYTHON, 'a virtual environment in the workspace is us
 });
 
 const DEBIAN = '/usr/bin/python3';
-testWithPart(test, missingDebian(), 'an externally managed Python', async () => {
-  const shared = workspace('managed');
-  await installs(DEBIAN, shared, join(shared, '.nbos', 'test', 'packages'));
-});
+testWithPart(
+  test,
+  missingDebian(),
+  '%pip installs into the workspace with an externally managed Python',
+  async () => {
+    const shared = workspace('managed');
+    await installs(DEBIAN, shared, join(shared, '.nbos', 'test', 'packages'));
+  },
+);
 
 function missingDebian(): string {
   const ask =
@@ -122,7 +132,7 @@ function missingDebian(): string {
 testWithPart(
   test,
   MISSING_PYTHON,
-  'a standby that has loaded it is told to start anew',
+  'a standby that imported a package reports it as outdated after an upgrade',
   async () => {
     const shared = workspace('upgrade');
     const executor = await kernelOf(PYTHON.path, shared);
@@ -162,7 +172,7 @@ testWithPart(
 testWithPart(
   test,
   MISSING_PYTHON,
-  'where nothing can be written kernels start as well',
+  'a kernel starts even if the package folder of the workspace cannot be created',
   async () => {
     const shared = workspace('closed');
     writeFileSync(join(shared, '.nbos'), '');
@@ -187,29 +197,34 @@ with open(os.path.join(sysconfig.get_path('purelib'), 'nbosslow.py'), 'w') as fi
     file.write('x = 3')
 `;
 
-testWithPart(test, MISSING_PYTHON, 'a pip and a replica wait for a pip at work', async () => {
-  const shared = workspace('lock');
-  const executor = await kernelOf(PYTHON.path, shared);
-  const standby = await kernelOf(PYTHON.path, shared);
-  try {
-    const program = (await printed(executor, 'import sys; print(sys.executable)')).trim();
-    await atWork(program);
-    const lib = join(program, '../../lib');
-    const made = join(lib, readdirSync(lib)[0]!, 'site-packages/nbosslow.py');
-    assert.match(await printed(executor, '%pip --version'), /^pip \d/);
-    assert.ok(existsSync(made), 'the second pip did not wait');
-    const { delta } = await executor.run('import nbosslow as slow');
-    rmSync(made);
-    await atWork(program);
-    const { units, dropped } = delta!;
-    const taken = await standby.runtime.apply({ reset: false, units, dropped, count: 4 });
-    assert.equal(taken, { failed: [] });
-    assert.is(await printed(standby, 'print(slow.x)'), '3\n');
-  } finally {
-    await executor.stop();
-    await standby.stop();
-  }
-});
+testWithPart(
+  test,
+  MISSING_PYTHON,
+  'a second pip and a loading replica wait for a running pip',
+  async () => {
+    const shared = workspace('lock');
+    const executor = await kernelOf(PYTHON.path, shared);
+    const standby = await kernelOf(PYTHON.path, shared);
+    try {
+      const program = (await printed(executor, 'import sys; print(sys.executable)')).trim();
+      await atWork(program);
+      const lib = join(program, '../../lib');
+      const made = join(lib, readdirSync(lib)[0]!, 'site-packages/nbosslow.py');
+      assert.match(await printed(executor, '%pip --version'), /^pip \d/);
+      assert.ok(existsSync(made), 'the second pip did not wait');
+      const { delta } = await executor.run('import nbosslow as slow');
+      rmSync(made);
+      await atWork(program);
+      const { units, dropped } = delta!;
+      const taken = await standby.runtime.apply({ reset: false, units, dropped, count: 4 });
+      assert.equal(taken, { failed: [] });
+      assert.is(await printed(standby, 'print(slow.x)'), '3\n');
+    } finally {
+      await executor.stop();
+      await standby.stop();
+    }
+  },
+);
 
 /** Resolves once the slow one has the lock. */
 async function atWork(program: string): Promise<void> {

@@ -83,39 +83,43 @@ live('files and packages of a cell are there for the other replicas', async () =
   assert.is(await moved(id, client, code), '1.0\nkept\n');
 });
 
-live('after an upgrade no replica goes on with what it had loaded', async () => {
-  const { id, client } = await system.notebook();
-  await ran(client, `%pip ${fromWheels(wheels, '1.0')}`);
-  mkdirSync(join(workspace, '.loaded'));
-  await ran(client, 'import nbosdemo; thing = nbosdemo.Thing(); thing.x = 7');
-  await moved(id, client, 'print(thing.made_by)');
-  // Standbys take changes over a little later.
-  await system.until('every replica has loaded it', async () => {
-    const { replicas } = await system.kernel(id);
-    return replicas.every(
-      ({ pid, process }) => process === 'ready' && existsSync(join(workspace, '.loaded', `${pid}`)),
+live(
+  'after a package upgrade, standbys restart and the next executor has the new version',
+  async () => {
+    const { id, client } = await system.notebook();
+    await ran(client, `%pip ${fromWheels(wheels, '1.0')}`);
+    mkdirSync(join(workspace, '.loaded'));
+    await ran(client, 'import nbosdemo; thing = nbosdemo.Thing(); thing.x = 7');
+    await moved(id, client, 'print(thing.made_by)');
+    // Standbys take changes over a little later.
+    await system.until('every replica has loaded it', async () => {
+      const { replicas } = await system.kernel(id);
+      return replicas.every(
+        ({ pid, process }) =>
+          process === 'ready' && existsSync(join(workspace, '.loaded', `${pid}`)),
+      );
+    });
+    const before = (await system.kernel(id)).replicas.map(({ pid }) => pid);
+    await ran(client, `%pip ${fromWheels(wheels, '2.0')}`);
+    const { executor } = await system.kernel(id);
+    await system.until('fresh standbys', async () => {
+      const { replicas } = await system.kernel(id);
+      return replicas.every(
+        ({ id: replica, pid, process }) =>
+          replica === executor || (process === 'ready' && !before.includes(pid)),
+      );
+    });
+    // Only the executor has the old code, so the kernel does not move by choice.
+    await system.until(
+      'the upgrade is noticed',
+      async () => (await system.kernel(id)).saving?.state === 'caveats',
     );
-  });
-  const before = (await system.kernel(id)).replicas.map(({ pid }) => pid);
-  await ran(client, `%pip ${fromWheels(wheels, '2.0')}`);
-  const { executor } = await system.kernel(id);
-  await system.until('fresh standbys', async () => {
-    const { replicas } = await system.kernel(id);
-    return replicas.every(
-      ({ id: replica, pid, process }) =>
-        replica === executor || (process === 'ready' && !before.includes(pid)),
-    );
-  });
-  // Only the executor has the old code, so the kernel does not move by choice.
-  await system.until(
-    'the upgrade is noticed',
-    async () => (await system.kernel(id)).saving?.state === 'caveats',
-  );
-  await killExecutor(id);
-  const code = 'print(nbosdemo.__version__, thing.x, thing.made_by)';
-  assert.match((await client.run(code)).text, /^StateChanged: .*nbosdemo.*1\.0.*2\.0/ms);
-  assert.match((await client.run(code)).text, /^2\.0 7 2\.0$/m);
-});
+    await killExecutor(id);
+    const code = 'print(nbosdemo.__version__, thing.x, thing.made_by)';
+    assert.match((await client.run(code)).text, /^StateChanged: .*nbosdemo.*1\.0.*2\.0/ms);
+    assert.match((await client.run(code)).text, /^2\.0 7 2\.0$/m);
+  },
+);
 
 live("a kernel starts in its notebook's folder", async () => {
   const folder = join(workspace, 'project');
