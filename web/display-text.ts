@@ -64,7 +64,7 @@ function isDelay({ step }: StepView): boolean {
 /** Shorter delays are imperceptible, and are reported as "at once". */
 const AT_ONCE_MS = 100;
 
-/** The reasons that are about a cell's run or its luck, and so explain no late start. */
+/** The scheduler's reasons that do not explain a late start. */
 const NO_CAUSE_OF_DELAY = [
   'immediate',
   'executor-reused',

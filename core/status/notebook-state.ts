@@ -144,8 +144,8 @@ export function firstScheduledCell(
 }
 
 /**
- * The facts of a kernel that has no gateway's word: in a simulation, or in a journal before version
- * 3. In the latter, a kernel without processes may be hibernated or shut down.
+ * The facts of a kernel that no gateway has described: in a simulation, or in a journal before
+ * version 3. In the latter, a kernel without processes may be hibernated or shut down.
  */
 export function factsFromScheduler(
   state: SchedulerState,

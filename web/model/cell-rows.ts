@@ -139,7 +139,7 @@ export function unfinishedCellRow(
   return { ...row, state, steps, status: state.is === 'running' ? 'running' : 'waiting' };
 }
 
-/** The scheduler counts an aborted cell's run as lost time before a start. It was no wait. */
+/** The scheduler counts an aborted cell's run as a delay. The pages show it as a run. */
 export function isLastRunLost({ status }: CellRow): boolean {
   return status === 'aborted';
 }

@@ -10,7 +10,7 @@ import {
 import { cellViewInSegment } from './earlier-cells.ts';
 
 const MAX_WAITS = 10;
-/** Nobody looks for a shorter wait. */
+/** Shorter waits are not listed. */
 const MIN_WAIT_MS = 1_000;
 const ON_HOST = [CELL_STEP_INDEX.state_read, CELL_STEP_INDEX.election, CELL_STEP_INDEX.device_load];
 

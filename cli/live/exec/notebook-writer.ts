@@ -195,7 +195,7 @@ export class NotebookWriter {
     });
   }
 
-  /** A `%restore` is never appended, so the file reruns to its result only without a whole cell. */
+  /** Removes the appended `cell` that a `%restore` has taken back, or else warns about reruns. */
   #takeRestore(journal: ExecJournal, { name }: NotebookFile, count: number, cell?: number): void {
     if (cell !== undefined && journal.appended.some((entry) => entry.count === cell))
       journal.undos.push({ count, to: count, without: cell });

@@ -4,7 +4,7 @@ import { type CellSender, isSameClient, requestFlagsOf, senderOf } from '../../l
 import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
 import { findTarget } from './target.ts';
 
-/** Refuses the undos that would take back something else than their user has meant. */
+/** Refuses an undo that would probably not take back what its user has in mind. */
 
 /** A notebook page sends the cells of one run within a few ms, and their order is kept. */
 const FOLLOWING_CELLS_MS = 300;

@@ -28,7 +28,7 @@ const UNIT_PART = z.object({
 export const UNIT_SELECTION_SCHEMA = z.object({
   /** The units that come from the source. */
   brought: z.array(UNIT_PART),
-  /** Ids of the present units that have a name or a class which is brought. */
+  /** Ids of the present units that lose a variable or a class to the restored ones. */
   replaced: z.array(z.string()),
   /** What is left of those units. */
   staying: z.array(UNIT_PART),
@@ -129,7 +129,7 @@ function withOnly(
   return { ...rest, kind, names, skeleton, buffers: [unit.skeleton, ...unit.buffers] };
 }
 
-/** What is known of the arriving variables comes from the source, as do the cells that it lacks. */
+/** Takes the pins of the restored variables from `source`, and all other pins from `now`. */
 function mixedCondition(
   now: StateMetadata,
   source: StateMetadata,

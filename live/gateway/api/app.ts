@@ -105,7 +105,7 @@ export interface HttpAppDependencies extends ContentsDependencies {
   checkHost: boolean;
   /**
    * Resolves once hosts have reported their kernels.
-   * @throws Refusal 503
+   * @throws HttpError 503
    */
   whenReady: () => Promise<void>;
 }

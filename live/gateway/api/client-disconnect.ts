@@ -15,7 +15,7 @@ export function clientDisconnectSignal({ env }: ApiContext): AbortSignal {
 /**
  * Creates a kernel with `make`, and aborts it if the client disconnects or `ms` elapses: the kernel
  * would then belong to no notebook.
- * @throws Refusal 504 after `ms`
+ * @throws HttpError 504 after `ms`
  */
 export function createKernelOrAbort(
   gone: AbortSignal,

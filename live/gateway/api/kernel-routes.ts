@@ -64,7 +64,7 @@ export interface KernelRoutesDependencies {
   service: KernelService;
   workspace: WorkspaceSettings;
   limits: HttpLimits;
-  /** @throws Refusal 503 while the gateway accepts no new kernels */
+  /** @throws HttpError 503 while the gateway accepts no new kernels */
   takesWork: () => void;
 }
 
@@ -205,7 +205,7 @@ function pathInside(path: string, folder: string): string {
 
 /**
  * The kernel named in the URL.
- * @throws Refusal 404, also for another user's kernel
+ * @throws HttpError 404, also for another user's kernel
  */
 export function requireOwnKernel(service: KernelService, context: ApiContext): KernelModel {
   const id = context.req.param('id') ?? '';

@@ -296,7 +296,7 @@ function countGarbage(server: Server, metrics: HttpMetrics): void {
   });
 }
 
-/** @throws Refusal 503 if the gateway is not ready within `waitMs` */
+/** @throws HttpError 503 if the gateway is not ready within `waitMs` */
 async function whenReady(admin: AdminService, waitMs: number): Promise<void> {
   if (!admin.health().ready) await admin.whenReady(waitMs);
   const { ready, reason } = admin.health();

@@ -324,7 +324,7 @@ function noKernel(name: string): HttpError {
 
 /**
  * The session named in the URL.
- * @throws Refusal 404
+ * @throws HttpError 404
  */
 function named(sessions: Sessions, context: ApiContext): Session {
   const id = context.req.param('session') ?? '';

@@ -42,7 +42,7 @@ interface TokenParts extends Omit<RemoveUserDependencies, 'whenKernelsKnown'> {
   dropBrowsers: (user: string) => void;
 }
 
-/** @throws Refusal 503, which says that the kernels of a user without access may still run */
+/** @throws HttpError 503, which says that the kernels of a user without access may still run */
 function refuseHalfRemoved(name: string, { message, headers }: HttpError): never {
   const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
   throw new HttpError(503, `${done}. The user's kernels and processes may still run: ${message}`, {

@@ -59,7 +59,7 @@ export function appPortOf(
 /**
  * The origin of apps and the gateway's URL, for the sender of a request to either. Without
  * `appUrl`, both have the host name that the sender uses, for which it has its login.
- * @throws Refusal 400, 403
+ * @throws HttpError 400, 403
  */
 export function addressesFor(
   { headers }: IncomingMessage,

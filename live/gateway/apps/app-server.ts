@@ -96,7 +96,7 @@ export class AppServer {
     if (this.#isChosen && whyNoApps(this.#parts) === '') await this.#listening();
   }
 
-  /** @throws Refusal 503 if this site serves no apps */
+  /** @throws HttpError 503 if this site serves no apps */
   async addressesFor(request: IncomingMessage) {
     const why = this.#isClosed ? 'The gateway restarts' : whyNoApps(this.#parts);
     if (why !== '') throw unavailableError(why);

@@ -32,7 +32,7 @@ export interface AppSignInDependencies {
 
 /**
  * Decides about a request to the apps' origin. Removes a token from its headers.
- * @throws Refusal 403, 404, 421, 429
+ * @throws HttpError 403, 404, 421, 429
  */
 export async function authorizeAppRequest(
   { visits, admission, accounts }: AppSignInDependencies,

@@ -19,7 +19,7 @@ export interface ProxiedRequest extends ProxyRoute {
 /**
  * Passes a request or a WebSocket to an app, with backpressure in both directions. Settles when
  * the exchange is over.
- * @throws Refusal 404, 502
+ * @throws HttpError 404, 502
  */
 export function relayToApp(agent: UserPorts, exchange: ProxiedRequest): Promise<unknown> {
   const { user, target, request, response, isUpgrade } = exchange;

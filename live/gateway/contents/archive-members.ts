@@ -29,7 +29,7 @@ export interface ArchiveMember {
 
 /**
  * Lists a tree without following its links. `path` is for error messages.
- * @throws Refusal 400, 413, and 403 for an unreadable file, which would break the download off
+ * @throws HttpError 400, 413, and 403 for an unreadable file, which would break the download off
  */
 export async function listArchiveMembers(
   top: OpenFolder,
@@ -68,7 +68,7 @@ export async function listArchiveMembers(
   return listed;
 }
 
-/** Reads from a file for an archive. @throws Refusal 409 if it shrank since it was listed */
+/** Reads from a file for an archive. @throws HttpError 409 if it shrank since it was listed */
 export async function readArchiveMember(
   folder: OpenFolder,
   [name = '', ...below]: readonly string[],

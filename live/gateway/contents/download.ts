@@ -59,7 +59,7 @@ export function fileHeaders(context: ApiContext, name: string): Record<string, s
 /**
  * The bytes from `start` to before `end` that a Range header asks for. As HTTP allows, several
  * ranges or a malformed one get the whole file.
- * @throws Refusal 416
+ * @throws HttpError 416
  */
 function rangeOf(header: string, size: number): { start: number; end: number } | undefined {
   const [, first, last] = /^bytes=(\d*)-(\d*)$/.exec(header) ?? [];

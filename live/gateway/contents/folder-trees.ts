@@ -30,7 +30,7 @@ export async function withOpenFolder<T>(
 
 /**
  * Lists up to `most` names: a kernel can create more than fit in memory.
- * @throws Refusal 413
+ * @throws HttpError 413
  */
 export async function listFolderNames(
   folder: OpenFolder,
@@ -74,7 +74,7 @@ export interface TreeLimits {
 
 /**
  * Scans a tree within `limits`. `path` is for error messages.
- * @throws Refusal 400, 413
+ * @throws HttpError 400, 413
  */
 export function scanFolderTree(
   top: DirectoryEntryRef,

@@ -24,7 +24,7 @@ export class ContentsThread {
     this.#maxBytes = maxBytes;
   }
 
-  /** @throws Refusal 400, 409, 413, 500, with a message that begins with `failure` */
+  /** @throws HttpError 400, 409, 413, 500, with a message that begins with `failure` */
   async run<Task extends keyof ContentsConverter>(
     task: Task,
     input: Parameters<ContentsConverter[Task]>[0],

@@ -55,7 +55,7 @@ export class NotebookStore {
     this.#parts = parts;
   }
 
-  /** @throws Refusal 400, 403, 404, 413 */
+  /** @throws HttpError 400, 403, 404, 413 */
   async open(access: Access, { path, identity }: WorkspaceEntry, willMerge: boolean) {
     const { thread, readers } = this.#parts;
     const reader = willMerge ? newReaderId(path) : undefined;
@@ -69,7 +69,7 @@ export class NotebookStore {
 
   /**
    * Returns true if the file did not exist before.
-   * @throws Refusal 409 if the file's changes cannot be merged, 412, 413
+   * @throws HttpError 409 if the file's changes cannot be merged, 412, 413
    */
   async save(access: Access, sent: SentNotebook, options: SaveOptions): Promise<boolean> {
     const { user, files, path } = access;

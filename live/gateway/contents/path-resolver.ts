@@ -163,7 +163,7 @@ export class ConfinedPathResolver {
 
   /**
    * Stats a name.
-   * @throws Refusal 404 for hidden folders, pipes, sockets and devices
+   * @throws HttpError 404 for hidden folders, pipes, sockets and devices
    */
   async stat(
     folder: OpenFolder,
@@ -182,7 +182,7 @@ export class ConfinedPathResolver {
     throw pathNotFoundError(wanted);
   }
 
-  /** @throws Refusal 404 if the name is not a folder, was swapped for a link, or is hidden */
+  /** @throws HttpError 404 if the name is not a folder, was swapped for a link, or is hidden */
   async enter(folder: OpenFolder, name: string, wanted: readonly string[]): Promise<OpenFolder> {
     const next = await folder.enter(name).catch(() => {
       throw pathNotFoundError(wanted);
@@ -232,7 +232,7 @@ export function isHidden(path: string): boolean {
 
 /**
  * Splits a path.
- * @throws Refusal 404 if it leaves the folder or is malformed
+ * @throws HttpError 404 if it leaves the folder or is malformed
  */
 export function splitWorkspacePath(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');

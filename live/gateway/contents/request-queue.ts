@@ -17,7 +17,7 @@ export class FileRequestQueue {
 
   /**
    * Runs `answer` in one of the user's slots, which is held until the response is fully sent.
-   * @throws Refusal 429 if the user's queue is full
+   * @throws HttpError 429 if the user's queue is full
    */
   async take(context: ApiContext, answer: () => Promise<Response>): Promise<Response> {
     const user = context.get('user').id;

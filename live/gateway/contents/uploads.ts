@@ -14,7 +14,7 @@ export class Uploads {
 
   /**
    * Calls `write` if the chunk is the next one expected.
-   * @throws Refusal 400 otherwise
+   * @throws HttpError 400 otherwise
    */
   async take<T>(
     user: string,

@@ -91,7 +91,7 @@ export class UserFiles {
   /**
    * Returns the file operations that serve `user`, limited to the folders that the user may access.
    * With `isWhole`, they serve hidden files too, as the user's kernels could.
-   * @throws Refusal 501, NbosError account-refused, file-unwritable
+   * @throws HttpError 501, NbosError account-refused, file-unwritable
    */
   async of(user: User, isWhole = false): Promise<UserWorkspace> {
     assertSafePathSupport(this.#settings);
@@ -213,7 +213,7 @@ export class UserFiles {
  * Refuses to serve files on a system that cannot resolve paths relative to open directories, if
  * kernels are isolated from this machine. Such a kernel could use symbolic links to lead the
  * gateway outside the workspace. Other kernels have that access anyway.
- * @throws Refusal 501
+ * @throws HttpError 501
  */
 export function assertSafePathSupport(
   { isContained }: WorkspaceSettings,

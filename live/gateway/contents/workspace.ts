@@ -103,7 +103,7 @@ export class Workspace {
     this.#walk = new ConfinedPathResolver(root, view);
   }
 
-  /** @throws Refusal 403, 404 */
+  /** @throws HttpError 403, 404 */
   async entry(path: string): Promise<WorkspaceEntry> {
     const parts = splitWorkspacePath(path);
     return this.#walk.to(parts, true, (place) => entryOf(parts, place, place.found));
@@ -111,8 +111,8 @@ export class Workspace {
 
   /**
    * Lists a folder, sorted by name. Omits special files, and links that lead outside.
-   * @throws Refusal 403, 404, 409 if `isWhole` and an entry would be omitted, and 413 for more than
-   * `most` entries
+   * @throws HttpError 403, 404, 409 if `isWhole` and an entry would be omitted, and 413 for more
+   * than `most` entries
    */
   async list(path: string, max: number, isWhole = false): Promise<WorkspaceEntry[]> {
     const parts = splitWorkspacePath(path);
@@ -148,14 +148,14 @@ export class Workspace {
     return entryOf(parts, { folder, name }, found);
   }
 
-  /** @throws Refusal 403, 404, 413 */
+  /** @throws HttpError 403, 404, 413 */
   async read(path: string, limit: number): Promise<Buffer> {
     return this.#withFile(path, (file, { size }) => readWhole(path, file, size, limit));
   }
 
   /**
    * Reads up to `most` bytes at `offset`.
-   * @throws Refusal 403, 404, and 409 if the file has changed since `version`
+   * @throws HttpError 403, 404, and 409 if the file has changed since `version`
    */
   async readPiece(
     path: string,
@@ -175,7 +175,7 @@ export class Workspace {
 
   /**
    * Reads the backup left by a save that crashed.
-   * @throws Refusal 403, 404, 413
+   * @throws HttpError 403, 404, 413
    */
   async readBackup(path: string, limit: number): Promise<Buffer> {
     return this.#at(path, true, (place) =>
@@ -190,7 +190,7 @@ export class Workspace {
 
   /**
    * Saves a file. Returns true if the file did not exist before.
-   * @throws Refusal 412 if `replaces` is given, and a file with another SHA-256 exists
+   * @throws HttpError 412 if `replaces` is given, and a file with another SHA-256 exists
    */
   async write(path: string, bytes: Uint8Array, mode?: number, replaces?: string): Promise<boolean> {
     return this.#changed(path, true, async (place) => {
@@ -202,7 +202,7 @@ export class Workspace {
 
   /**
    * Appends a chunk to a hidden file. The target file changes only with the last chunk.
-   * @throws Refusal 400 if the hidden file does not have `offset` bytes
+   * @throws HttpError 400 if the hidden file does not have `offset` bytes
    */
   async upload(
     path: string,
@@ -306,7 +306,7 @@ export class Workspace {
 
   /**
    * Renames a link itself, not its target.
-   * @throws Refusal 409 if the new path exists
+   * @throws HttpError 409 if the new path exists
    */
   async move(from: string, to: string): Promise<void> {
     await this.entry(from);
@@ -326,7 +326,7 @@ export class Workspace {
 
   /**
    * Atomically copies a file, or a folder within `limits`.
-   * @throws Refusal 400, 409, 413
+   * @throws HttpError 400, 409, 413
    */
   async copy(from: string, to: string, limits: { entries: number; bytes: number }): Promise<void> {
     const { directory } = await this.entry(from);
@@ -362,7 +362,7 @@ export class Workspace {
 
   /**
    * What an archive of a directory holds.
-   * @throws Refusal 400, 403, 404, 413
+   * @throws HttpError 400, 403, 404, 413
    */
   async members(path: string, max: number): Promise<ArchiveMember[]> {
     return this.#inFolder(path, (folder, isTop) => {
@@ -545,7 +545,7 @@ export class Workspace {
   /**
    * Moves an entry of the trash back, under another name if its own is taken, and into the user's
    * directory if its folder is gone. Returns its new path.
-   * @throws Refusal 403, 404
+   * @throws HttpError 403, 404
    */
   async restore(path: string, max: number): Promise<string> {
     const moveBack = async (

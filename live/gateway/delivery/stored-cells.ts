@@ -14,7 +14,7 @@ import type { CellFinalEntry } from '../kernels/cell.ts';
 
 export const STORED_CELL_FORMAT = 1;
 
-/** The file `KERNEL/CELL.json`. Its outputs are in `CELL.outputs.json`, unless they gave way. */
+/** The file `KERNEL/CELL.json`. Its outputs are in `CELL.outputs.json` while they fit. */
 const STORED_CELL = z.object({
   v: z.literal(STORED_CELL_FORMAT),
   submit: z.custom<SubmitEntry>((value) => isEntry(value) && value.type === 'submit'),
@@ -61,7 +61,7 @@ export class StoredCells {
       .sort((a, b) => a.submit.cell - b.submit.cell);
   }
 
-  /** Undefined if the outputs gave way to newer ones, or cannot be read. */
+  /** Undefined if the outputs were deleted to make room, or cannot be read. */
   outputsOf(kernel: string, cell: number): CellOutputCollector | undefined {
     return this.#read(`${kernel}/${cell}${OUTPUTS}`, (value) => {
       const folded = new CellOutputCollector();

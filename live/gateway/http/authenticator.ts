@@ -61,8 +61,8 @@ export class RequestAuthenticator {
 
   /**
    * Authenticates a request.
-   * @throws Refusal 403; 429 for an address that has tried too many wrong tokens; 503 if JupyterHub
-   * does not answer
+   * @throws HttpError 403; 429 for an address that has tried too many wrong tokens; 503 if
+   * JupyterHub does not answer
    */
   async admit(request: IncomingMessage, url: URL): Promise<AuthenticatedRequest> {
     const address = this.#addressOf(request);

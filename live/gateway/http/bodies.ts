@@ -3,7 +3,7 @@ import { type ApiContext, HttpError } from './responses.ts';
 
 /**
  * The body of a request as JSON of the given shape; an absent body counts as `{}`.
- * @throws Refusal 400 for no JSON or another shape, 413 for more than `limit` bytes
+ * @throws HttpError 400 for no JSON or another shape, 413 for more than `limit` bytes
  */
 export async function readJsonBody<Shape extends z.ZodType>(
   context: ApiContext,
@@ -14,7 +14,7 @@ export async function readJsonBody<Shape extends z.ZodType>(
   return validateShape(jsonOf(body), shape);
 }
 
-/** @throws Refusal 400 that names the first field which is missing or wrong */
+/** @throws HttpError 400 that names the first field which is missing or wrong */
 export function validateShape<Shape extends z.ZodType>(
   value: unknown,
   shape: Shape,
@@ -46,7 +46,7 @@ function jsonOf(body: Buffer): unknown {
 
 /**
  * Reads a request's body.
- * @throws Refusal 413 above `limit` bytes, 429 if the user is sending too much at once
+ * @throws HttpError 413 above `limit` bytes, 429 if the user is sending too much at once
  */
 export async function readBody(context: ApiContext, limit: number): Promise<Buffer> {
   const request = context.req.raw;

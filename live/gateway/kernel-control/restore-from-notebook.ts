@@ -59,7 +59,7 @@ function kernelOfNotebook(table: KernelTable, { meta }: LiveKernel, notebook: st
   return source;
 }
 
-/** Only forks share a key. A blob that the source would refuse keeps its invalid signature. */
+/** Signs a blob with the new kernel's key, but only if its old signature was valid. */
 function signedFor(unit: StateUnit, sourceKey: string, key: string): StateUnit {
   const mac = (hash: string, by: string): string =>
     createHmac('sha256', Buffer.from(by, 'hex')).update(hash).digest('hex');

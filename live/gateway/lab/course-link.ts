@@ -26,7 +26,7 @@ interface Course {
 
 /**
  * Reads the query of a link from nbgitpuller's generator.
- * @throws Refusal 400
+ * @throws HttpError 400
  */
 export function parseCourseLink(query: Record<string, string>): Course {
   const given = Object.entries(query).map(([name, value]) => [name.toLowerCase(), value] as const);

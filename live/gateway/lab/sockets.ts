@@ -36,7 +36,7 @@ export class LabSockets {
 
   /**
    * Upgrades an authenticated request. Returns false if the path is none of JupyterLab's.
-   * @throws Refusal 404, 429
+   * @throws HttpError 404, 429
    */
   take(path: string, pass: AuthResult, ...upgrade: [IncomingMessage, Duplex, Buffer]): boolean {
     const [isOurs, name] = PATH.exec(path) ?? [];

@@ -27,7 +27,7 @@ function terminalsOf(jobs: JobControl, user: User): Map<string, JobRunner> {
   return open;
 }
 
-/** @throws Refusal 404 */
+/** @throws HttpError 404 */
 export function terminalOf(jobs: JobControl, user: User, name: string): JobRunner {
   const job = terminalsOf(jobs, user).get(name);
   if (job === undefined) throw new HttpError(404, `Terminal not found: ${name.slice(0, 32)}`);

@@ -50,7 +50,7 @@ export class PythonToolRunner {
 
   /**
    * Calls `live/helper/job/tool.py` in the user's directory.
-   * @throws Refusal 409, 413, 503
+   * @throws HttpError 409, 413, 503
    */
   async run(
     context: ApiContext,

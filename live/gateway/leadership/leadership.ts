@@ -145,14 +145,14 @@ export class Leadership {
     return this.#lose !== undefined && this.#voters.isMajority;
   }
 
-  /** @throws Refusal 503 unless this gateway leads */
+  /** @throws HttpError 503 unless this gateway leads */
   check(): void {
     if (!this.leads) throw this.#refusal;
   }
 
   /**
    * Replicates the shared state. Resolves once a majority of voters has all changes so far.
-   * @throws Refusal 503 if no majority stores it
+   * @throws HttpError 503 if no majority stores it
    */
   keep(): Promise<void> {
     this.#nextKeep ??= this.#keepQueue(() => {
@@ -266,7 +266,7 @@ export class Leadership {
 
   /**
    * Sends a request to the voters, and resolves once a majority has succeeded.
-   * @throws Refusal 503
+   * @throws HttpError 503
    */
   #toVoters(request: LeadershipRequest): Promise<void> {
     const links = this.#links;

@@ -35,7 +35,7 @@ export function readOpenIdClaim(claims: OpenIdClaims, name: string): unknown {
     .reduce<unknown>((at, key) => (at as OpenIdClaims | undefined)?.[key], claims);
 }
 
-/** The name of a person whom the rules admit. @throws Refusal 403 */
+/** The name of a person whom the rules admit. @throws HttpError 403 */
 export function authorizedUserName(
   claims: OpenIdClaims,
   { claim, allow }: OpenIdLoginRules,

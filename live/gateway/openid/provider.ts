@@ -62,7 +62,7 @@ export class OpenIdClient {
 
   /**
    * Starts a login, and returns the URL to redirect the browser to.
-   * @throws Refusal 503
+   * @throws HttpError 503
    */
   async begin(): Promise<{ address: string; attempt: LoginAttempt }> {
     const attempt = {
@@ -83,7 +83,7 @@ export class OpenIdClient {
 
   /**
    * Completes a login from the callback's query string.
-   * @throws Refusal 403, 503
+   * @throws HttpError 403, 503
    */
   async end(query: string, { state, nonce, verifier }: LoginAttempt): Promise<OpenIdUser> {
     const configuration = await this.#configuration();

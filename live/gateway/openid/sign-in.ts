@@ -168,7 +168,7 @@ export class OpenIdSignIn {
 
   /**
    * Requires an OpenID login, so that a stolen token cannot be used to create longer-lived tokens.
-   * @throws Refusal 403
+   * @throws HttpError 403
    */
   #forOwner(context: ApiContext): true {
     if (context.get('label') === LABEL) return true;

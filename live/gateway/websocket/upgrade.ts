@@ -38,7 +38,7 @@ export interface KernelChannelsDependencies {
   labSockets?: LabSockets | undefined;
   /** the gateway's public URL, if the operator has set it */
   publicUrl?: string | undefined;
-  /** Resolves when kernels are known. @throws Refusal 503 */
+  /** Resolves when kernels are known. @throws HttpError 503 */
   whenReady: () => Promise<void>;
 }
 
@@ -188,7 +188,7 @@ function pageOf({ headers, socket }: IncomingMessage): string {
   return `${isSecure ? 'https' : 'http'}://${headers['x-forwarded-host'] ?? headers.host}/`;
 }
 
-/** @throws Refusal 400 */
+/** @throws HttpError 400 */
 function urlOf(target: string): URL {
   try {
     return new URL(target, 'http://gateway');

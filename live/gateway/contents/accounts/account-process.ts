@@ -27,7 +27,7 @@ import { copySkeleton, ensureHomeFolder } from './new-home.ts';
 
 /**
  * Makes the account's home if it is missing. Returns whether it is a plain directory at the top of
- * the workspace. @throws Refusal 403
+ * the workspace. @throws HttpError 403
  */
 async function checkHome(
   { reached, folder }: WorkspaceSettings,

@@ -73,7 +73,7 @@ export class AccountProcesses {
     return new AccountProcesses(broker, limits);
   }
 
-  /** When an account expires, in ms since the epoch. @throws Refusal 503 */
+  /** When an account expires, in ms since the epoch. @throws HttpError 503 */
   async expiryOf(name: string): Promise<number | undefined> {
     const { expiresAt, failure } = await this.#ask(name);
     if (failure === undefined) return expiresAt;
@@ -90,7 +90,7 @@ export class AccountProcesses {
 
   /**
    * Runs a call in the account's process.
-   * @throws Refusal as the call does, and 503 if the process fails
+   * @throws HttpError as the call does, and 503 if the process fails
    */
   async call(account: UnixAccount, call: AccountProcessCall): Promise<unknown> {
     const { accountAnswerMs, accountIdleMs } = this.#limits;
