@@ -95,13 +95,23 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
     return (await DiskFullOverflowFile.open(dirname(overflow))).operations.length === 0;
   });
 
-  truncateSync(reserve, 0);
-  truncateSync(overflow, 0);
-  fill(checkpoint);
-  const waiting = bob.run(`print(os.getpid()) # ${'more than a page '.repeat(500)}`);
-  await system.until('the log waits', async () => system.output.includes('cells wait for room'));
+  // Background work may delete a file, and so make room for a cell. The next cell then tries.
+  let waiting: Promise<string> | undefined;
+  await system.until('the log waits', async () => {
+    if (system.output.includes('cells wait for room')) return true;
+    if (waiting !== undefined) return false;
+    truncateSync(reserve, 0);
+    truncateSync(overflow, 0);
+    fill(checkpoint);
+    waiting = bob.run(`print(os.getpid()) # ${'more than a page '.repeat(500)}`).then((text) => {
+      assert.match(text, `${bob.pid}`);
+      waiting = undefined;
+      return text;
+    });
+    return false;
+  });
   rmSync(checkpoint);
-  assert.match(await waiting, `${bob.pid}`);
+  assert.match(await waiting!, `${bob.pid}`);
   await ann.crash();
   assert.match(await ann.run('print(weights[-1])'), /99999.0$/);
 });

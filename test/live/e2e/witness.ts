@@ -19,10 +19,9 @@ export class Witness {
 
   /** Python that leaves the mark of the next cell, to be put before its own code. */
   mark(id = this.cells.length): { id: number; code: string } {
-    const flags = 'os.O_APPEND | os.O_CREAT | os.O_WRONLY';
     return {
       id,
-      code: `import os\n_w = os.open(${JSON.stringify(this.file)}, ${flags})\nos.write(_w, b"${id}\\n")\nos.close(_w)\n`,
+      code: `import os\n_w = open(${JSON.stringify(this.file)}, 'ab', 0).write(b"${id}\\n")\n`,
     };
   }
 
