@@ -62,6 +62,7 @@ import type {
   ProcessEvent,
   SupervisedProcess,
 } from '../supervisor/supervised-process.ts';
+import { waitForFollowingCells } from '../undo/accidental-undo.ts';
 import { keepVerificationWarning, prepareUndo } from '../undo/before-cell.ts';
 import { type CommandDependencies, runUndoCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
@@ -261,8 +262,10 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
         await this.#saving.fetchHistory();
       },
       runCommand: async (command) => {
-        if (command.name === 'undo' || command.name === 'restore')
+        if (command.name === 'undo' || command.name === 'restore') {
+          await waitForFollowingCells(table.log);
           this.#say('variables', await this.#verifyKept());
+        }
         const mayLoadAhead = this.#options.preloader && this.#verifier.status !== undefined;
         const loadSuccessor = mayLoadAhead
           ? (delta: Delta) => this.#successor.load(delta)

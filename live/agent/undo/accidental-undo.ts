@@ -9,18 +9,20 @@ import { findTarget } from './target.ts';
 /** A notebook page sends the cells of one run within a few ms, and their order is kept. */
 const FOLLOWING_CELLS_MS = 300;
 
+/** Call before `refuseReplayedUndo`: a run's first cell starts before the others reach the log. */
+export async function waitForFollowingCells(log: KernelLogStateMachine): Promise<void> {
+  const { submit } = log.running!;
+  const isTyped = senderOf(submit).kind === 'notebook' && !requestFlagsOf(submit).isFromMenu;
+  if (isTyped) await sleep(FOLLOWING_CELLS_MS);
+}
+
 /**
  * A `%undo` or `%restore` cell that was left in a notebook would undo the corrected cell.
  * @throws NbosError request-refused if the running command is part of a run of several cells
  */
-export async function refuseReplayedUndo(
-  log: KernelLogStateMachine,
-  command: string,
-): Promise<void> {
+export function refuseReplayedUndo(log: KernelLogStateMachine, command: string): void {
   const { submit } = log.running!;
   const { isFromFile, isFromMenu } = requestFlagsOf(submit);
-  // The first cell of a run starts before the others have reached the log.
-  if (!isFromMenu && senderOf(submit).kind === 'notebook') await sleep(FOLLOWING_CELLS_MS);
   const isQueued = submit.followsCell || log.hasCellsQueuedBy(submit.session);
   if (!isFromFile && (isFromMenu || !isQueued)) return;
   const how = isFromFile ? "from the notebook's file" : 'together with other cells, as in Run All';

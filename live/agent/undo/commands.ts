@@ -112,7 +112,7 @@ async function undo(
   if (!isBefore && (words.length > 1 || word?.startsWith('-')))
     throw refusal('Expected one of these:', UNDO_USAGE_TEXT);
   const { log } = parts.table;
-  await refuseReplayedUndo(log, command.name);
+  refuseReplayedUndo(log, command.name);
   if (word === undefined && log.history.head.count === 0)
     throw refusal('There is no cell to undo.');
   if (word === undefined) refuseOtherClientsCell(log);
@@ -135,7 +135,7 @@ async function restore(
   if (given === undefined) throw refusal('Expected names and a source:', UNDO_USAGE_TEXT);
   const { table, lent, ensure, select } = parts;
   const { names, source: word, isNotebook } = given;
-  await refuseReplayedUndo(table.log, command.name);
+  refuseReplayedUndo(table.log, command.name);
   if (isNotebook && lent === undefined)
     throw refusal(`The variables of ${word} have not arrived.`, 'Run the cell again.');
   if (lent?.runningCell !== undefined && !command.words.includes('--force'))
