@@ -266,7 +266,7 @@ test('a job whose kernel is shut down, as on the dashboard, is cancelled', async
   const { kernel } = (await system.json<JobStatus[]>('/nbos/jobs')).at(-1)!;
   const headers = { authorization: `token ${system.token}` };
   await fetch(`${system.url}/api/kernels/${kernel}`, { method: 'DELETE', headers });
-  assert.match((await run.ended).stderr, 'cancelled: its kernel was shut down');
+  assert.match((await run.ended).stderr, 'cancelled: it was shut down');
 });
 
 test("an interrupt from outside its terminal reaches a shell's command, not the shell", async () => {
