@@ -37,7 +37,7 @@ function parse(text: string): ContentsNotebook {
 
 const CASES = {
   'keeps the cells that both have added': ['a', 'a m', 'a t', 'a m t'],
-  'puts the cell first that ran first': ['a', 'a m:5 n', 'a t:4 u:6', 'a t:4 m:5 n u:6'],
+  'puts the cell first that ran first': ['a', 'a m:5 n', 'a t:4 u:6', 'a t:4 m:5 u:6 n'],
   'keeps deletions of both': ['a b c', 'b c', 'a b', 'b'],
   'keeps a deletion of a cell that the other has only run': ['a b', 'a b:1', 'a', 'a'],
   'keeps an edit of a cell that the other has deleted': ['a b c', 'b2 c', 'a2 c', 'b2 a2 c'],
