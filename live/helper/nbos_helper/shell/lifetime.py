@@ -7,7 +7,8 @@ import signal
 import socket
 import threading
 
-# Docker stops a kernel's container with this signal. Keep it in sync with container/agent-liveness-socket.ts.
+# Docker stops a kernel's container with this signal. Keep it in sync with
+# live/agent/container/agent-liveness-socket.ts.
 STOP_SIGNAL = 37
 
 
