@@ -20,7 +20,8 @@ export class EventHeap {
   /** Time of the last popped event, ms. */
   atMs = 0;
   /**
-   * Kind of the last popped event (see `KIND`). The fields `a` and `b` hold that event's arguments.
+   * Kind of the last popped event (see `SIM_EVENT_KIND`). The fields `a` and `b` hold that event's
+   * arguments.
    */
   kind = 0;
   a = 0;

@@ -12,7 +12,7 @@ export function momentText(atMs: number): string {
   return `day ${1 + Math.floor(atMs / 86_400_000)}, ${new Date(atMs).toISOString().slice(11, 19)}`;
 }
 
-/** Like `momentText`, without the date. */
+/** Formats a time of day with its zone, or an offset from the start of a simulated run. */
 export function clockText(atMs: number): string {
   if (!isCalendarTime(atMs)) return momentText(atMs);
   return new Date(atMs).toLocaleTimeString([], { timeStyle: 'long' });

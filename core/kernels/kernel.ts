@@ -111,7 +111,8 @@ export function hasTooManyFailedStarts(state: SchedulerState, session: Session):
 }
 
 /**
- * The phase (an index in `STEPS`) under which reports count a cell's wait for its kernel to start.
+ * The phase (an index in `CELL_STEPS`) under which reports count a cell's wait for its kernel to
+ * start.
  */
 export function kernelWaitStep(state: SchedulerState, session: Session): number {
   if (session.waitingSince !== -1) {

@@ -81,7 +81,7 @@ export interface PastSession {
   readonly gpuType: string;
   /** see `JournalSession` */
   readonly isAdopted?: boolean | undefined;
-  /** what the gateway knew of the kernel, oldest first; only journals since version 3 have that */
+  /** the journal's lines on the kernel's state and hosts, oldest first; absent before version 3 */
   readonly kernelLines?: readonly JournalKernel[] | undefined;
 }
 

@@ -26,7 +26,7 @@ import { RunMatcher } from './run-matcher.ts';
 
 /**
  * The members of a scheduler's snapshot that are read here. Stored journals hold them in this form.
- * When `Snapshot` stops fitting this type, read both forms.
+ * When `SchedulerSnapshot` stops fitting this type, read both forms.
  */
 interface StoredState {
   readonly now: number;

@@ -169,7 +169,7 @@ export function effectsTextForHash(effects: readonly SchedulerEffect[]): string 
 }
 
 /**
- * JSON replacer that omits `cause` and `shortage` from the `Wait` in a cancelled cell's reply.
+ * JSON replacer that omits `cause` and `shortage` from the `CellWait` in a cancelled cell's reply.
  * These fields only explain a decision, and must stay out of the hash so that journals of version
  * 0.7.0 still match on replay.
  */

@@ -25,7 +25,7 @@ export type LoginRequest = z.infer<typeof LOGIN_REQUEST_SCHEMA>;
 
 export interface LoginAnswer {
   user: string;
-  /** stands in for a token until a browser has used it, for at most LOGIN_LINK_MINUTES */
+  /** a one-time secret that signs a browser in, and expires after LOGIN_LINK_MINUTES */
   link: string;
   token?: string;
 }
@@ -42,7 +42,9 @@ export function proofPath(secret: string, folder = LOGIN_FOLDER): string {
   return join(folder, createHash('sha256').update(secret).digest('hex'));
 }
 
-/** Makes LOGIN_FOLDER as root. The returned function writes SERVER_FILE, also after root is dropped. */
+/**
+ * Makes LOGIN_FOLDER as root. The returned function writes SERVER_FILE, also after root is dropped.
+ */
 export function prepareLocalLogin(gateway: {
   uid: number;
   gid: number;

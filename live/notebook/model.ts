@@ -16,7 +16,7 @@ export interface ContentsNotebook {
   nbformat_minor: number;
 }
 
-/** Cells have ids from this minor version of nbformat 4. */
+/** The first minor version of nbformat 4 in which cells have ids. */
 export const NBFORMAT_MINOR_WITH_IDS = 5;
 
 export function isJsonObject(value: unknown): value is Record<string, unknown> {

@@ -7,7 +7,10 @@ type CellRecord = Pick<
   'session' | 'cell' | 'submittedAt' | 'endedAt' | 'need' | 'durationMs'
 > & { readonly steps: readonly number[] };
 
-/** The notebooks and cells of one part of a journal, or of a run's reports. A `History` is one. */
+/**
+ * The notebooks and cells of one part of a journal, or of a run's reports. A `RecordedHistory` is
+ * one.
+ */
 export interface Recording {
   /** ms since the epoch at which the recording's clock is 0 */
   readonly epochMs: number;

@@ -117,7 +117,7 @@ export interface CellView {
   readonly attempt: number;
   /** durations of the cell's phases so far (queue, run, …), in order, omitting those of 0 ms */
   readonly steps: readonly StepView[];
-  /** hosts that could not run the cell when it began to wait; see `REFUSALS` */
+  /** hosts that could not run the cell when it began to wait; see `HOST_REFUSALS` */
   readonly refusals: readonly RefusalView[];
 }
 
@@ -149,7 +149,9 @@ export interface ActivityEvent {
   readonly user?: string;
   readonly cell: number;
   readonly gpus: number;
-  /** extra information that depends on `kind`, such as a wait's reason code; see ActivityEventKind */
+  /**
+   * extra information that depends on `kind`, such as a wait's reason code; see ActivityEventKind
+   */
   readonly detail: string;
   /** set for a `reply` */
   readonly outcome?: WorkOutcome | undefined;

@@ -97,7 +97,9 @@ export interface KernelRuntime {
    * replaces the process if it has died, or if packages, rights or secrets have changed.
    */
   handOver?(options: RuntimeOptions): void;
-  /** The variables that the process loaded for an undo, before `handOver`; see `Successor`. */
+  /**
+   * The variables that the process loaded for an undo, before `handOver`; see `SuccessorProcess`.
+   */
   readonly loaded?:
     | { readonly units: readonly StateUnit[]; readonly result: ApplyResult }
     | undefined;

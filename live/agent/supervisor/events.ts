@@ -7,7 +7,7 @@ import type { GpuNeed, GpuStateSize, ParkResult } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { SupervisedCell, SupervisorTask, SuspensionRequest } from './state.ts';
 
-/** The inputs of the supervisor's state machine, which `step` handles one at a time. */
+/** The inputs of the supervisor's state machine, which `stepSupervisor` handles one at a time. */
 export type SupervisorEvent =
   | { kind: 'tick'; claim: LeaseViolation | undefined }
   /**

@@ -7,8 +7,9 @@ import type { CellResult } from '../kernel/runtime.ts';
 import type { IsolationFence } from './fence.ts';
 
 /**
- * The supervisor's state for one kernel on this host. Only `step` writes it. Whether the kernel's
- * GPU state is on the GPUs or in host memory is kept in HostGpuLedger, which all kernels share.
+ * The supervisor's state for one kernel on this host. Only `stepSupervisor` writes it. Whether the
+ * kernel's GPU state is on the GPUs or in host memory is kept in HostGpuLedger, which all kernels
+ * share.
  */
 export interface SupervisorState {
   /**

@@ -9,7 +9,10 @@ import { findTarget } from './target.ts';
 /** A notebook page sends the cells of one run within a few ms, and their order is kept. */
 const FOLLOWING_CELLS_MS = 300;
 
-/** Call before `refuseReplayedUndo`: a run's first cell starts before the others reach the log. */
+/**
+ * Waits briefly if a notebook page has sent the running `%undo` or `%restore`. If it is the first
+ * cell of a Run All, the other cells then reach the log before `refuseReplayedUndo` looks for them.
+ */
 export async function waitForFollowingCells(log: KernelLogStateMachine): Promise<void> {
   const { submit } = log.running!;
   const isTyped = senderOf(submit).kind === 'notebook' && !requestFlagsOf(submit).isFromMenu;

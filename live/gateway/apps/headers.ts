@@ -14,7 +14,9 @@ const OF_PROXIES = /^(forwarded|x-forwarded-.*|x-auth-request-.*)$/;
 const BEYOND_THE_APP =
   /^(access-control-.*|alt-svc|clear-site-data|nel|report-to|reporting-endpoints|service-worker-allowed|strict-transport-security|x-accel-.*|x-sendfile)$/;
 const REPLACED = /^(transfer-encoding|x-frame-options)$/;
-/** Browsers send a host name's cookies to all its ports. A cookie without a name can imitate any. */
+/**
+ * Browsers send a host name's cookies to all its ports. A cookie without a name can imitate any.
+ */
 const LOGIN_COOKIE = /^\s*(=|(__(Host|Secure)-)?(nbos|jupyterhub)-)/i;
 
 /** Where a request has arrived, and where it goes. */
@@ -32,7 +34,7 @@ function without(headers: IncomingHttpHeaders, ...patterns: RegExp[]): IncomingH
 
 /**
  * A request looks as if it came through an ssh tunnel, because apps such as MLflow accept only
- * local names. `admit` has checked its Host and Origin in their place.
+ * local names. `authorizeAppRequest` has checked its Host and Origin in their place.
  */
 export function headersForApp(
   given: IncomingHttpHeaders,

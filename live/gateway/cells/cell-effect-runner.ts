@@ -91,7 +91,7 @@ const LAST_OUTPUTS_MS = 100;
 
 /**
  * The I/O around the cell state machine: turns input from the scheduler, Raft logs and users into
- * events for `step`, and performs the effects that it returns.
+ * events for `stepCell`, and performs the effects that it returns.
  */
 export class CellEffectRunner {
   readonly #sharing = new GpuSharingTerms();

@@ -92,7 +92,7 @@ export type CellEvent =
    */
   | { kind: 'free' };
 
-/** Outputs of a cell's state machine, which `Cells` performs. */
+/** Outputs of a cell's state machine, which `CellEffectRunner` performs. */
 export type CellEffect =
   | { kind: 'propose'; entry: LogEntry }
   /** Submits the cell to the scheduler for placement. */

@@ -43,7 +43,7 @@ import type { JobStore } from './store.ts';
 import type { JobVariableCipher } from './variable-cipher.ts';
 import { errorText, jobWaitText, noticeAsLogLine } from './wording.ts';
 
-/** The services and callbacks that `Jobs` gives to each job. */
+/** The services and callbacks that `JobControl` gives to each job. */
 export interface JobRunnerDependencies {
   controlPlane: ControlPlane;
   log: Logger;

@@ -2,7 +2,7 @@ import type { ShellCloseReason, WaitCause } from '../../api/job-types.ts';
 import type { JobRecord } from './record.ts';
 
 /**
- * How far a job is. Only `step` changes that.
+ * How far a job is. Only `stepJob` changes that.
  *
  *     queued ─► creating ─► starting ─► submitted ─► beginning ─► running ─► ending ─► ended
  *        ▲──────────┴───────────┴───────────┴────────────┴─ ─ ─ ─ ─ ┘ costs a retry

@@ -6,7 +6,7 @@ import type { AppliedEntry } from '../../wire/messages.ts';
 import type { AttachedClient } from './service.ts';
 
 /**
- * How far a cell is. Only `step` changes that.
+ * How far a cell is. Only `stepCell` changes that.
  *
  *     received ─► accepted ─► waiting ─► running ─► deciding ─► answered
  *                    ▲───────────┴──────────┘ the executor could not take it: nothing of it ran
@@ -79,7 +79,9 @@ export interface GatewayCell {
   endedAt: number;
   /** why the cell is to be aborted, if it is; the cell still runs if a START commits first */
   ending: CellAbortReason | undefined;
-  /** the cell's START was sent to the only host with the log, which fell silent before it answered */
+  /**
+   * the cell's START was sent to the only host with the log, which fell silent before it answered
+   */
   mayHaveBegun: boolean;
   /** true if the cell must be interrupted as soon as it runs */
   interrupt: boolean;
@@ -100,7 +102,7 @@ export interface GatewayCell {
    */
   openAt?: number;
 
-  // The remaining fields are for talking to clients. `step` never reads them.
+  // The remaining fields are for talking to clients. `stepCell` never reads them.
 
   /** why the cell's executor has asked for GPUs, as a clause */
   gpuReason?: string;
