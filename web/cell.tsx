@@ -17,6 +17,7 @@ const PARTS: Readonly<Record<CellPhase, string>> = {
   wait: 'waiting',
   prepare: 'preparing',
   run: 'your code',
+  pause: STATE_LABELS.suspended,
   finish: 'saving and replying',
 };
 

@@ -33,7 +33,7 @@ export function waitTimeText(ms: number): string {
 }
 
 /** The phases into which a cell's steps are grouped for display. */
-export type CellPhase = 'wait' | 'prepare' | 'run' | 'finish';
+export type CellPhase = 'wait' | 'prepare' | 'run' | 'pause' | 'finish';
 
 export const STEP_LABELS: Readonly<Record<DelayStep | RunStep, readonly [CellPhase, string]>> = {
   gateway: ['prepare', 'reaching the scheduler'],
@@ -46,7 +46,7 @@ export const STEP_LABELS: Readonly<Record<DelayStep | RunStep, readonly [CellPha
   device_load: ['prepare', 'preparing the GPU'],
   lost: ['wait', 'a run that had to be repeated'],
   run: ['run', 'your code'],
-  suspended: ['wait', 'suspended'],
+  suspended: ['pause', 'suspended'],
   device_unload: ['finish', 'releasing the GPU'],
   state_commit: ['finish', 'saving variables'],
   reply: ['finish', 'sending the reply'],

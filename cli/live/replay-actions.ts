@@ -147,7 +147,7 @@ async function playAndWrite(
       journal: journalPartsSince(await client.journal(), began),
       name: trace.name,
       warnings: [...played.warnings],
-      notebooks: sessions.length,
+      kernels: played.progress.kernels,
       provenance: {
         source: { ...source, ...speeds, sessions: sessions.length, traceHash: trace.hash },
         replay: { ...counts, seconds, modelGb: getNumber(given, 'model-gb') },

@@ -90,10 +90,7 @@ function stepColumns(steps: readonly (DelayStep | RunStep)[]): ReportColumn[] {
 
 export const CELL_COLUMNS: readonly ReportColumn[] = [
   text('session_id', 'session, as in the trace'),
-  integer(
-    'cell_index',
-    'number of the cell in its session, from 0; a restart of a live gateway skips many',
-  ),
+  integer('cell_index', 'number of the cell in its session, from 0'),
   integer('submit_ms', 'submission by the client in this run'),
   integer('duration_ms', 'run time in the trace'),
   integer('cpu_millis', 'CPU asked for, thousandths of a core'),

@@ -3,6 +3,7 @@ import { cellRow } from '../../core/record/cell-row.ts';
 import { GpuSamples } from '../../core/record/gpu-rows.ts';
 import { notReplayedText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
+import type { JournalHistory } from '../../core/record/journal-history.ts';
 import { CELL_STEP_INDEX, type Execution } from '../../core/state/execution.ts';
 import { pluralize } from '../../core/text.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
@@ -32,8 +33,8 @@ export interface RecordedRun {
   readonly journal: string;
   readonly name: string;
   readonly warnings?: readonly string[];
-  /** the number of notebooks that a replay has played; the journal may have others too */
-  readonly notebooks?: number;
+  /** the ids of the kernels that a replay has played; the journal may have others too */
+  readonly kernels?: ReadonlySet<string>;
   readonly provenance: Readonly<Record<string, unknown>>;
 }
 
@@ -53,14 +54,16 @@ export async function writeRecordedRun(
   try {
     folder.write(JOURNAL_FILE, run.journal);
     const why = whyReplayDiverges(part);
-    const summary = (why === '' ? writeReports : writeFromRecord)(part, run.name, folder);
-    const warnings =
-      why === '' ? [] : [notReplayedText(why, journalPartHistory(part)).slice(0, -1)];
+    const { history, leftOut } = withoutOtherNotebooks(journalPartHistory(part), run.kernels);
+    const summary =
+      why === ''
+        ? writeReports(part, recordedWork([history]), run.name, folder, leftOut)
+        : writeFromRecord(history, run.name, folder);
+    const warnings = why === '' ? [] : [notReplayedText(why, history).slice(0, -1)];
     warnings.push(...(run.warnings ?? []));
-    const others = part.sessions.size - (run.notebooks ?? part.sessions.size);
-    if (others > 0)
+    if (leftOut.size > 0)
       warnings.push(
-        `the reports include ${pluralize(others, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
+        `the figures of hosts and GPUs, and the comparison, include ${pluralize(leftOut.size, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
       );
     if (!isWhole)
       warnings.push(`the gateway was started ${parts.length} times: reports tell the last part`);
@@ -79,8 +82,19 @@ export async function writeRecordedRun(
   }
 }
 
-function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): RunSummary {
-  const history = journalPartHistory(part);
+/** Drops the sessions that a replay has not played, with their cells. */
+function withoutOtherNotebooks(
+  all: JournalHistory,
+  kernels: RecordedRun['kernels'],
+): { history: JournalHistory; leftOut: ReadonlySet<number> } {
+  const others = all.sessions.filter(({ id }) => kernels?.has(id) === false);
+  const leftOut = new Set(others.map(({ session }) => session));
+  const isKept = ({ session }: { session: number }): boolean => !leftOut.has(session);
+  const kept = { sessions: all.sessions.filter(isKept), cells: all.cells.filter(isKept) };
+  return { history: { ...all, ...kept }, leftOut };
+}
+
+function writeFromRecord(history: JournalHistory, name: string, folder: RunFolder): RunSummary {
   const { sessions } = recordedWork([history]);
   const cells = folder.csv('cells.csv');
   for (const cell of history.cells) {
@@ -104,17 +118,22 @@ function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Ru
   return summary;
 }
 
-function writeReports(part: JournalPart, name: string, folder: RunFolder): RunSummary {
+function writeReports(
+  part: JournalPart,
+  work: RecordedWork,
+  name: string,
+  folder: RunFolder,
+  leftOut: ReadonlySet<number>,
+): RunSummary {
   const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
-  const work = recordedWork([journalPartHistory(part)]);
   const trace = indexedTrace(work, name);
   const oracle = idealGpuUsageOf(trace);
   const timeline = new TimelineWriter(rows, part.config.timelineMs, oracle, work.endMs);
   const gpuRows = folder.csv('gpus.csv');
   const gpus = new GpuSamples((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
-  const measured = summarizeLiveRun(part, work, name, { cells, events, timeline, gpus });
+  const measured = summarizeLiveRun(part, work, name, { cells, events, timeline, gpus, leftOut });
   for (const writer of [cells, events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;
   writeSessions(folder.csv('sessions.csv'), { trace, recorder, state, endMs: work.endMs });

@@ -1,6 +1,8 @@
 import type { IdleGpuState } from '../../core/state/idle-gpu-state.ts';
 import type { NotebookState, StateCounts } from '../../core/status/notebook-state.ts';
 import type { WorkOutcome } from '../../core/status/outcome.ts';
+import type { GuestReply } from '../jupyter/guest.ts';
+import type { CellSender } from '../log/cell-sender.ts';
 import type { PinKind } from '../log/process-pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ReplicaProcessState } from '../wire/messages.ts';
@@ -287,6 +289,7 @@ export interface MigrateAnswer {
 
 /** A cell that the gateway knows: waiting, running, or among the latest ended ones. */
 export interface CellRecord {
+  /** the cell's number in its notebook, as `cell_index` in cells.csv */
   cell: number;
   msgId: string;
   /** the cell's Jupyter execution count; 0 until a count is assigned */
@@ -298,6 +301,10 @@ export interface CellRecord {
   code?: string;
   /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */
   cellId?: string;
+  /** the kind of client that sent the cell; `other` if that is not known */
+  sender?: CellSender['kind'];
+  /** present for a `%undo` or `%restore` that has changed the variables */
+  undo?: GuestReply;
   /** why the cell took GPUs or none; absent if that is not known, as after a gateway's restart */
   gpuReason?: string;
   /** present if `exit()` has ended the cell, which it does only in a cell from `nbos exec` */

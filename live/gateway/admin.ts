@@ -26,6 +26,7 @@ import type { AdminIntervention } from '../api/interventions.ts';
 import { JOB_SESSION } from '../api/job-types.ts';
 import { finishesWithin } from '../async/with-timeout.ts';
 import { SHARED_KEY_PAIR_NAME } from '../keys/host-keys.ts';
+import { senderOf } from '../log/cell-sender.ts';
 import { defaultCellResources } from '../log/entries.ts';
 import { pinsOf } from '../log/process-pins.ts';
 import { isErrorReply } from '../log/stop-on-error.ts';
@@ -37,6 +38,7 @@ import {
   type PortForwardOperation,
 } from '../wire/port-forward.ts';
 import { gpuReasonOf } from './cells/on-demand-gpus.ts';
+import { undoResultOf } from './cells/others-undos.ts';
 import { cellOutcome } from './cells/states.ts';
 import { loadProgressText } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
@@ -277,7 +279,7 @@ export class Admin {
     const state = running ? 'running' : 'waiting';
     const isAccepted = cell.state !== 'received';
     return {
-      cell: cell.cell,
+      cell: cell.index,
       state,
       isAccepted,
       ...(isLoading && { isLoading }),
@@ -680,10 +682,16 @@ function hasCalledExit(replyContent: string): boolean {
 function record(cell: GatewayCell, state: CellRecord['state']): CellRecord {
   const { submit, count, decision } = cell;
   const gpuReason = gpuReasonOf(cell);
-  const about = { ...cellSourceOf(submit), ...(gpuReason && { gpuReason }) };
+  const source = { ...cellSourceOf(submit), sender: senderOf(submit).kind };
+  const about = { ...source, ...(gpuReason && { gpuReason }) };
+  const undo = undoResultOf(cell);
   const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
   const outcome = cellOutcome(cell);
-  const ending = { ...(hasExited && { hasExited }), ...(outcome && { outcome }) };
+  const ending = {
+    ...(hasExited && { hasExited }),
+    ...(outcome && { outcome }),
+    ...(undo && { undo }),
+  };
   const lost = lacksBufferedOutputs(cell) && !cell.stored && { lacksOutputs: true as const };
-  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about, ...ending, ...lost };
+  return { cell: cell.index, msgId: submit.msgId, count, state, ...about, ...ending, ...lost };
 }

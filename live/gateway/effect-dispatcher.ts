@@ -161,7 +161,7 @@ export class EffectDispatcher {
     const kernel = table.bySession(run.session);
     if (kernel?.isPerCell) this.#runs.set(execution, container);
     cells.bind(run);
-    const cell = kernel?.cells.get(run.cell);
+    const cell = kernel?.line.cellAt(run.cell);
     if (kernel === undefined || kernel.isOver || cell?.ticket !== ticket || !isUnstarted(cell))
       return;
     // A ready replica in this container is not enough: the kernel may be moving to another

@@ -10,7 +10,7 @@ export function isFromGuestClient({ metadata }: { readonly metadata: string }): 
   return 'guest' in Object(parseObject(encodeUtf8(metadata))?.['nbos']);
 }
 
-/** The field `nbos` in the metadata of a reply to a guest. Agents up to 0.7.0 send none. */
+/** The field `nbos` in the metadata of a reply to a guest, or to an undo. */
 export interface GuestReply {
   /** How often the kernel was restarted. Each restart resets the execution counts. */
   readonly restarts: number;

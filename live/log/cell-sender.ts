@@ -11,6 +11,11 @@ export interface CellSender {
 }
 
 export const SENDER_KINDS = ['notebook', 'exec', 'other'] as const;
+export const SENDER_LABELS: Readonly<Record<CellSender['kind'], string>> = {
+  notebook: 'the notebook',
+  exec: 'nbos exec',
+  other: 'another client',
+};
 const SESSION_CHARS = 64;
 
 /** The flags under `nbos` in a request's metadata that tell how an undo was asked for. */

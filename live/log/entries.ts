@@ -189,6 +189,8 @@ export interface SubmitEntry {
    * numbers.
    */
   cell: number;
+  /** The number that people see, which skips none. Absent if it equals `cell`. */
+  index?: number;
   session: string;
   msgId: string;
   userId: string;

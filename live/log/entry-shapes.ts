@@ -125,6 +125,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
   create: { meta: isKernelMeta },
   submit: {
     cell: isCount,
+    index: optional(isCount),
     session: isText,
     msgId: isText,
     userId: isText,

@@ -73,6 +73,8 @@ export class KernelLogStateMachine {
   /** The Jupyter execution count of the kernel's latest cell. */
   count = 0;
   nextCell = 0;
+  /** one above the highest `SubmitEntry.index` */
+  nextIndex = 0;
   nextAttempt = 1;
   /** Highest sequence number of any finished cell's output messages, or -1 if there is none yet. */
   lastOutput = -1;
@@ -212,6 +214,7 @@ export class KernelLogStateMachine {
     if (this.#requests.get(key) !== undefined || entry.cell < this.nextCell) return false;
     this.#requests.add(key, entry.cell);
     this.nextCell = entry.cell + 1;
+    this.nextIndex = Math.max(this.nextIndex, (entry.index ?? entry.cell) + 1);
     const ended = this.decided.findLast(({ cell }) => cell === entry.behind);
     const isStopped = ended
       ? stopsLateArrivingCell(ended)
@@ -325,7 +328,7 @@ export class KernelLogStateMachine {
 
   #close(
     cell: number,
-    { session, msgId, header, content }: SubmitEntry,
+    { index, session, msgId, header, content }: SubmitEntry,
     start: StartEntry | undefined,
     entry: DecidedCell['entry'],
   ): void {
@@ -334,7 +337,8 @@ export class KernelLogStateMachine {
     const count = start?.count ?? 0;
     const how = GOES_ON.test(content) ? { goesOn: true } : {};
     const { applied: at } = this;
-    this.decided.push({ cell, session, msgId, header, count, at, ...how, entry });
+    const shown = index === undefined ? {} : { index };
+    this.decided.push({ cell, ...shown, session, msgId, header, count, at, ...how, entry });
     if (this.decided.length > MAX_DECIDED_CELLS) this.decided.shift();
   }
 
@@ -427,6 +431,7 @@ export class KernelLogStateMachine {
       executor: this.executor,
       count: this.count,
       nextCell: this.nextCell,
+      ...(this.nextIndex === this.nextCell ? {} : { nextIndex: this.nextIndex }),
       nextAttempt: this.nextAttempt,
       lastOutput: this.lastOutput,
       saved: this.saved,
@@ -456,7 +461,7 @@ export class KernelLogStateMachine {
     const state = readState(value);
     const log = new KernelLogStateMachine();
     const { meta, v: _v, open, requests, units, stateSeq, decided, history, ...plain } = state;
-    Object.assign(log, plain);
+    Object.assign(log, { nextIndex: state.nextCell }, plain);
     log.meta = meta ?? undefined;
     log.decided = [...decided];
     log.#stateSeq = stateSeq;

@@ -25,6 +25,8 @@ export interface KernelLogState extends PinFields {
   executor: number;
   count: number;
   nextCell: number;
+  /** Absent if it equals `nextCell`. */
+  nextIndex?: number;
   nextAttempt: number;
   lastOutput: number;
   saved: number;
@@ -70,7 +72,7 @@ export function readState(value: unknown): KernelLogState {
   for (const name of COUNTS) if (!isCount(value[name])) throw corrupt(`${name} is no count`);
   for (const name of ['resets', 'stateBytes'])
     if (!isCount(value[name])) throw corrupt(`${name} is no count`);
-  for (const name of ['resetAt', 'activeAt', 'generation', 'replacedAt'])
+  for (const name of ['nextIndex', 'resetAt', 'activeAt', 'generation', 'replacedAt'])
     if (!isCount(value[name] ?? 0)) throw corrupt(`${name} is no count`);
   for (const name of ['lastOutput', 'stateSeq'])
     if (!Number.isSafeInteger(value[name])) throw corrupt(`${name} is no integer`);

@@ -54,8 +54,7 @@ export interface OpenCell {
 }
 
 /** A finished or aborted cell, remembered so that a client that missed the reply can get it. */
-export interface DecidedCell {
-  cell: number;
+export interface DecidedCell extends Pick<SubmitEntry, 'cell' | 'index'> {
   session: string;
   msgId: string;
   /**

@@ -267,7 +267,7 @@ export interface RestoreAnswer extends RestoreOrigin {
 /** The facts about a kernel that are known even when only the store has it. */
 export type StoredKernel = Pick<
   KernelReport,
-  'meta' | 'applied' | 'epoch' | 'executor' | 'nextCell' | 'nextAttempt' | 'count'
+  'meta' | 'applied' | 'epoch' | 'executor' | 'nextCell' | 'nextIndex' | 'nextAttempt' | 'count'
 > &
   Partial<
     Pick<
@@ -670,6 +670,8 @@ export interface KernelReport extends ReplicaHeartbeat, StateReport {
   /** Raft member id of the replica that started the latest cell; 0 before the first cell. */
   executor: number;
   nextCell: number;
+  /** The next `SubmitEntry.index`. If it is absent, `nextCell` stands for it. */
+  nextIndex?: number;
   nextAttempt: number;
   /** The Jupyter execution count of the kernel's latest cell. */
   count: number;

@@ -26,6 +26,8 @@ import type { TimelineWriter } from './timeline.ts';
 
 /** The report writers to which a `Recorder` streams rows. A report without a writer is skipped. */
 export interface RecorderTargets {
+  /** sessions that get no rows, and whose cells are not counted */
+  leftOut?: ReadonlySet<number>;
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
   readonly timeline?: Pick<TimelineWriter, 'before' | 'finish' | 'warnings'> | undefined;
@@ -181,6 +183,7 @@ export class Recorder implements SimulationObserver {
     for (let i = 0; i < effects.length; i++) {
       const effect = effects[i]!;
       if (this.targets.cells && this.state) this.cellGpus.note(effect, this.state);
+      if ('session' in effect && !this.includes(effect.session)) continue;
       if (effect.kind === 'reply') {
         this.reply(effect.execution, effect.status, event.at);
       } else if (effect.kind === 'fact') {
@@ -190,7 +193,13 @@ export class Recorder implements SimulationObserver {
         this.event(event.at, 'start', host, session, cell, gpuMillis, `replica ${effect.replica}`);
       }
     }
-    if (event.kind === 'session-closed') this.noteClosed(event.session, event.at);
+    if (event.kind === 'session-closed' && this.includes(event.session))
+      this.noteClosed(event.session, event.at);
+  }
+
+  /** Whether the reports have this session. -1, which stands for none, is included. */
+  includes(session: number): boolean {
+    return this.targets.leftOut?.has(session) !== true;
   }
 
   private watchKernels(event: SchedulerEvent, lost: LostStateCounter): void {
@@ -202,7 +211,7 @@ export class Recorder implements SimulationObserver {
   /** Records the cells that were still running or waiting when the simulation stopped at `at`. */
   cut(at: number, runMsOf: (execution: Execution) => number): void {
     for (const execution of this.state!.executions.slots) {
-      if (execution.state === 'done') continue;
+      if (execution.state === 'done' || !this.includes(execution.session)) continue;
       const runMs = Math.max(0, runMsOf(execution));
       if (isUnderWay(execution)) {
         execution.steps[CELL_STEP_INDEX.run]! += runMs;
@@ -324,6 +333,7 @@ export class Recorder implements SimulationObserver {
 
   /** When the session opened and how often it migrated; undefined if it has not opened. */
   historyOf(session: number): { openedAt: number; migrated: number } | undefined {
+    if (!this.includes(session)) return undefined;
     if (this.closedAt[session] === -1) return this.state!.sessions[session];
     return { openedAt: this.openedAt[session]!, migrated: this.migrated[session]! };
   }

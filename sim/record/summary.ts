@@ -51,7 +51,7 @@ export function summarize(input: SummaryInput): RunSummary {
     trace_end_ms: traceEndMs,
     done_ms: done.at,
     makespan_ms: makespanOf(recorder),
-    sessions: openedSessions(state),
+    sessions: openedSessions(state, recorder),
     cells: input.submitted,
     completed: recorder.statistics.completed,
     aborted: recorder.aborted,
@@ -124,8 +124,8 @@ function makespanOf({ firstSubmittedAt, lastRepliedAt }: Recorder): number | nul
 }
 
 /** The number of sessions that were opened before the simulation stopped. */
-function openedSessions({ sessions }: SchedulerState): number {
-  return sessions.reduce((opened, session) => opened + (session === undefined ? 0 : 1), 0);
+function openedSessions({ sessions }: SchedulerState, recorder: Recorder): number {
+  return sessions.filter((session, id) => session !== undefined && recorder.includes(id)).length;
 }
 
 /**

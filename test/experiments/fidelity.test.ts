@@ -59,6 +59,25 @@ test('parseJournal drops a truncated last line, and reports other damage by line
   await refuses(twice, 'journal-invalid', /event \d+ .* is refused/);
 });
 
+test("writeRecordedRun lists and counts only the replay's own notebooks", () =>
+  inFolder(async (dir) => {
+    const run = { replace: false, journal: JOURNAL, name: 'small', provenance: {} };
+    const [whole, own] = [join(dir, 'whole'), join(dir, 'own')];
+    await writeRecordedRun({ ...run, folder: whole });
+    const [part] = await parseJournal(JOURNAL, 'j');
+    const kernels = new Set([...part!.sessions.values()].slice(2, 5).map(({ kernel }) => kernel));
+    const { summary, warnings } = await writeRecordedRun({ ...run, folder: own, kernels });
+    const idsIn = async (folder: string, file: 'cells.csv' | 'sessions.csv') => [
+      ...(await readReport(folder, file)).texts('session_id'),
+    ];
+    const ids = await idsIn(own, 'sessions.csv');
+    const cells = (await idsIn(whole, 'cells.csv')).filter((id) => ids.includes(id));
+    assert.ok(cells.length > 0);
+    assert.equal(await idsIn(own, 'cells.csv'), cells);
+    assert.equal([ids.length, summary['sessions'], summary['cells']], [3, 3, cells.length]);
+    assert.match(warnings[0]!, `${part!.sessions.size - 3} other notebooks`);
+  }));
+
 test('writeRecordedRun turns a journal into the same reports as the simulator writes', () =>
   inFolder(async (dir) => {
     const folder = join(dir, 'live');

@@ -27,7 +27,8 @@ export function openMenu(
   const menu = new lab.MenuSvg({ commands });
   menu.addClass('nbos-Menu');
   menu.addClass('jp-ThemedContainer');
-  const { shutdownState } = status;
+  const { shutdownState, intervention } = status;
+  const cause = intervention?.action === 'restart' ? 'restart' : 'shutdown';
   const groups = [
     statusDetailLines(status).map(text),
     choices(status, change),
@@ -36,7 +37,7 @@ export function openMenu(
         ? []
         : [
             {
-              label: 'Restore variables from before the shutdown',
+              label: `Restore variables from before the ${cause}`,
               execute: () => undo(shutdownState),
             },
           ]),

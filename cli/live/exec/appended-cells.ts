@@ -52,7 +52,7 @@ export function syncAppendedCells(
       // A command that was killed, or plain Jupyter, may have saved a version with the cell.
       if (at < 0) {
         notebook.insert(
-          Math.min(endBeforeLaterCells(notebook, entry, counts), ...later),
+          Math.min(endBeforeLaterCells(notebook, entry.count, counts), ...later),
           entry.outside,
         );
         result.added.push(entry);
@@ -72,9 +72,9 @@ export function syncAppendedCells(
  * The index for a new last cell. It goes above cells at the end that have run after it, and above
  * empty ones, in which somebody may be about to type.
  */
-function endBeforeLaterCells(
+export function endBeforeLaterCells(
   { cells }: NotebookJsonEditor,
-  { count }: AppendedCellEntry,
+  count: number,
   counts: ReadonlyMap<string | undefined, number>,
 ): number {
   const isEarlier = (cell: NotebookCell): boolean =>

@@ -4,7 +4,6 @@ import { historyCommandOf } from '../../../live/log/history-command.ts';
 import { getNumber, isFlagSet, type ParsedArguments } from '../../arguments.ts';
 import { isCellUnfinished } from '../inspect/stored-outputs.ts';
 import { BatchedWrites } from './batched-writes.ts';
-import { hasExecJournal } from './cell-journal.ts';
 import type { CellPrinter } from './cell-printer.ts';
 import type { SelectedCell } from './cell-selection.ts';
 import type { NotebookWriter } from './notebook-writer.ts';
@@ -75,11 +74,6 @@ export class CellRunner {
     if (writes && isCellUnfinished(result))
       printer.note(
         'the next nbos exec or nbos logs --id after its end writes the cell to the file.',
-      );
-    const isUnseenUndo = command === 'undo' && result.state !== 'error' && !result.guest;
-    if (isUnseenUndo && hasExecJournal(kernel))
-      printer.note(
-        'the result of this undo is not known here, so appended cells stay in the file.',
       );
     const isBatched = place !== undefined && !isCellUnfinished(result) && command === undefined;
     if (!isBatched) await this.finish();

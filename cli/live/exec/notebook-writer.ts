@@ -27,7 +27,9 @@ import {
 } from './cell-journal.ts';
 import { type ExecutedCell, outputsForCell, updateDisplays } from './displays.ts';
 import { absoluteNotebookName, openNotebookByName } from './open-notebook.ts';
+import { countsByCellId, takeUndos } from './recent-cells.ts';
 import type { SentCellOutcome } from './sent-cell.ts';
+import { addUnsavedCells } from './unsaved-cells.ts';
 
 /** A sent cell that the gateway still does not list after this time is considered lost. */
 const MAX_ARRIVAL_MS = 60_000;
@@ -176,18 +178,23 @@ export class NotebookWriter {
     await withExecJournal(this.#kernel, async (journal) => {
       if (this.#name !== undefined) journal.notebook = absoluteNotebookName(this.#name);
       const file = this.open(this.#name ?? journal.notebook);
-      const { restarts = journal.restarts, undoneTo, restored } = own?.guest ?? {};
+      const { restarts = journal.restarts, restored } = own?.guest ?? {};
       const before = journal.restarts ?? restarts;
       if (restarts !== before) Object.assign(journal, { undos: [], displays: [] });
       journal.restarts = restarts;
       for (const entry of journal.appended) entry.restarts ??= before;
-      if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
-      if (restored !== undefined) this.#takeRestore(journal, file, own!.count, restored.takenBack);
       // Stop tracking cells from before a kernel restart, so that an undo never removes them.
       const isRecent = (entry: AppendedCellEntry): boolean => entry.restarts === restarts;
       journal.appended = journal.appended.filter(isRecent);
-      const ended = await this.#takeResults(journal, file, own, before);
-      await this.#write(journal, file, ended, undoneTo !== undefined);
+      const isTracking = journal.sent.length + journal.appended.length > 0;
+      const records = isTracking ? await this.#client.cells(this.#kernel) : [];
+      const ended = await this.#takeResults(journal, file, records, own, before);
+      const hasUndo = takeUndos(journal, records);
+      if (restored && !journal.appended.some(({ count }) => count === restored.takenBack))
+        this.#note(
+          `no cell of ${file.name} does what this %restore did. Check that a rerun of the file gives these variables the values that you want.`,
+        );
+      await this.#write(journal, file, ended, hasUndo);
       journal.appended = journal.appended.filter(isRecent);
       if (this.#trustAdvice === undefined || journal.hasAdvisedTrust) return;
       journal.hasAdvisedTrust = true;
@@ -195,18 +202,15 @@ export class NotebookWriter {
     });
   }
 
-  /** Removes the appended `cell` that a `%restore` has taken back, or else warns about reruns. */
-  #takeRestore(journal: ExecJournal, { name }: NotebookFile, count: number, cell?: number): void {
-    if (cell !== undefined && journal.appended.some((entry) => entry.count === cell))
-      journal.undos.push({ count, to: count, without: cell });
-    else
-      this.#note(
-        `no cell of ${name} does what this %restore did. Check that a rerun of the file gives these variables the values that you want.`,
-      );
-  }
-
-  /** Adds and removes appended cells in a fork's copy of the notebook to match the forked state. */
+  /** Adds and removes cells in a fork's copy of the notebook, so that it matches the forked state. */
   async adjustFork(copy: string, lastCell: number): Promise<void> {
+    const records = await this.#client.cells(this.#kernel);
+    const outputsOf = (id: string) => this.#outputsOf(id);
+    const unsaved = await addUnsavedCells(this.open(copy), records, lastCell, outputsOf);
+    if (unsaved.length > 0)
+      this.#note(
+        `the copy also has these cells as they ran, which the notebook's file lacks so far: ${unsaved.map((count) => `[${count}]`).join(', ')}.`,
+      );
     if (!hasExecJournal(this.#kernel)) return;
     await withExecJournal(this.#kernel, async (journal) => {
       await this.#fetchLackingOutputs(journal, lastCell);
@@ -222,11 +226,11 @@ export class NotebookWriter {
   async #takeResults(
     journal: ExecJournal,
     file: NotebookFile,
+    records: readonly CellRecord[],
     own: OwnCell | undefined,
     restartsOfOthers: number | undefined,
   ): Promise<Ended[]> {
-    const records = journal.sent.length > 0 ? await this.#client.cells(this.#kernel) : [];
-    this.#counts = countsSinceRestart(records);
+    this.#counts = countsByCellId(records);
     const ended: Ended[] = [];
     for (const sent of [...journal.sent]) {
       const { id, code, place } = sent;
@@ -323,13 +327,6 @@ export class NotebookWriter {
         `no earlier cell of ${name} makes ${names.join(', ')}, so the saved file will not rerun. If somebody has the notebook open, her next save may add that cell. Otherwise run %undo, and append the missing code first.`,
       );
   }
-}
-
-function countsSinceRestart(records: readonly CellRecord[]): Map<string | undefined, number> {
-  const ran = records.filter(({ count }) => count > 0);
-  const restartAt = ran.findLastIndex(({ count }, at) => count <= (ran[at - 1]?.count ?? 0));
-  const recent = ran.slice(Math.max(0, restartAt)).filter(({ cellId }) => cellId);
-  return new Map(recent.map(({ cellId, count }) => [cellId, count]));
 }
 
 /** What the user is told about an appended cell that did not simply succeed. */

@@ -1,5 +1,5 @@
 import { existsSync, realpathSync } from 'node:fs';
-import { delimiter, dirname, isAbsolute, join } from 'node:path';
+import { basename, delimiter, dirname, isAbsolute, join } from 'node:path';
 import { isInsideFolder } from '../../../live/gateway/index.ts';
 import type { ClusterFile } from './cluster-file.ts';
 
@@ -28,7 +28,10 @@ export function jupyterLabSearchPaths(
       .filter((prefix) => !(keepsUsersApart && isInsideFolder(prefix, workspace)))
       .map((prefix) => join(prefix, 'share/jupyter'));
   // The extensions of the kernels' Python come first, because they match its packages' versions.
-  if (named) return { lab: [join(named, 'share/jupyter'), named], extensions: sharesOf(python) };
+  if (named) {
+    const folder = basename(dirname(named)) === 'bin' ? dirname(dirname(named)) : named;
+    return { lab: [join(folder, 'share/jupyter'), folder], extensions: sharesOf(python) };
+  }
   const ours = join(JUPYTERLAB_VENV_FOLDER, 'bin/python');
   return { lab: sharesOf(python, ...commands, ours), extensions: sharesOf(python, ours) };
 }

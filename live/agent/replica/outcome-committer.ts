@@ -149,12 +149,12 @@ export class CellOutcomeCommitter {
   }
 
   /**
-   * Adds the restart count and any undo target to a reply for a guest such as `nbos exec`. The
-   * guest needs them to know which of its earlier cells are still in effect.
+   * Adds the restart count and any undo target to a reply for a guest such as `nbos exec`, and to
+   * anybody's undo. A guest needs them to know which of its earlier cells are still in effect.
    */
   #forGuest(reply: EndEntry['reply'], undone?: UndoCommandResult['forGuest']): EndEntry['reply'] {
     const { running, resets } = this.#deps.table.log;
-    if (running === undefined || !isFromGuestClient(running.submit)) return reply;
+    if (running === undefined || !(undone || isFromGuestClient(running.submit))) return reply;
     const nbos: GuestReply = { restarts: resets, ...undone };
     const metadata = JSON.stringify({ ...parseObject(encodeUtf8(reply.metadata)), nbos });
     return { ...reply, metadata };

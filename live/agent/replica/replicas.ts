@@ -326,8 +326,9 @@ export class Replicas {
   async stored(kernel: string): Promise<StoredKernel | undefined> {
     const saved = await this.#deps.options.store?.latestTable(kernel);
     if (saved === undefined || saved.state.meta === null) return undefined;
-    const { meta, epoch, executor, nextCell, nextAttempt, count } = saved.state;
-    return { meta, applied: saved.index, epoch, executor, nextCell, nextAttempt, count };
+    const { meta, epoch, executor, nextCell, nextIndex = nextCell, nextAttempt } = saved.state;
+    const numbers = { epoch, executor, nextCell, nextIndex, nextAttempt, count: saved.state.count };
+    return { meta, applied: saved.index, ...numbers };
   }
 
   /** Marks a replica as stopped, for `restartStopped`. */

@@ -81,7 +81,7 @@ export class ReplicaReporter {
   report(): KernelReport {
     const { group, table, outputs } = this.#deps;
     const { meta = this.#deps.meta, resetAt, decided } = table.log;
-    const { epoch, executor, nextCell, nextAttempt, count, activeAt } = table.log;
+    const { epoch, executor, nextCell, nextIndex, nextAttempt, count, activeAt } = table.log;
     const { first, next, seen } = outputs;
     return {
       ...this.position(),
@@ -89,6 +89,7 @@ export class ReplicaReporter {
       epoch,
       executor,
       nextCell,
+      nextIndex,
       nextAttempt,
       count,
       members: group.members,

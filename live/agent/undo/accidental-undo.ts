@@ -1,6 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { type CellSender, isSameClient, requestFlagsOf, senderOf } from '../../log/cell-sender.ts';
+import {
+  type CellSender,
+  isSameClient,
+  requestFlagsOf,
+  SENDER_LABELS,
+  senderOf,
+} from '../../log/cell-sender.ts';
 import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
 import { findTarget } from './target.ts';
 
@@ -43,13 +49,12 @@ export function refuseOtherClientsCell(log: KernelLogStateMachine): void {
   const isOwn = (sender?: CellSender): boolean => !!sender && isSameClient(sender, asker);
   if (head.sender === undefined || isOwn(head.sender)) return;
   const own = states.findLast(({ label }) => label.last >= 0 && isOwn(label.sender))?.label;
-  const client = { notebook: 'the notebook', exec: 'nbos exec', other: 'another client' };
   throw new NbosError(
     'request-refused',
-    `Nothing was undone, because the last cell came from ${client[head.sender.kind]}: [${head.count}] ${head.code}`,
+    `Nothing was undone, because the last cell came from ${SENDER_LABELS[head.sender.kind]}: [${head.count}] ${head.code}`,
     [
       ...(own === undefined ? [] : [ownCellHint(log, own.count, own.changed)]),
-      `To take back [${head.count}]: %undo ${head.count - 1}, and delete that cell if the notebook has it`,
+      `To take back [${head.count}]: %undo ${head.count - 1}`,
     ].join('\n'),
   );
 }

@@ -1,4 +1,5 @@
 import { textTable } from '../../../traces/files/text-table.ts';
+import { isSameClient, SENDER_KINDS, SENDER_LABELS, senderOf } from '../../log/cell-sender.ts';
 import { formatUtcDay } from '../../log/entries.ts';
 import { MAX_CHANGED_NAMES } from '../../log/history.ts';
 import type { StateMetadata, StateOrigin } from '../../log/history-format.ts';
@@ -99,6 +100,7 @@ export function undoneText(
             : [unchangedText(log, target)]),
         ]
       : selectionLines(target.selection, when)),
+    ...(target.selection ? [] : othersCellsLines(log, target, [...restored, ...removed])),
     ...line('Left as they are, because they cannot be saved', untouched),
     ...line('Not stopped, and still using the objects from before the undo', plan.running, '; '),
     ...line('Lost', losses, '; '),
@@ -114,6 +116,31 @@ export function undoneText(
     'Files, installed packages and network effects are not undone.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),
   ].join('\n');
+}
+
+/** Names the cells of other clients whose changes to the variables `names` are taken back. */
+function othersCellsLines(
+  { history, running }: KernelLogStateMachine,
+  { count: to, isBeforeRestart }: TargetState,
+  names: readonly string[],
+): string[] {
+  const asker = running && senderOf(running.submit);
+  const recent = history.states.flatMap(({ label }) => (label.last >= 0 ? label : []));
+  const cells = [...recent, history.head]
+    .filter(({ count }) => isBeforeRestart || count > to)
+    .filter(({ changed }) => changed.some((name) => names.includes(name)))
+    .filter(({ sender }) => sender && asker && !isSameClient(sender, asker));
+  return SENDER_KINDS.flatMap((kind) => {
+    const own = cells.filter(({ sender }) => sender!.kind === kind);
+    const counts = [...new Set(own.map(({ count }) => `[${count}]`))];
+    const fate =
+      kind === 'exec'
+        ? 'Its next command removes the cells that it has appended from the file.'
+        : 'Such cells stay in the notebook, so Run All would run them again.';
+    return counts.length === 0
+      ? []
+      : `This takes back ${listText(counts)} from ${SENDER_LABELS[kind]}. ${fate}`;
+  });
 }
 
 /** Lists every variable in full, because the user has not named the companions. */

@@ -10,8 +10,8 @@ export interface LiveRun {
   name: string;
   /** warnings from playing the workload, to be stored with the results */
   warnings: readonly string[];
-  /** the number of notebooks that were played */
-  notebooks: number;
+  /** the ids of the kernels that were played */
+  kernels: ReadonlySet<string>;
   /** fields to add to run.json that describe how to repeat the run */
   provenance: Readonly<Record<string, unknown>>;
 }

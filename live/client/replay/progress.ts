@@ -34,6 +34,8 @@ interface Row {
 
 /** Tracks a replayed workload's cell counts, GPU use and session timelines for the dashboard. */
 export class ReplayProgress {
+  /** the ids of all kernels that were opened */
+  readonly kernels = new Set<string>();
   readonly cells: CellCounts & { total: number };
   readonly sessions: { total: number; open: number };
   /** busy GPUs in a simulation of the workload, for each time slice of the chart */
@@ -73,6 +75,7 @@ export class ReplayProgress {
 
   opened({ id }: PlayedSession, kernel: string): void {
     this.sessions.open++;
+    this.kernels.add(kernel);
     this.#rows.get(id)!.row.kernel = kernel;
   }
 

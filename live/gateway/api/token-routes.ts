@@ -87,7 +87,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
       handle: async (context) => {
         const { label, keepKernels } = context.req.query();
         const name = userIn(context);
-        if (label === undefined) await removeUser(parts, name, keepKernels !== undefined);
+        if (label === undefined)
+          await removeUser(parts, name, keepKernels !== undefined, context.get('user'));
         else await users.remove(name, label).then(() => dropUser(name));
         return context.body(null, 204);
       },

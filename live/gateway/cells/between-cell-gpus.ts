@@ -72,7 +72,7 @@ export class BetweenCellGpuRequests {
     const submit: SubmitEntry = {
       v: 1,
       type: 'submit',
-      cell: kernel.own.line.nextCell++,
+      ...kernel.own.line.newNumbers(),
       session: BETWEEN_CELL_GPU_SESSION,
       msgId: header.msg_id,
       userId: kernel.meta.userId,

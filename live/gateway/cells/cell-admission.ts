@@ -32,6 +32,7 @@ import type { AttachedClient } from '../kernels/service.ts';
 import { withdrawGpuRequest } from './between-cell-gpus.ts';
 import type { CellEffectRunner } from './cell-effect-runner.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
+import { othersUndoNotes } from './others-undos.ts';
 import type { RefusedCellResponder } from './refusals.ts';
 import { answerDuplicateRequest } from './replies.ts';
 
@@ -164,7 +165,8 @@ export class CellAdmission {
     const isShown = isInteractive(cell.submit) || requestFlagsOf(cell.submit).isFromMenu === true;
     const isRead = isOwners && hasExecutionCount(cell.submit) && isShown;
     const intervened = isRead ? this.#options.interventions.takeNotes(kernel) : [];
-    if (all.length + missed.length + intervened.length === 0) return;
+    const undone = othersUndoNotes(kernel, cell);
+    if (all.length + missed.length + intervened.length + undone.length === 0) return;
     delivery.status(kernel, 'busy', requestHeaderOf(cell), cell.cell);
     const say = (kind: NoteKind, texts: readonly string[]): void =>
       delivery.broadcast(
@@ -173,6 +175,7 @@ export class CellAdmission {
         cell.cell,
       );
     if (intervened.length > 0) say('administrator', intervened);
+    if (undone.length > 0) say('variables', undone);
     if (all.length > 0) say('gpu', all);
     if (missed.length > 0) say('output', missed);
   }
@@ -248,7 +251,7 @@ function submitEntryOf(
   return {
     v: 1,
     type: 'submit',
-    cell: kernel.own.line.nextCell++,
+    ...kernel.own.line.newNumbers(),
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
     ...(isQueued && { behind: last.cell }),

@@ -236,7 +236,7 @@ export class CellEffectRunner {
     const moves = moveEveryCell() ? { moves: true } : {};
     const asked = {
       session: kernel.session,
-      cell: cell.cell,
+      cell: cell.index,
       need: currentCellResources(cell),
       ...moves,
     };
@@ -282,7 +282,7 @@ export class CellEffectRunner {
         cell.cell,
       );
     cacheAnsweredCell(kernel, cell);
-    if (!kernel.isJob) this.#options.onEnded(kernel.session, cell.cell, cellOutcome(cell)!);
+    if (!kernel.isJob) this.#options.onEnded(kernel.session, cell.index, cellOutcome(cell)!);
     recordIfReplyMissed(kernel, cell);
     kernel.audience.replay.decided(cell.cell);
     if (kernel.running === undefined) kernel.routing.closePrompt();
@@ -308,10 +308,10 @@ export class CellEffectRunner {
   }
 
   /** Handles the scheduler's allocation of GPUs to a cell. */
-  bind({ session, cell: number, execution, ticket }: ExecuteCell): void {
+  bind({ session, cell: index, execution, ticket }: ExecuteCell): void {
     const { loop, table } = this.#options;
     const kernel = table.bySession(session);
-    const cell = kernel?.cells.get(number);
+    const cell = kernel?.line.cellAt(index);
     // When several cells end together, the scheduler may allocate GPUs to one of them before it
     // learns that this cell has ended. Give such an allocation back.
     if (kernel === undefined || cell === undefined || cell.state === 'answered' || kernel.isOver)
@@ -323,9 +323,9 @@ export class CellEffectRunner {
    * Starts a cell that has its GPUs on the replica that the scheduler chose. If another replica ran
    * the previous cell, that replica first writes its pending changes to the Raft log.
    */
-  place({ session, cell: number, container, devices: bits, ticket }: ExecuteCell): void {
+  place({ session, cell: index, container, devices: bits, ticket }: ExecuteCell): void {
     const kernel = this.#options.table.bySession(session);
-    const cell = kernel?.cells.get(number);
+    const cell = kernel?.line.cellAt(index);
     if (kernel === undefined || cell === undefined) return;
     const memberOf = (): number => kernel.memberOfContainer(container)?.member ?? 0;
     const start = (): void => {
@@ -471,9 +471,9 @@ export class CellEffectRunner {
   }
 
   /** Handles the scheduler's reply effect: the scheduler has finished or rejected the cell. */
-  replied({ session, cell: number, status, execution }: ReplyToCell): void {
+  replied({ session, cell: index, status, execution }: ReplyToCell): void {
     const kernel = this.#options.table.bySession(session);
-    const cell = kernel?.cells.get(number);
+    const cell = kernel?.line.cellAt(index);
     if (kernel === undefined || cell === undefined) return;
     const { reason, slot } = execution;
     const { restoring, isPerCell } = kernel;

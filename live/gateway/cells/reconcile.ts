@@ -270,7 +270,7 @@ export class CellLogReconciler {
 /** Rebuilds a finished cell from a host's report, which lacks the cell's code and metadata. */
 export function finishedCellFromReport(
   kernel: LiveKernel,
-  { cell: number, session, msgId, header, count, at, entry, goesOn }: DecidedCell,
+  { cell: number, index = number, session, msgId, header, count, at, entry, goesOn }: DecidedCell,
   link: GatewayCell['link'],
 ): GatewayCell {
   const cell = newCell(
@@ -278,6 +278,7 @@ export function finishedCellFromReport(
       v: 1,
       type: 'submit',
       cell: number,
+      index,
       session,
       msgId,
       userId: kernel.meta.userId,

@@ -46,7 +46,7 @@ export class KernelStates {
       stage = 'queued';
     return {
       life: this.#lifeOf(kernel),
-      ...(cell && stage && { cell: { number: cell.cell, stage } }),
+      ...(cell && stage && { cell: { number: cell.index, stage } }),
       ...(kernel.front()?.position?.kept?.state === 'parked' && { isParked: true }),
       ...(kernel.isJob && { isJob: true }),
     };

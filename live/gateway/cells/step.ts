@@ -448,7 +448,7 @@ function reschedule(
   if (cell.state !== 'received') cell.state = 'accepted';
   if (ending !== undefined) return [release(line, cell), abort(line, cell, ending)];
   leave(line, cell);
-  const needs = need && { needs: { session: line.session, cell: cell.cell, need } };
+  const needs = need && { needs: { session: line.session, cell: cell.index, need } };
   const event = { kind: 'execution-yielded', execution, ticket, ...needs } as const;
   return [ticket === 0 ? { kind: 'schedule' } : { kind: 'tell-core', event }];
 }
@@ -574,8 +574,8 @@ export function abortEntryOf(
   return { v: 1, type: 'abort', cell, attempt, epoch, reason, message };
 }
 
-function cancel({ session }: CellQueueState, { cell }: GatewayCell): CellEffect {
-  return { kind: 'tell-core', event: { kind: 'cell-cancelled', session, cell } };
+function cancel({ session }: CellQueueState, { index }: GatewayCell): CellEffect {
+  return { kind: 'tell-core', event: { kind: 'cell-cancelled', session, cell: index } };
 }
 
 /** Tells the scheduler that the cell does not need GPUs any more. */

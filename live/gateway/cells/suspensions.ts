@@ -98,7 +98,7 @@ export class SuspensionReconciler {
     const { loop, allowance, cells, delivery } = this.#options;
     const { execution, ticket } = cell;
     const need = resourcesForGpuCount(kernel, cell, gpus.length);
-    const needs = { session: kernel.session, cell: cell.cell, need, devices: deviceBitsOf(gpus) };
+    const needs = { session: kernel.session, cell: cell.index, need, devices: deviceBitsOf(gpus) };
     const limit = allowance.whyNot(kernel, need.gpuMillis);
     cell.gpuReason = 'it called CUDA while it ran';
     // A call of CUDA cannot be interrupted, so even a cell over its quota needs the GPUs to stop.

@@ -53,10 +53,10 @@ export class ArchivedKernels {
   add(kernel: LiveKernel, wasAwake = false): void {
     const { id, meta, executor } = kernel;
     const { resetAt } = kernel.life;
-    const { epoch, nextCell, nextAttempt, count } = kernel.line;
+    const { epoch, nextCell, nextIndex, nextAttempt, count } = kernel.line;
     const { stateBytes } = kernel.report;
     const applied = Math.max(kernel.line.appliedIndex, kernel.line.heardIndex);
-    const numbers = { epoch, executor, nextCell, nextAttempt, count, resetAt };
+    const numbers = { epoch, executor, nextCell, nextIndex, nextAttempt, count, resetAt };
     const { beginsEmpty } = kernel.life;
     const flags = { ...(wasAwake && { wasAwake }), ...(beginsEmpty && { beginsEmpty }) };
     const stored = {

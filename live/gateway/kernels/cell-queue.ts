@@ -1,3 +1,4 @@
+import type { SubmitEntry } from '../../log/entries.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import { type CellQueueState, type GatewayCell, isUnstarted } from './cell.ts';
 import type { OutputSequencer } from './output-sequencer.ts';
@@ -20,6 +21,7 @@ export class KernelCellQueue implements CellQueueState {
   deferred: GatewayCell | undefined;
   executor = 0;
   nextCell = 0;
+  nextIndex = 0;
   nextAttempt = 1;
   count = 0;
   executed = 0;
@@ -53,7 +55,22 @@ export class KernelCellQueue implements CellQueueState {
     return [...this.cells.values()].filter(isUnstarted);
   }
 
+  /** Allocates the numbers of a new cell. */
+  newNumbers(): Pick<SubmitEntry, 'cell' | 'index'> {
+    const [cell, index] = [this.nextCell++, this.nextIndex++];
+    return cell === index ? { cell } : { cell, index };
+  }
+
+  /** Finds an unanswered cell by the number that the scheduler has for it. */
+  cellAt(index: number): GatewayCell | undefined {
+    for (const cell of this.cells.values()) if (cell.index === index) return cell;
+    return undefined;
+  }
+
   add(cell: GatewayCell): void {
+    // A cell of an earlier gateway can reach the log after this gateway has used its index.
+    if (this.cellAt(cell.index) !== undefined) cell.index = this.nextIndex;
+    this.nextIndex = Math.max(this.nextIndex, cell.index + 1);
     this.cells.set(cell.cell, cell);
     // A cell of an earlier gateway can become known after later ones, and still runs before them.
     if (cell.cell < this.#newest)
@@ -66,7 +83,8 @@ export class KernelCellQueue implements CellQueueState {
   }
 
   /** Advances to a host's report, which must come from a Raft group that is able to commit. */
-  catchUp({ nextCell, applied, executor }: KernelReport): void {
+  catchUp({ nextCell, nextIndex = 0, applied, executor }: KernelReport): void {
+    this.nextIndex = Math.max(this.nextIndex, nextIndex);
     this.nextCell = Math.max(this.nextCell, nextCell);
     this.heardIndex = Math.max(this.heardIndex, applied);
     if (applied > this.appliedIndex) this.executor = executor;

@@ -53,7 +53,10 @@ export interface QueueAbortReason {
 
 /** The gateway's state for one execute_request, from its arrival until its reply. */
 export interface GatewayCell {
+  /** the cell's number in the Raft log; a new gateway skips many */
   readonly cell: number;
+  /** the cell's number for the scheduler, and so on pages and in reports; none is skipped */
+  index: number;
   readonly submit: SubmitEntry;
   state: CellState;
   /** attempt number in the cell's latest START entry; 0 while none of its code can have run */
@@ -186,6 +189,7 @@ export function isUnstarted({ state }: GatewayCell): boolean {
 export function newCell(submit: SubmitEntry, link: AttachedClient | undefined): GatewayCell {
   return {
     cell: submit.cell,
+    index: submit.index ?? submit.cell,
     submit,
     state: 'received',
     attempt: 0,

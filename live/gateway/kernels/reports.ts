@@ -78,6 +78,7 @@ export function kernelFromReport(
   // numbers that they could have.
   const own = ageMs * NUMBERS_A_MS;
   line.nextCell = Math.max(own, best.nextCell + NUMBERS_APART);
+  line.nextIndex = best.nextIndex ?? best.nextCell;
   line.nextAttempt = Math.max(own, best.nextAttempt + NUMBERS_APART);
   line.epoch = Math.max(own, best.epoch + NUMBERS_APART);
   line.count = best.count;

@@ -1,4 +1,5 @@
 import type { NotebookIdentity } from '../../files/notebook-identity.ts';
+import { isFromGuestClient } from '../../jupyter/guest.ts';
 import type { KernelMeta, ShutdownState } from '../../log/entries.ts';
 import type { LiveKernel } from './kernel.ts';
 import { cannotHibernate } from './lifecycle/status.ts';
@@ -118,8 +119,11 @@ export function queueReopenedNotice(kernel: LiveKernel, file: string, path: stri
   // may report a loss.
   const isUntouched = file === meta.file && path === meta.path;
   if (kernel.isRetained || (meta.jupyterSession === '' && isUntouched)) notices.take();
-  if (!restarting && line.count > 0)
-    notices.add({ kind: 'reopened', isByName: file === '' || file !== meta.file });
+  const isByName = file === '' || file !== meta.file;
+  // A kernel that `nbos exec` is working in was never away from its notebook.
+  const last = [...line.decided.values(), ...line.cells.values()].at(-1);
+  const isShared = !kernel.isRetained && !isByName && last && isFromGuestClient(last.submit);
+  if (!restarting && line.count > 0 && !isShared) notices.add({ kind: 'reopened', isByName });
 }
 
 /**

@@ -32,7 +32,7 @@ export function createCellLogger(table: KernelTable, hosts: HostRegistry, log: L
       // The scheduler forgets the cells of a silent host, but the gateway may keep them. That is
       // known once the effects have been performed.
       queueMicrotask(() => {
-        const kept = status === 'aborted' ? kernel?.cells.get(cell) : undefined;
+        const kept = status === 'aborted' ? kernel?.line.cellAt(cell) : undefined;
         if (kept === undefined || kept.ending || kept.decision) log.info(about, 'a cell ended');
         else if (kept.state === 'running')
           log.info({ kernel: about.kernel, cell }, 'a cell waits for its host');

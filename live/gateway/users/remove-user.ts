@@ -2,6 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { QuotaChange } from '../../api/admin-types.ts';
 import { perQuota } from '../../api/quotas.ts';
 import type { AdminService } from '../admin.ts';
+import type { User } from './known-users.ts';
 import { noSuchTokenError, type Users } from './users.ts';
 
 const DEFAULT_QUOTAS: Required<QuotaChange> = {
@@ -14,7 +15,7 @@ const DEFAULT_QUOTAS: Required<QuotaChange> = {
 export interface RemoveUserDependencies {
   admin: AdminService;
   users: Users;
-  service: { remove(kernel: string): Promise<void> };
+  service: { remove(kernel: string, isFinal: false, successor: '', by?: User): Promise<void> };
   files: { hasOwnFiles(user: string): Promise<boolean | undefined> };
   accounts?: { forget(user: string): void } | undefined;
   secrets?: UsersSecrets | undefined;
@@ -44,6 +45,7 @@ export async function removeUser(
   parts: RemoveUserDependencies,
   name: string,
   keepsKernels: boolean,
+  by?: User,
 ): Promise<void> {
   const { admin, users, secrets } = parts;
   const hasSecrets = (secrets?.list(name).length ?? 0) > 0;
@@ -56,13 +58,14 @@ export async function removeUser(
     users.known(name) !== undefined ||
     admin.usageBetween('1970', '9999').some(({ user }) => user === name);
   if (!hasRemains && (users.hasLeft(name) || !wasUser)) throw noSuchTokenError(name);
-  await endAll(parts, name, keepsKernels);
+  await endAll(parts, name, keepsKernels, by);
 }
 
 async function endAll(
   parts: RemoveUserDependencies,
   name: string,
   keepsKernels: boolean,
+  by?: User,
 ): Promise<void> {
   const { admin, service, users, accounts, secrets, dropUser } = parts;
   // NAME and NAME@domain are still two users if `accounts.domain` was set after startup.
@@ -78,7 +81,7 @@ async function endAll(
   for (const each of names) accounts?.forget(each);
   await parts.whenKernelsKnown(name);
   const kernels = names.flatMap((each) => admin.kernelsOf(each));
-  await Promise.all(kernels.map((kernel) => service.remove(kernel)));
+  await Promise.all(kernels.map((kernel) => service.remove(kernel, false, '', by)));
 }
 
 /**

@@ -223,16 +223,56 @@ check('%restore through nbos exec removes the appended cell that it takes back',
   assert.is(divisions(), 1);
 });
 
+const cellsIn = (name: string): { id: string; source: string | string[] }[] =>
+  JSON.parse(readFileSync(join(workspace, name), 'utf8')).cells;
+const sourcesIn = (name: string) => cellsIn(name).map(({ source }) => [source].flat().join(''));
+
+check('nbos exec removes the appended cell that an undo in the notebook took back', async () => {
+  const { client, run, exec } = await open('hers.ipynb');
+  await exec('--append', 'p = 6000');
+  await exec('--append', 'p = p / 100');
+  assert.match(await run('%undo 1'), 'This takes back [2] from nbos exec');
+  const said = await exec('--append', 'p /= 100; print(p)');
+  assert.match(said, '60.0');
+  assert.match(said, 'the notebook has undone your cells after [1]');
+  assert.equal(sourcesIn('hers.ipynb'), ['pass', 'p = 6000', 'p /= 100; print(p)']);
+  await run('%undo 3');
+  await client.run('p /= 100; print(p)', { metadata: { cellId: cellsIn('hers.ipynb')[2]!.id } });
+  assert.match(await exec('print(p)'), '60.0');
+  assert.is(sourcesIn('hers.ipynb').length, 3, 'a cell that she ran again stays');
+});
+
+check("a notebook's next cell says once that nbos exec has undone its cells", async () => {
+  const { run, exec } = await open('mirror.ipynb');
+  await exec('x = 1');
+  await run('hers = 2');
+  await exec('x = 3');
+  await exec('%undo');
+  assert.is(await run('hers += 1'), '');
+  assert.match(await exec('%undo 1'), 'This takes back [2], [5] from the notebook');
+  assert.match(await run('print(x)'), 'nbos exec has undone your cells after [1]');
+  assert.is(await run('print(x)'), '1');
+});
+
+check('nbos fork gives the copy the cells that the notebook has run but not saved', async () => {
+  const { client, exec } = await open('unsaved.ipynb', 'rate = 1');
+  const type = (cellId: string, code: string) => client.run(code, { metadata: { cellId } });
+  await type('c1', 'rate = 2');
+  await type('mistake', 'rate = 99');
+  await type('undo', '%undo');
+  await type('new', 'step = rate * 5');
+  await exec('--append', 'print(step)');
+  await system.nbos(['fork', join(workspace, 'unsaved.ipynb'), '--to', 'copy.ipynb']);
+  assert.equal(sourcesIn('copy.ipynb'), ['pass', 'rate = 2', 'step = rate * 5', 'print(step)']);
+  assert.equal(sourcesIn('unsaved.ipynb'), ['pass', 'rate = 1', 'print(step)']);
+});
+
 check('--append puts a cell above an empty last cell, and above one that ran later', async () => {
   const { client, exec } = await open('order.ipynb', 'print(w)', '');
   await exec('--append', 'w = 1', '--detach');
   await client.run('print(w)', { metadata: { cellId: 'c1' } });
   await exec('--append', 'w = 2');
-  const { cells } = JSON.parse(readFileSync(join(workspace, 'order.ipynb'), 'utf8'));
-  assert.equal(
-    cells.map(({ source }: { source: string[] }) => [source].flat().join('')),
-    ['pass', 'w = 1', 'print(w)', 'w = 2', ''],
-  );
+  assert.equal(sourcesIn('order.ipynb'), ['pass', 'w = 1', 'print(w)', 'w = 2', '']);
 });
 
 /** Like a molecule of RDKit, it leaves its properties out of its pickle. */

@@ -121,6 +121,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     epoch: log.epoch,
     executor: log.executor,
     nextCell: log.nextCell,
+    nextIndex: log.nextIndex,
     nextAttempt: log.nextAttempt,
     count: log.count,
     open: log.openCells(),

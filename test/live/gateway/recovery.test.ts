@@ -107,6 +107,26 @@ test('a restarted gateway lists its kernels as idle, and their execution counts 
   );
 });
 
+test('the scheduler gets consecutive cell numbers across restarts of the gateway', async () => {
+  const kernel = await create(kit);
+  const numbers: number[] = [];
+  for (let restarts = 0; restarts < 3; restarts++) {
+    const client = new Client('s').attach(kit.controlPlane, kernel);
+    await client.reply(client.run('print 1'));
+    const cell = client.run('hang');
+    const running = () => kit.controlPlane.table.get(kernel)!.running;
+    await until(() => running()?.submit.msgId === cell, 'the cell runs');
+    await restart();
+    const { executions, sessions } = kit.controlPlane.loop.core.state;
+    const { active } = sessions[kit.controlPlane.table.get(kernel)!.session]!;
+    numbers.push(executions.slots[active]!.cell);
+    const again = new Client('s').attach(kit.controlPlane, kernel);
+    await kit.controlPlane.kernels.interrupt(kernel);
+    await again.reply(cell);
+  }
+  assert.equal(numbers, [1, 3, 5]);
+});
+
 test('mid-cell with 20 cells behind it: no line and no cell is lost, none runs twice', async () => {
   const kernel = await create(kit);
   const client = new Client('s').attach(kit.controlPlane, kernel);

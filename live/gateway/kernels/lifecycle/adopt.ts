@@ -145,7 +145,7 @@ export function adoptRunningCell(
     ? { replica: 0, container, host }
     : { replica: replicas.findIndex((each) => each.container === container) };
   const devices = gpuBitSetOf(cell);
-  const run = { session, cell: cell.cell, need: currentCellResources(cell), devices, submittedAt };
+  const run = { session, cell: cell.index, need: currentCellResources(cell), devices, submittedAt };
   const isSuspended = executor.position?.isSuspended && { isSuspended: true };
   const { suspendedMs = 0, suspensionMs = 0 } = executor.position ?? {};
   if (suspendedMs + suspensionMs > 0) cell.beforeAdoption = { suspendedMs, suspensionMs };

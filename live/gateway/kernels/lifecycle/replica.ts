@@ -87,7 +87,7 @@ export function resumeWaitingWork(context: LifecycleContext, replica: ReplicaRec
   // for the next replica in the same container.
   if (!(kernel.isPerCell && kernel.moving && replica.joined)) {
     const run = life.runs.get(replica.container);
-    if (run !== undefined && kernel.cells.get(run.cell)?.ticket === run.ticket)
+    if (run !== undefined && kernel.line.cellAt(run.cell)?.ticket === run.ticket)
       effects.push({ kind: 'place', run });
     life.runs.delete(replica.container);
   }
@@ -148,7 +148,7 @@ export function releaseContainer(
   const run = life.runs.get(container);
   life.runs.delete(container);
   if (!view.holds(kernel, container)) return;
-  const cell = kernel.cells.get(run?.cell ?? -1);
+  const cell = kernel.line.cellAt(run?.cell ?? -1);
   if (cell !== undefined && cell.ticket === run?.ticket) {
     effects.push({ kind: 'yield', cell: cell.cell, attempt: cell.attempt });
     return;
