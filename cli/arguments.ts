@@ -10,9 +10,6 @@ export type CommandParser = Argv;
 /** The yargs definitions of a command's flags or positional arguments, by name. */
 export type FlagTable = Readonly<Record<string, Options>>;
 
-/** Aborted by the first Ctrl-C or SIGTERM. Long operations listen to it, clean up and stop. */
-export const interruptController = new AbortController();
-
 /** Registers the command `nbos NAME`. `run` is called with the validated arguments. */
 export function addCommand(
   program: CommandParser,

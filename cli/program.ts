@@ -3,9 +3,10 @@ import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { NbosError } from '../core/errors.ts';
 import { toOutOfMemoryError, watchHeap } from '../experiments/run/memory.ts';
+import { interruptController } from '../live/async/interrupt.ts';
 import { nearestWord } from '../traces/files/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
-import { type CommandParser, interruptController } from './arguments.ts';
+import type { CommandParser } from './arguments.ts';
 import { groupedHelp, SHORT_HELP } from './help.ts';
 import { sourceMapStack } from './source-stack.ts';
 

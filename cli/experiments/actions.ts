@@ -20,6 +20,7 @@ import {
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
@@ -27,7 +28,6 @@ import {
   getNumber,
   getString,
   getStrings,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   parseCommaList,

@@ -1,11 +1,6 @@
 import { fidelityText, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
-import {
-  getNumber,
-  interruptController,
-  type ParsedArguments,
-  printResult,
-  requireString,
-} from '../arguments.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
+import { getNumber, type ParsedArguments, printResult, requireString } from '../arguments.ts';
 
 /** `nbos fidelity`: simulates a recorded live run, and prints how far the two results differ. */
 export async function compareWithLive(given: ParsedArguments): Promise<void> {

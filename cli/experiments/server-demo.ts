@@ -17,12 +17,12 @@ import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import type { SerializedError } from '../../experiments/run/worker-loop.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { isPeopleProfileName, PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
 import {
   getNumber,
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

@@ -26,12 +26,12 @@ import { CHECKSUMS_FILE, SITE_FILE } from './install/layout.ts';
 import { dataFolder, gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
 import { assumedStoresNote, storeUrlsInUse } from './options/used-stores.ts';
 import { lockDataFolder } from './serve/data-lock.ts';
-import { configuredDataFolder } from './settings/site-file.ts';
+import { dataFolderFromFlags } from './settings/flags.ts';
 import { requiredExternalFiles } from './site/start-settings.ts';
 
 /** `nbos backup FILE`: saves the state that would be lost with the gateway's machine. */
 export async function runBackupCommand(given: ParsedArguments): Promise<void> {
-  const data = gatewayDataFolder(configuredDataFolder(given));
+  const data = gatewayDataFolder(dataFolderFromFlags(given));
   const cluster = requireClusterFile(data);
   const stores = storeUrlsInUse(data, cluster);
   if (assumedStoresNote(cluster) !== '') printNote(given, assumedStoresNote(cluster));

@@ -162,7 +162,7 @@ function addInspecting(program: CommandParser): void {
     'connect',
     'print the link or command for each Jupyter client, with your token',
     {},
-    async (given) => (await import('./inspect/connect-text.ts')).showConnectInstructions(given),
+    async (given) => (await import('./inspect/connect-action.ts')).showConnectInstructions(given),
   );
   addCommand(
     program,

@@ -32,8 +32,9 @@ import { missingSystemSettings } from './install/system-settings.ts';
 import { dataFolder, gatewayDataFolder, readClusterFile } from './options/cluster-file.ts';
 import { resolveDockerSettings } from './options/docker-options.ts';
 import { resolveGrantSettings } from './options/grant-options.ts';
+import { hostSettings } from './settings/flags.ts';
 import type { Settings } from './settings/settings.ts';
-import { gatewayRunsKernels, hostSettings, readSiteFile } from './settings/site-file.ts';
+import { gatewayRunsKernels, readSiteFile } from './settings/site-file.ts';
 import { warnIfSimulatorOption } from './site/effective-settings.ts';
 import { storedAgentArguments } from './site/joined-host.ts';
 

@@ -7,13 +7,13 @@ import {
   parseContainerUser,
   removeTree,
 } from '../../live/agent/index.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { runningSystems, runningSystemsFolder } from '../../live/client/running-systems.ts';
 import { nearestExistingPath } from '../../live/doctor/checks/disk.ts';
 import type { GpuTrialEvidence } from '../../live/doctor/gpu/evidence.ts';
 import type { PrivateSystem, TrialRequest } from '../../live/doctor/gpu/trial.ts';
 import type { HostUnderCheck } from '../../live/doctor/host-under-check.ts';
-import { interruptController } from '../arguments.ts';
 import { socketFolderPath } from './options/runtime-folder.ts';
 import { type SplitChildProcess, startChild } from './serve/children.ts';
 import { settingsToArguments } from './settings/flags.ts';

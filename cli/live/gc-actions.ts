@@ -17,14 +17,14 @@ import {
 import { gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
 import { openSystemKernelStore } from './options/system-options.ts';
 import { assumedStoresNote, storeUrlsInUse } from './options/used-stores.ts';
-import { configuredDataFolder } from './settings/site-file.ts';
+import { dataFolderFromFlags } from './settings/flags.ts';
 
 const DAY_MS = 86_400_000;
 const BYTES_PER_MB = 1e6;
 
 /** `nbos gc`: removes data that is no longer needed; --dry-run only lists it. */
 export async function collectGarbage(given: ParsedArguments): Promise<void> {
-  const data = gatewayDataFolder(configuredDataFolder(given));
+  const data = gatewayDataFolder(dataFolderFromFlags(given));
   const keepMs = getNumber(given, 'keep-days')! * DAY_MS;
   const isDry = isFlagSet(given, 'dry-run');
   const stores = await storesOf(given, data);

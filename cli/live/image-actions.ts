@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
 import { createEngineClient, DEFAULT_IMAGE, type DockerSettings } from '../../live/agent/index.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { buildImage, findImage, TORCH_IMAGE } from '../../live/image/build.ts';
 import {
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

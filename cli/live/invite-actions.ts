@@ -25,7 +25,8 @@ import {
 import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
 import { type ClusterFile, gatewayDataFolder, requireClusterFile } from './options/cluster-file.ts';
 import { peerPort } from './serve/local-hosts.ts';
-import { configuredDataFolder, readSiteFile } from './settings/site-file.ts';
+import { dataFolderFromFlags } from './settings/flags.ts';
+import { readSiteFile } from './settings/site-file.ts';
 
 /**
  * `nbos invite`: prints the command with which a new machine joins as a host. Also lists and
@@ -33,7 +34,7 @@ import { configuredDataFolder, readSiteFile } from './settings/site-file.ts';
  * @throws NbosError usage
  */
 export async function runInviteCommand(given: ParsedArguments): Promise<void> {
-  const data = gatewayDataFolder(configuredDataFolder(given));
+  const data = gatewayDataFolder(dataFolderFromFlags(given));
   const cluster = requireClusterFile(data);
   const { site, joins, access = {}, limits } = cluster;
   const list = new InvitationList(join(data, 'keys'));

@@ -29,7 +29,7 @@ import {
 import { kubernetesApiFromEnv } from './kubernetes-api.ts';
 import { createKubernetesSecret } from './kubernetes-secret.ts';
 import { dataFolder } from './options/cluster-file.ts';
-import { configuredDataFolder } from './settings/site-file.ts';
+import { dataFolderFromFlags } from './settings/flags.ts';
 
 const HOST = /^[A-Za-z0-9_-]{1,32}$/;
 const GATEWAY = 'gateway';
@@ -42,7 +42,7 @@ const GATEWAY = 'gateway';
  * @throws NbosError usage, file-exists, file-unwritable, key-invalid
  */
 export async function writeHostKeyFiles(given: ParsedArguments): Promise<void> {
-  const data = dataFolder(configuredDataFolder(given));
+  const data = dataFolder(dataFolderFromFlags(given));
   const folder = join(data, 'keys');
   const named = namedHosts(getString(given, 'hosts'));
   const out = resolve(getString(given, 'out') ?? join(folder, 'hosts'));

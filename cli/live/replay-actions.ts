@@ -9,6 +9,7 @@ import type {
   PlayerReport,
   WorkloadComparison,
 } from '../../live/api/workload-types.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { type KernelListener, RemoteKernel } from '../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../live/client/replay/clock.ts';
@@ -24,7 +25,6 @@ import { RUN_FILE } from '../../traces/runs/run-folder.ts';
 import {
   getNumber,
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

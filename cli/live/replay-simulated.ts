@@ -15,12 +15,12 @@ import {
   type PlayerOrders,
   type WorkloadComparison,
 } from '../../live/api/workload-types.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { GpuUsageSeries } from '../../live/client/replay/gpus-in-use.ts';
 import { ASSUMED_CUDA_CONTEXT_MB } from '../../live/client/replay/plan.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { interruptController } from '../arguments.ts';
 
 const SLICE = 20_000;
 /** Timeout for the preview simulation, which delays the start of the workload. */

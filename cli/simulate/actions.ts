@@ -6,6 +6,7 @@ import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { configTable } from '../../traces/files/config.ts';
@@ -13,7 +14,6 @@ import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
 import {
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

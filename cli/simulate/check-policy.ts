@@ -1,10 +1,10 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { type ConformanceResult, policyChecks } from '../../sim/policy-suite.ts';
 import {
   getNumber,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

@@ -25,6 +25,7 @@ import {
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
@@ -38,7 +39,6 @@ import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace
 import {
   getNumber,
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   parseCommaList,

@@ -12,6 +12,7 @@ import {
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
@@ -19,7 +20,6 @@ import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import {
   getNumber,
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   parseCommaList,

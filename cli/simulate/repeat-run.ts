@@ -11,6 +11,7 @@ import { startDelayMs } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import type { RunHistory } from '../../experiments/fidelity/run-history.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
@@ -18,7 +19,7 @@ import { dropRemovedOptionsAndWarn } from '../../traces/files/removed-options.ts
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type RunMetadata, readRun } from '../../traces/runs/run-folder.ts';
-import { getString, interruptController, isFlagSet, type ParsedArguments } from '../arguments.ts';
+import { getString, isFlagSet, type ParsedArguments } from '../arguments.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { loadTraceSpec } from '../trace/source.ts';
 

@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { interruptController } from '../../live/async/interrupt.ts';
 import type { OnProgress } from '../../traces/files/input.ts';
 import { didYouMeanHint } from '../../traces/files/suggest.ts';
 import { formatShortNumber } from '../../traces/files/text-table.ts';
@@ -16,7 +17,6 @@ import { isPeopleProfileName } from '../../traces/synthesize/people.ts';
 import {
   getNumber,
   getString,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

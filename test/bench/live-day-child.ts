@@ -10,6 +10,7 @@ import { setTimeout as realPause, setImmediate as yieldToLoop } from 'node:timer
 import type { PolicyLoader } from '../../cli/live/options/system-options.ts';
 import { runAgent } from '../../cli/live/serve/run-agent.ts';
 import { runGateway } from '../../cli/live/serve/run-gateway.ts';
+import { gatewayCommandOf } from '../../cli/live/settings/flags.ts';
 import type { RuntimeOptions } from '../../live/agent/kernel/runtime.ts';
 import { InProcessTransport } from '../../live/wire/in-process-transport.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
@@ -72,7 +73,7 @@ const loadPolicy: PolicyLoader = async (name, layers) => {
 };
 const nearby = new InProcessTransport();
 const given = { _: [], $0: '', data, port: 0, set: SETTINGS };
-const gateway = await runGateway(given, loadPolicy, nearby);
+const gateway = await runGateway(gatewayCommandOf(given), loadPolicy, nearby);
 const { cluster, log, url, token } = gateway;
 const common = { data, cluster, log, nearby, runtimes: new DayFactory() };
 const agents = await Promise.all(cluster.hosts.map((host) => runAgent({ ...common, host })));

@@ -10,7 +10,6 @@ import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/output-collector.ts';
 import { displayedNote } from '../../../live/jupyter/user-notes.ts';
 import { WidgetProgressBars } from '../../../live/jupyter/widget-progress-bars.ts';
-import type { CellPrinter } from './cell-printer.ts';
 
 /** How long the gateway may take to list a cell that was sent to it. */
 const MAX_ARRIVAL_MS = 20_000;
@@ -18,6 +17,14 @@ const POLL_MS = 50;
 /** Displays that are updated beyond this number are printed at each update, not once at the end. */
 const MAX_UPDATED = 100;
 const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
+
+/** Gets the outputs of a cell as they arrive, and notes about it. */
+export interface CellOutputSink {
+  /** whether an error was among the outputs */
+  readonly hasError: boolean;
+  add(output: NotebookOutput): void;
+  note(text: string): void;
+}
 
 export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count'> {
   /** whether `exit()` has ended the cell */
@@ -38,7 +45,7 @@ export class SentCell {
   readonly #client: AdminClient;
   readonly #kernel: string;
   readonly #id: string;
-  readonly #printer: CellPrinter;
+  readonly #sink: CellOutputSink;
   /** the latest content of each display that was updated, by display id */
   readonly #updated = new Map<string, NotebookOutput>();
   readonly #bars = new WidgetProgressBars();
@@ -48,11 +55,11 @@ export class SentCell {
   #isIdle = false;
   #finish: (outcome: SentCellOutcome) => void = () => undefined;
 
-  constructor(client: AdminClient, kernel: string, id: string, printer: CellPrinter) {
+  constructor(client: AdminClient, kernel: string, id: string, sink: CellOutputSink) {
     this.#client = client;
     this.#kernel = kernel;
     this.#id = id;
-    this.#printer = printer;
+    this.#sink = sink;
   }
 
   /**
@@ -86,7 +93,7 @@ export class SentCell {
       return cell.state === 'waiting' || cell.state === 'running' ? cell : await ended;
     } finally {
       kernel.disconnect();
-      for (const output of this.#updated.values()) this.#printer.add(output);
+      for (const output of this.#updated.values()) this.#sink.add(output);
     }
   }
 
@@ -114,7 +121,7 @@ export class SentCell {
     const content = parseObject(message.content);
     const bar = this.#bars.follow(type, message.content);
     const note = displayedNote(message);
-    if (content === undefined) this.#printer.note('an output was too large to be read.');
+    if (content === undefined) this.#sink.note('an output was too large to be read.');
     else if (bar !== undefined) this.#showBar(bar.update, bar.end);
     else if (type === 'execute_reply') {
       this.#reply = content;
@@ -133,7 +140,7 @@ export class SentCell {
     const display = displayIdOf(content);
     const isHeld = isUpdate && (this.#updated.has(display) || this.#updated.size < MAX_UPDATED);
     if (isHeld) this.#updated.set(display, output);
-    else this.#printer.add(output);
+    else this.#sink.add(output);
   }
 
   /**
@@ -150,13 +157,13 @@ export class SentCell {
     const id = displayIdOf(content);
     const output = { ...content, output_type: 'display_data' } as NotebookOutput;
     if (end !== undefined) this.#updated.delete(id);
-    if (end === 'kept') this.#printer.add(output);
+    if (end === 'kept') this.#sink.add(output);
     if (end !== undefined) return;
     this.#updated.set(id, output);
     if (this.#updated.size <= MAX_UPDATED) return;
     const [oldestId, oldest] = this.#updated.entries().next().value!;
     this.#updated.delete(oldestId);
-    this.#printer.add(oldest);
+    this.#sink.add(oldest);
   }
 
   /** The gateway rewrites its notice often. A line is not shown again for a new time or detail. */
@@ -164,14 +171,14 @@ export class SentCell {
     const lines = text.split('\n').filter((line) => line !== '');
     const wordsOf = (line: string): string => line.replace(/[\d.]+ ?(s|min|h)\b| \(.*\)/g, '');
     const news = lines.filter((line) => !this.#noticeLines.includes(wordsOf(line)));
-    if (news.length > 0) this.#printer.note(news.join(' '));
+    if (news.length > 0) this.#sink.note(news.join(' '));
     this.#noticeLines = lines.map(wordsOf);
   }
 
   #conclude(reply: Record<string, unknown>): void {
     const { status, execution_count: count, payload } = reply;
     const state = status === 'ok' || status === 'error' ? status : 'aborted';
-    if (state === 'error' && !this.#printer.hasError) this.#show('error', reply);
+    if (state === 'error' && !this.#sink.hasError) this.#show('error', reply);
     // IPython returns the help for `name?` in the reply.
     for (const { source, data } of Array.isArray(payload) ? payload : [])
       if (source === 'page') this.#show('display_data', { data });

@@ -1,12 +1,6 @@
 import { pluralize } from '../../../core/text.ts';
-import { findSystem, runningDataFolder } from '../../../live/client/running-systems.ts';
-import { findJupyterLab, ONE_TIME_LINK_MINUTES, pathSecret } from '../../../live/gateway/index.ts';
-import { type ParsedArguments, printResult } from '../../arguments.ts';
-import {
-  type ClusterFile,
-  type ClusterHostEntry,
-  readClusterFile,
-} from '../options/cluster-file.ts';
+import { findJupyterLab, ONE_TIME_LINK_MINUTES } from '../../../live/gateway/index.ts';
+import type { ClusterFile, ClusterHostEntry } from '../options/cluster-file.ts';
 import { jupyterLabSearchPaths } from '../options/jupyterlab-paths.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
@@ -19,14 +13,6 @@ export interface StartupInfo {
   /** gateway address at which hosts on other machines join; '' or omitted if they cannot join */
   joins?: string;
 }
-
-/**
- * Environment variables for a Jupyter Server that uses our gateway. The first makes the server send
- * us each notebook's path. The second makes the server retry an unreachable gateway for eight hours
- * instead of half a minute.
- */
-const GATEWAY_SETTINGS =
-  'JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000';
 
 /** The startup message: a few facts, and one link. */
 export function startupMessage(system: StartupInfo): string {
@@ -47,7 +33,7 @@ export function startupMessage(system: StartupInfo): string {
     ...trusted(cluster),
     '',
     lab,
-    `  ${publicUrl(cluster, system.url)}/lab?token=${token}`,
+    `  ${publicUrlOf(cluster, system.url)}/lab?token=${token}`,
     '',
     'nbos connect shows how to use VS Code and other clients. Ctrl-C stops NotebookOS.',
   ].join('\n');
@@ -58,40 +44,12 @@ export function oneTimeLinkMessage(cluster: ClusterFile, url: string, secret: st
   return [
     ...trusted(cluster),
     `This link signs in one browser, within ${ONE_TIME_LINK_MINUTES} minutes:`,
-    `  ${publicUrl(cluster, url)}/lab?token=${secret}`,
+    `  ${publicUrlOf(cluster, url)}/lab?token=${secret}`,
     'After that, run nbos connect where the gateway runs.',
   ].join('\n');
 }
 
-/** `nbos connect`: prints the exact link or command for each kind of client. */
-export function showConnectInstructions(given: ParsedArguments): void {
-  const system = findSystem();
-  const data = runningDataFolder();
-  const { token } = system;
-  const url = publicUrl(data ? readClusterFile(data) : undefined, system.url.split(',')[0]!);
-  const links = {
-    lab: `${url}/lab?token=${token}`,
-    dashboard: `${url}/?token=${token}`,
-    withoutToken: `${url}/t/${pathSecret(token)}`,
-  };
-  const lines = [
-    'These links hold your token, so treat them like a password.',
-    '',
-    'JupyterLab:',
-    `  ${links.lab}`,
-    'The dashboard. VS Code ("Existing Jupyter Server") and JupyterLab Desktop take the same link:',
-    `  ${links.dashboard}`,
-    'Your own JupyterLab, papermill or nbclient. Run this once, and choose the kernel "NotebookOS":',
-    '  nbos kernelspec install && nbos extension install',
-    'All kernels of a Jupyter server (binary widgets such as %matplotlib widget then fail):',
-    `  ${GATEWAY_SETTINGS} JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}`,
-    'The same for a server that can send no token:',
-    `  ${GATEWAY_SETTINGS} jupyter lab --gateway-url=${links.withoutToken}`,
-  ];
-  printResult(given, lines.join('\n'), links);
-}
-
-function publicUrl(cluster: ClusterFile | undefined, local: string): string {
+export function publicUrlOf(cluster: ClusterFile | undefined, local: string): string {
   return cluster?.access?.url?.replace(/\/+$/, '') ?? local;
 }
 

@@ -2,18 +2,13 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import {
   PORT_FORWARD_TIMEOUT_MS,
   type PortForwardAnswer,
   type PortForwardOperation,
 } from '../../../live/wire/port-forward.ts';
-import {
-  interruptController,
-  type ParsedArguments,
-  printNote,
-  printResult,
-  requireString,
-} from '../../arguments.ts';
+import { type ParsedArguments, printNote, printResult, requireString } from '../../arguments.ts';
 import { connectToKernel } from './inspect-actions.ts';
 
 type Ask = (step: PortForwardOperation) => Promise<PortForwardAnswer>;

@@ -3,11 +3,11 @@ import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { majorityObstacle } from '../../../live/api/stop-obstacles.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import {
   getNumber,
   getString,
-  interruptController,
   type ParsedArguments,
   printNote,
   printResult,

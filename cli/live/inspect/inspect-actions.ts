@@ -2,11 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
 import { pluralize } from '../../../core/text.ts';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
 import {
   getNumber,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

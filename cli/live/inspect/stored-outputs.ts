@@ -2,9 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import type { NotebookOutput } from '../../../live/jupyter/output-collector.ts';
-import { interruptController } from '../../arguments.ts';
 
 const FOLLOW_MS = 300;
 const MAX_NESTED_BARS = 8;

@@ -25,7 +25,6 @@ import { prepareDocker } from './docker.ts';
 import { installJupyterLab } from './jupyterlab.ts';
 import {
   AGENT_DATA_FOLDER,
-  applyFlagsToSite,
   CHECKSUMS_FILE,
   GATEWAY_DATA_FOLDER,
   type InstalledSiteFile,
@@ -46,6 +45,7 @@ import {
   readCertificate,
   serviceCommandLine,
 } from './prepare.ts';
+import { applyFlagsToSite } from './site-flags.ts';
 import {
   applySystemSettings,
   createSharedFolder,

@@ -7,7 +7,7 @@ import { readInvitation } from '../../../live/keys/invitation.ts';
 import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
 import { readSecret } from '../read-secret.ts';
-import { hostSettings } from '../settings/site-file.ts';
+import { hostSettings } from '../settings/flags.ts';
 import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../site/joined-host.ts';
 import { prepareDocker } from './docker.ts';
 import {

@@ -1,10 +1,5 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { resolve } from 'node:path';
-import { NbosError } from '../../../core/errors.ts';
-import { DEFAULT_DOCKER_NETWORK } from '../../../live/grants/network.ts';
-import { getBoolean, getString, type ParsedArguments } from '../../arguments.ts';
-import { parsePublicUrl, readTlsFiles } from '../options/system-options.ts';
 
 /** The files of an installed server: their places and their contents. */
 
@@ -21,8 +16,7 @@ export const KERNEL_VENV_FOLDER = '/opt/nbos/python';
 export const CGROUP_DELEGATION_LINE = 'Environment=NBOS_CGROUPS=delegated';
 export const AGENT_LISTEN_ADDRESS = '0.0.0.0:7400';
 export const AGENT_DATA_FOLDER = '/var/lib/nbos-agent';
-const PORT = 8443;
-const HTTPS_PORT = 443;
+export const INSTALLED_PORT = 8443;
 
 /** The members of a site file that `nbos install` sets. */
 export interface InstalledSiteFile {
@@ -34,11 +28,11 @@ export interface InstalledSiteFile {
 }
 
 export function newSiteFile(): InstalledSiteFile {
-  const url = `https://${hostname().toLowerCase()}:${PORT}`;
+  const url = `https://${hostname().toLowerCase()}:${INSTALLED_PORT}`;
   const gateway = {
     url,
     host: '0.0.0.0',
-    port: PORT,
+    port: INSTALLED_PORT,
     ...SELF_SIGNED_TLS_PATHS,
     data: GATEWAY_DATA_FOLDER,
   };
@@ -47,56 +41,6 @@ export function newSiteFile(): InstalledSiteFile {
     accounts: { localLogin: true },
     gateway: { ...gateway, listenAfterInvite: AGENT_LISTEN_ADDRESS, gpuDevice: ['nvidia'] },
   };
-}
-
-/**
- * The site with the given flags applied. All else stays, so that a repeated run needs no flags.
- * @throws NbosError usage, file-not-found
- */
-export function applyFlagsToSite(
-  before: InstalledSiteFile,
-  given: ParsedArguments,
-): InstalledSiteFile {
-  const path = (name: string): string | undefined => {
-    const text = getString(given, name);
-    return text && resolve(text);
-  };
-  const [workspace, data, tlsCert, tlsKey] = ['workspace', 'data', 'tls-cert', 'tls-key'].map(path);
-  readTlsFiles({ 'tls-cert': tlsCert, 'tls-key': tlsKey });
-  const gateway = {
-    ...before.gateway,
-    ...addressOf(given),
-    ...(data && { data }),
-    ...(tlsCert && { tlsCert, tlsKey }),
-  };
-  const site = { ...before, ...(workspace && { workspace }), gateway };
-  const [python, image, network] = ['python', 'image', 'network'].map((name) =>
-    getString(given, name),
-  );
-  if (!(getBoolean(given, 'docker') ?? before.docker)) {
-    if (image || network) throw new NbosError('usage', '--image and --network need --docker');
-    // A gateway remembers a setting that is merely left out.
-    if (before.docker) site.docker = false;
-    if (python) site.python = python.includes('/') ? resolve(python) : python;
-    return site;
-  }
-  if (python)
-    throw new NbosError('usage', '--python has no effect with Docker: the image has its own');
-  delete site.python;
-  const docker = {
-    ...Object(before.docker || { network: DEFAULT_DOCKER_NETWORK }),
-    ...(image && { image }),
-    ...(network && { network }),
-  };
-  return { ...site, docker: Object.keys(docker).length === 0 || docker };
-}
-
-function addressOf(given: ParsedArguments): { url?: string; port?: number } {
-  const url = parsePublicUrl({ url: getString(given, 'url') });
-  if (url === undefined) return {};
-  const { protocol, port, hostname: name } = new URL(url);
-  if (protocol === 'https:') return { url, port: Number(port || HTTPS_PORT) };
-  throw new NbosError('usage', '--url: expected https', `Write https://${name}:${PORT}.`);
 }
 
 /**

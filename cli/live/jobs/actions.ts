@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
 import { JOB_ID_PATTERN, type JobStatus } from '../../../live/api/job-types.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
 import { fileIdAt } from '../../../live/files/notebook-identity.ts';
@@ -12,7 +13,6 @@ import {
   getNumber,
   getString,
   getStrings,
-  interruptController,
   isFlagSet,
   type ParsedArguments,
   printNote,

@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import { finishesWithin } from '../../../live/async/with-timeout.ts';
 import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
-import { interruptController } from '../../arguments.ts';
 
 /** Environment variable that tells a child process to exit when its parent is gone. */
 const CHILD = 'NBOS_CHILD';

@@ -18,6 +18,7 @@ import {
   replicaOpener,
   startAgent,
 } from '../../../live/agent/index.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
 import { reconcileLimits } from '../../../live/options.ts';
 import { StoreCipher } from '../../../live/stores/encryption.ts';
@@ -31,12 +32,7 @@ import {
 } from '../../../live/wire/addresses.ts';
 import { AcceptedPeers } from '../../../live/wire/known-hosts.ts';
 import { unwritableError } from '../../../traces/files/output.ts';
-import {
-  interruptController,
-  type ParsedArguments,
-  printNote,
-  requireString,
-} from '../../arguments.ts';
+import { type ParsedArguments, printNote, requireString } from '../../arguments.ts';
 import { installedHostData } from '../install/layout.ts';
 import { dataFolder } from '../options/cluster-file.ts';
 import {

@@ -37,7 +37,6 @@ import { endpointOf } from '../../../live/wire/addresses.ts';
 import type { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
 import { parseSetArguments } from '../../../traces/files/config.ts';
 import { isRemovedOption, removedOptionsWarnings } from '../../../traces/files/removed-options.ts';
-import { isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 import { oneTimeLinkMessage, startupMessage } from '../inspect/connect-text.ts';
 import { kubernetesApiFromEnv } from '../kubernetes-api.ts';
 import { rentedHostInvitation } from '../options/autoscaling-options.ts';
@@ -100,16 +99,26 @@ export interface RunningGateway {
   close(drain: boolean): Promise<void>;
 }
 
+/** What a command asks of the gateway that it starts. */
+export interface GatewayCommand {
+  /** the settings that were given as flags */
+  readonly flags: Settings;
+  /** print a link that signs in once, in place of the token */
+  readonly hasOneTimeLink?: boolean;
+  /** gets each warning or note for the operator */
+  onNote(text: string): void;
+}
+
 /**
  * Starts a gateway from its command line, and registers it so that other commands find it.
  * @throws NbosError data-locked, python-missing, port-taken, and the errors of invalid options
  */
 export async function runGateway(
-  typed: ParsedArguments,
+  { flags, hasOneTimeLink = false, onNote }: GatewayCommand,
   load: PolicyLoader,
   nearby?: InProcessTransport,
 ): Promise<RunningGateway> {
-  const start = mergeGatewaySettings(typed);
+  const start = mergeGatewaySettings(flags);
   const { given, kept } = start;
   const data = dataFolder(given.data);
   const described = { ...(await buildClusterFile(given, data)), ...kept };
@@ -166,7 +175,7 @@ export async function runGateway(
     const warn = (warnings: readonly string[]): void => {
       for (const warning of warnings) {
         log.warn(warning);
-        printNote(typed, `warning: ${warning}`);
+        onNote(`warning: ${warning}`);
       }
     };
     const remembered = removed.filter((name) => !start.site?.removed.includes(name));
@@ -181,7 +190,7 @@ export async function runGateway(
     // Joining hosts get the store's key from the gateway, which could not read a file that its own
     // host had created as root.
     if (invitePort) await loadEncryptionKey(join(reached.data, 'keys'));
-    const oneTimeLink = isFlagSet(typed, 'one-time-link') ? new OneTimeLink() : undefined;
+    const oneTimeLink = hasOneTimeLink ? new OneTimeLink() : undefined;
     const gateway = await RestartingGateway.start({
       data: reached.data,
       http: { ...http, oneTimeLink },
@@ -209,7 +218,7 @@ export async function runGateway(
         inheritsHosts: last?.areAllHostsRented === true,
         invitationOf: (secret) => site && rentedHostInvitation(http.publicUrl, tls?.cert, secret),
       },
-      leadership: leadershipOf(described, reached.data, typed, log),
+      leadership: leadershipOf(described, reached.data, onNote, log),
       hosts: described.hosts.map(({ id }) => id),
       policy,
       policyName: described.policy,
@@ -386,7 +395,7 @@ function workspaceOf(
 function leadershipOf(
   { second, limits }: ClusterFile,
   data: string,
-  given: ParsedArguments,
+  notify: (text: string) => void,
   log: Logger,
 ): Leadership | undefined {
   if (second === undefined) return undefined;
@@ -398,7 +407,7 @@ function leadershipOf(
     data,
     followMs,
     log,
-    notify: (text) => printNote(given, text),
+    notify,
     onLead: () => {
       if (!pod || cluster === undefined) return;
       const labelled = labelLeadingPod({ pod, cluster, leads: () => leadership.leads, log });

@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { isFlagSet, type ParsedArguments, requireString } from '../../arguments.ts';
 import { dataFolder, requireClusterFile } from '../options/cluster-file.ts';
 import type { PolicyLoader } from '../options/system-options.ts';
-import { hostSettings } from '../settings/site-file.ts';
+import { gatewayCommandOf, hostSettings } from '../settings/flags.ts';
 import { joiningAgentArguments } from '../site/joined-host.ts';
 import { exitWithParent } from './children.ts';
 import { closeAgents } from './close-agents.ts';
@@ -21,7 +21,10 @@ export async function serveGateway(given: ParsedArguments, load: PolicyLoader): 
   exitWithParent();
   raiseSessionPriority();
   const { runGateway } = await import('./run-gateway.ts');
-  const gateway = await Promise.race([runGateway(given, load), waitForInterrupt()]);
+  const gateway = await Promise.race([
+    runGateway(gatewayCommandOf(given), load),
+    waitForInterrupt(),
+  ]);
   // Ctrl-C came before the gateway had started, for example while it waited as the standby of a
   // failover pair. There is nothing to close.
   if (gateway === undefined) process.exit(0);

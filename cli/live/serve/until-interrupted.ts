@@ -1,4 +1,4 @@
-import { interruptController } from '../../arguments.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 
 /** Resolves on Ctrl-C, SIGTERM or the close of the terminal. Only a second Ctrl-C exits at once. */
 export function waitForInterrupt(): Promise<void> {

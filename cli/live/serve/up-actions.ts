@@ -2,16 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { Agent } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
+import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem, type GatewayAddress } from '../../../live/client/running-systems.ts';
 import { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
-import {
-  getString,
-  interruptController,
-  isFlagSet,
-  type ParsedArguments,
-  printNote,
-} from '../../arguments.ts';
+import { getString, isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 import { startupMessage } from '../inspect/connect-text.ts';
 import { SITE_FILE } from '../install/layout.ts';
 import {
@@ -24,7 +19,7 @@ import {
 import { resolveDockerSettings } from '../options/docker-options.ts';
 import { resolveGrantSettings } from '../options/grant-options.ts';
 import { loadLiveConfig, type PolicyLoader } from '../options/system-options.ts';
-import { settingsFromFlags, settingsToArguments } from '../settings/flags.ts';
+import { gatewayCommandOf, settingsFromFlags, settingsToArguments } from '../settings/flags.ts';
 import { gatewayRunsKernels } from '../settings/site-file.ts';
 import { mergeGatewaySettings } from '../site/start-settings.ts';
 import { localAgentCommand } from './agent-command.ts';
@@ -54,7 +49,7 @@ export async function serveGatewayAndHosts(
 ): Promise<void> {
   exitWithParent();
   raiseSessionPriority();
-  const { given: start, isNew, site } = mergeGatewaySettings(typed);
+  const { given: start, isNew, site } = mergeGatewaySettings(settingsFromFlags(typed));
   const data = dataFolder(start.data);
   refuseCommand(data);
   const isFirstOfSeveral =
@@ -134,7 +129,7 @@ async function serveTogether(
   // need the gateway's code itself.
   const { runGateway } = await import('./run-gateway.ts');
   const nearby = new InProcessTransport();
-  const gateway = await runGateway(given, load, nearby);
+  const gateway = await runGateway(gatewayCommandOf(given), load, nearby);
   const { data, cluster } = gateway;
   let agents: Agent[];
   try {

@@ -6,11 +6,14 @@ import {
   getString,
   getStrings,
   integerOption,
+  isFlagSet,
   numberOption,
   type ParsedArguments,
   portOption,
+  printNote,
   stringOption,
 } from '../../arguments.ts';
+import type { GatewayCommand } from '../serve/run-gateway.ts';
 import {
   AGENT_SETTINGS,
   ALL_GATEWAY_SETTINGS,
@@ -18,12 +21,15 @@ import {
   DOCKER_SETTINGS,
   GATEWAY_SETTINGS,
   MULTI_HOST_SETTINGS,
+  NONE_VALUE,
   type SettingDefinition,
   type SettingKind,
   type Settings,
   type SettingTable,
   SHARED_SETTINGS,
+  withoutDockerSettings,
 } from './settings.ts';
+import { configuredDataFolder, readSiteFile } from './site-file.ts';
 
 /** Builds the command-line flag of a setting. */
 
@@ -72,6 +78,20 @@ export function settingsFromFlags(given: ParsedArguments): Settings {
   return Object.fromEntries(rows.map(([name, { kind }]) => [name, typed(given, name, kind)]));
 }
 
+/** The gateway's data directory as given by --data, or else by the site file of --config. */
+export function dataFolderFromFlags(given: ParsedArguments): string | undefined {
+  const [config, data] = [getString(given, 'config'), getString(given, 'data')];
+  return configuredDataFolder({ config, data });
+}
+
+/** A host's settings: those of the site file (--config), overridden by command-line flags. */
+export function hostSettings(given: ParsedArguments): Settings {
+  const flags = settingsFromFlags(given);
+  if (flags.config === undefined) return flags;
+  const { hosts } = readSiteFile(flags.config);
+  return { ...(flags.docker === NONE_VALUE ? withoutDockerSettings(hosts) : hosts), ...flags };
+}
+
 function typed(given: ParsedArguments, name: string, kind: SettingKind): unknown {
   if (kind === 'switch') return getBoolean(given, name);
   if (kind === 'texts' || kind === 'paths') return getStrings(given, name);
@@ -88,4 +108,12 @@ export function settingsToArguments(settings: Settings): string[] {
     if (typeof value === 'boolean') return [value ? `--${name}` : `--no-${name}`];
     return [`--${name}`, ...[value].flat().map(String).filter(Boolean)];
   });
+}
+
+export function gatewayCommandOf(given: ParsedArguments): GatewayCommand {
+  return {
+    flags: settingsFromFlags(given),
+    hasOneTimeLink: isFlagSet(given, 'one-time-link'),
+    onNote: (text) => printNote(given, text),
+  };
 }

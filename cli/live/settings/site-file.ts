@@ -8,8 +8,6 @@ import { bracketIpv6, isWildcard, parseAddress } from '../../../live/wire/addres
 import { parseConfig, readJsonFile } from '../../../traces/files/config.ts';
 import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
 import { didYouMeanHint } from '../../../traces/files/suggest.ts';
-import { getString, type ParsedArguments } from '../../arguments.ts';
-import { settingsFromFlags } from './flags.ts';
 import { siteSchema } from './schema.ts';
 import {
   AGENT_SETTINGS,
@@ -21,7 +19,6 @@ import {
   type SettingTable,
   SHARED_SETTINGS,
   siteFileKeyOf,
-  withoutDockerSettings,
 } from './settings.ts';
 
 type Content = z.infer<ReturnType<typeof siteSchema>>;
@@ -124,21 +121,10 @@ export function gatewayRunsKernels(gateway: Settings): boolean {
   return gateway.listen === undefined || gateway['gpu-device'] !== undefined;
 }
 
-/** A host's settings: those of the site file (--config), overridden by command-line flags. */
-export function hostSettings(given: ParsedArguments): Settings {
-  const flags = settingsFromFlags(given);
-  if (flags.config === undefined) return flags;
-  const { hosts } = readSiteFile(flags.config);
-  return { ...(flags.docker === NONE_VALUE ? withoutDockerSettings(hosts) : hosts), ...flags };
-}
-
-/**
- * The gateway's data directory as given by --data, or else by the site file that --config names.
- */
-export function configuredDataFolder(given: ParsedArguments): string | undefined {
-  const file = getString(given, 'config');
-  const site = file === undefined || file === NONE_VALUE ? undefined : readSiteFile(file);
-  return getString(given, 'data') ?? site?.gateway.data;
+/** The gateway's data directory: `data`, or else that of the site file `config`. */
+export function configuredDataFolder({ config, data }: Settings): string | undefined {
+  const site = config === undefined || config === NONE_VALUE ? undefined : readSiteFile(config);
+  return data ?? site?.gateway.data;
 }
 
 function mistake(file: string, schema: z.ZodType, issue: z.core.$ZodIssue): NbosError {

@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import type { ParsedArguments } from '../../arguments.ts';
 import {
   type ClusterAccessSettings,
   type ClusterFile,
@@ -9,7 +8,6 @@ import {
   readClusterFile,
   type SiteFileInUse,
 } from '../options/cluster-file.ts';
-import { settingsFromFlags } from '../settings/flags.ts';
 import {
   ALL_GATEWAY_SETTINGS,
   DOCKER_SETTINGS,
@@ -51,9 +49,8 @@ export interface GatewayStartSettings {
  * then still apply.
  * @throws NbosError as readSiteFile and readClusterFile
  */
-export function mergeGatewaySettings(typed: ParsedArguments): GatewayStartSettings {
-  const flags = settingsFromFlags(typed);
-  const data = dataFolder(configuredDataFolder(typed));
+export function mergeGatewaySettings(flags: Settings): GatewayStartSettings {
+  const data = dataFolder(configuredDataFolder(flags));
   const before = readClusterFile(data);
   const inUse = flags.config === undefined ? before?.site : undefined;
   const site = siteOf(flags, inUse, data);

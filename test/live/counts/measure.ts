@@ -107,7 +107,11 @@ const loadPolicy: PolicyLoader = async (name, layers) => {
 // Every run starts at the same point between two heartbeats.
 advance(1_017 - (performance.now() % 1_000));
 const nearby = new InProcessTransport();
-const gateway = await runGateway({ _: [], $0: '', data, workspace, port: 0 }, loadPolicy, nearby);
+const gateway = await runGateway(
+  { flags: { data, workspace, port: 0 }, onNote: console.error },
+  loadPolicy,
+  nearby,
+);
 const { cluster, log, url, token } = gateway;
 for (const host of cluster.hosts) {
   await runAgent({ data, cluster, host, log, nearby, runtimes: new StubFactory() });

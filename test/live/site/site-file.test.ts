@@ -12,9 +12,9 @@ import {
   hasLocalProcesses,
   siteFileForHosts,
 } from '../../../cli/live/serve/local-hosts.ts';
-import { settingsToArguments } from '../../../cli/live/settings/flags.ts';
+import { hostSettings, settingsToArguments } from '../../../cli/live/settings/flags.ts';
 import { ALL_GATEWAY_SETTINGS, type Settings } from '../../../cli/live/settings/settings.ts';
-import { hostSettings, readSiteFile } from '../../../cli/live/settings/site-file.ts';
+import { readSiteFile } from '../../../cli/live/settings/site-file.ts';
 import { storedSettings } from '../../../cli/live/settings/stored-settings.ts';
 import { effectiveSettings } from '../../../cli/live/site/effective-settings.ts';
 import { mergeGatewaySettings } from '../../../cli/live/site/start-settings.ts';
