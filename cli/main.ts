@@ -6,7 +6,7 @@ import { statSync } from 'node:fs';
 import { isNodeTooOld } from '../core/node-version.ts';
 
 const BUNDLE = '../bundle/program.js';
-const BUNDLED_FOLDERS = ['core', 'traces', 'sim', 'live', 'experiments', 'cli'];
+const BUNDLED_FOLDERS = ['core', 'util', 'traces', 'sim', 'live', 'experiments', 'cli'];
 
 /**
  * A file's modification time in ms, or 0 if the file is missing, as the .tsbuildinfo files are in

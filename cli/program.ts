@@ -3,12 +3,12 @@ import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { NbosError } from '../core/errors.ts';
 import { toOutOfMemoryError, watchHeap } from '../experiments/run/memory.ts';
-import { interruptController } from '../live/async/interrupt.ts';
-import { nearestWord } from '../traces/files/suggest.ts';
+import { interruptController } from '../util/async/interrupt.ts';
+import { sourceMapStack } from '../util/source-stack.ts';
+import { nearestWord } from '../util/text/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import type { CommandParser } from './arguments.ts';
 import { groupedHelp, SHORT_HELP } from './help.ts';
-import { sourceMapStack } from './source-stack.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;

@@ -8,7 +8,7 @@ import {
   SCENARIOS,
   type ScenarioName,
 } from '../sim/scenarios.ts';
-import { didYouMeanHint } from '../traces/files/suggest.ts';
+import { didYouMeanHint } from '../util/text/suggest.ts';
 import {
   booleanOption,
   durationOption,
@@ -68,7 +68,7 @@ const FLAG_OPTIONS = {
  */
 export async function configLayers(given: ParsedArguments): Promise<PartialConfig[]> {
   const { parseConfig, parseSetArguments, readConfigFile } = await import(
-    '../traces/files/config.ts'
+    '../util/config/config.ts'
   );
   const file = getString(given, 'config');
   const scenario = getString(given, 'scenario') as ScenarioName | undefined;

@@ -1,7 +1,7 @@
-import { LazyHostView, lazyHostViews } from './asking/lazy-views.ts';
-import { notebookLists } from './asking/notebook-lists.ts';
 import { assert } from './errors.ts';
 import { hasTooManyFailedStarts } from './kernels/kernel.ts';
+import { LazyHostView, lazyHostViews } from './policy-calls/lazy-views.ts';
+import { notebookLists } from './policy-calls/notebook-lists.ts';
 import { ContendingUsers } from './state/contenders.ts';
 import { type Execution, hostAllocationsOf, isUnderWay } from './state/execution.ts';
 import { isOnGpu } from './state/gpu.ts';

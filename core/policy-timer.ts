@@ -1,8 +1,8 @@
-import { clusterViewForTimer } from './asking/view-builders.ts';
 import { NbosError } from './errors.ts';
 import { continueDraining, drainForPolicy } from './kernels/drains.ts';
 import { prefersToStay, requestMove } from './kernels/migrations.ts';
 import type { PolicyAction } from './policies/policy.ts';
+import { clusterViewForTimer } from './policy-calls/view-builders.ts';
 import { markClaimsDirty } from './state/dirty-marks.ts';
 import type { Session } from './state/session.ts';
 import type { SchedulerState } from './state/state.ts';

@@ -1,6 +1,12 @@
 import { shouldRerunOnFreeGpu } from './allocation/free-gpu.ts';
 import { MEASURED_MEMORY_RULES } from './allocation/measured-memory-rules.ts';
 import { PLAIN_SHARING_MEMORY_RULES } from './allocation/plain-sharing-rules.ts';
+import {
+  handleGpusMeasured,
+  handleGpuVacated,
+  handleSessionReset,
+  learnNeedFromReport,
+} from './allocation/shared-gpu-reports.ts';
 import { buildWaitReport } from './allocation/wait-report.ts';
 import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adoption.ts';
 import {
@@ -77,12 +83,6 @@ import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { runSchedulingPass } from './scheduling-pass.ts';
-import {
-  handleGpusMeasured,
-  handleGpuVacated,
-  handleSessionReset,
-  learnNeedFromReport,
-} from './sharing/reports.ts';
 import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
 import { mustStayOnReplica } from './state/must-stay.ts';

@@ -1,3 +1,4 @@
+import { reviewSharedGpus } from './allocation/shared-gpu-review.ts';
 import { preemptCells } from './cells/preemption.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
@@ -7,7 +8,6 @@ import { fillPools } from './hosts/prewarm-pool.ts';
 import { releaseDrainedHosts } from './kernels/drains.ts';
 import { placeReplicas } from './kernels/placing.ts';
 import { scaleCluster } from './kernels/scaling.ts';
-import { reviewSharedGpus } from './sharing/review.ts';
 import type { SchedulerState } from './state/state.ts';
 
 /** Limit on the iterations of `runSchedulingPass`, to catch an endless loop. No real event comes near it. */

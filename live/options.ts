@@ -6,7 +6,7 @@ import { REPLICA_OPTIONS } from './agent/replica/options.ts';
 import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
-import { INBOX_OPTIONS } from './jupyter/inbox.ts';
+import { INBOX_OPTIONS } from './protocol/jupyter/inbox.ts';
 
 /** The options that only the gateway reads. */
 const OF_GATEWAY = { ...GATEWAY_OPTIONS, ...HTTP_OPTIONS, ...WORKLOAD_OPTIONS };

@@ -9,7 +9,7 @@ import {
 import { NbosError } from '../core/errors.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { didYouMeanHint } from '../traces/files/suggest.ts';
+import { didYouMeanHint } from '../util/text/suggest.ts';
 import { preferGivenModelSizes } from './scenarios.ts';
 
 /**

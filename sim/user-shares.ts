@@ -1,8 +1,8 @@
 import { NbosError } from '../core/errors.ts';
 import type { UserShareChanged } from '../core/events.ts';
 import type { SchedulerState } from '../core/state/state.ts';
-import { didYouMeanHint } from '../traces/files/suggest.ts';
 import type { Trace } from '../traces/native/trace.ts';
+import { didYouMeanHint } from '../util/text/suggest.ts';
 
 /**
  * The weights and priorities that the options give to the trace's users.

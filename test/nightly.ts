@@ -5,8 +5,13 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { missingMachine } from './gpu/pretend-machine.ts';
-import { type Batch, failingSeeds, type RandomTest, SeedBudget } from './runner/seed-budget.ts';
-import { PROJECT_ROOT } from './skip.ts';
+import {
+  type Batch,
+  failingSeeds,
+  type RandomTest,
+  SeedBudget,
+} from './support/runner/seed-budget.ts';
+import { PROJECT_ROOT } from './support/skip.ts';
 
 /** Random lives of whole systems find most faults, and a file with one seed per run the fewest. */
 const WEIGHTS = { wholeSystem: 20, manySeeds: 4, oneSeed: 1 };

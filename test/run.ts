@@ -4,12 +4,12 @@ import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { whyNoGpu } from './gpu/device.ts';
-import type { FileResult } from './run-file.ts';
-import { inOwnNetwork } from './runner/own-network.ts';
-import { TIERS, tierMistakes } from './runner/tiers.ts';
-import type { Skip } from './skip.ts';
-import { spareCpu } from './spare-cpu.ts';
 import { withoutDebugger } from './support/debugger.ts';
+import { inOwnNetwork } from './support/runner/own-network.ts';
+import type { FileResult } from './support/runner/run-file.ts';
+import { spareCpu } from './support/runner/spare-cpu.ts';
+import { TIERS, tierMistakes } from './support/runner/tiers.ts';
+import type { Skip } from './support/skip.ts';
 
 const USAGE = `node dist/test/run.js [--slow] [--real] [--gpu] [OPTION …] [PART OF A FILE'S NAME …]
 
@@ -166,7 +166,7 @@ function runFile(file: string, name: string, options: Options): Promise<Outcome>
   const limit = limitSeconds(file) * options.scale;
   const started = performance.now();
   // Its own process group, so that what a test started ends with it.
-  const child = fork(join(HERE, 'run-file.js'), [file], {
+  const child = fork(join(HERE, 'support/runner/run-file.js'), [file], {
     silent: true,
     detached: true,
     env: environmentOf(file, options),

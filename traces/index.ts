@@ -1,6 +1,6 @@
 // Workload traces: `loadTrace` reads any supported format into a `Trace` (native/trace.ts).
 
-export { CsvWriter, escapeCsv } from './files/csv.ts';
+export { CsvWriter, escapeCsv } from '../util/files/csv.ts';
 export { detectFormat } from './formats/detect.ts';
 export {
   IMPORT_OPTIONS,

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
-import type { MigrateAnswer } from '../live/api/admin-types.ts';
+import type { MigrateAnswer } from '../live/protocol/api/admin-types.ts';
 import { Dialog } from './dialog.tsx';
 import { requestGateway } from './gateway-request.ts';
 import { shownView } from './model/model.ts';

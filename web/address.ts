@@ -1,5 +1,5 @@
 import { batch, computed, effect, signal } from '@preact/signals';
-import type { PageParameter } from '../live/api/page-address.ts';
+import type { PageParameter } from '../live/protocol/api/page-address.ts';
 import {
   chartData,
   chartSpanMs,

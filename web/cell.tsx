@@ -3,7 +3,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { HOST_REFUSALS } from '../core/reasons.ts';
 import { isFailureOutcome } from '../core/status/outcome.ts';
 import { outcomeLabel, STATE_LABELS } from '../core/status/state-labels.ts';
-import type { CellRecord } from '../live/api/admin-types.ts';
+import type { CellRecord } from '../live/protocol/api/admin-types.ts';
 import {
   type CellPhase,
   cellWaitAndOutcomeText,

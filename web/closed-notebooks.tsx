@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
-import type { ClosedNotebook } from '../live/api/admin-types.ts';
-import { formatUtcDay } from '../live/log/entries.ts';
+import type { ClosedNotebook } from '../live/protocol/api/admin-types.ts';
+import { formatUtcDay } from '../live/protocol/log/entries.ts';
 import { requestGateway } from './gateway-request.ts';
 import { usePolled } from './use-polled.ts';
 

@@ -1,4 +1,4 @@
-import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
+import type { NamedGpuUsage } from '../live/protocol/api/gpu-usage.ts';
 import { GpuBars } from './gpu-bars.tsx';
 import type { HostRow } from './rows.ts';
 

@@ -8,8 +8,8 @@ import {
   STATE_LABELS,
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
-import type { KernelStatus } from '../live/api/admin-types.ts';
-import { withoutVsCodeIds } from '../live/api/session-path.ts';
+import type { KernelStatus } from '../live/protocol/api/admin-types.ts';
+import { withoutVsCodeIds } from '../live/protocol/api/session-path.ts';
 import type { CellView, StepView } from './model/view.ts';
 
 /** A notebook's display name: its path, else the start of its kernel id. */

@@ -8,8 +8,8 @@ import {
   type NamedGpuUsage,
   parkedText,
   queuePositionText,
-} from '../live/api/gpu-usage.ts';
-import { gbText } from '../live/wire/gpu-memory.ts';
+} from '../live/protocol/api/gpu-usage.ts';
+import { gbText } from '../live/protocol/wire/gpu-memory.ts';
 import { selectedNotebookId, shownView } from './model/model.ts';
 import type { HostRow, HostRowState } from './rows.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';

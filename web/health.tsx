@@ -1,9 +1,9 @@
 import { memoryTotals } from '../core/gpus/usage.ts';
 import { countStates, isNotebookStalled } from '../core/status/notebook-state.ts';
 import { STATE_LABELS, stateTotalsOf } from '../core/status/state-labels.ts';
-import type { SystemStatus } from '../live/api/admin-types.ts';
-import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
-import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
+import type { SystemStatus } from '../live/protocol/api/admin-types.ts';
+import { type FullDisk, fullDiskText } from '../live/protocol/api/disks.ts';
+import type { NamedGpuUsage } from '../live/protocol/api/gpu-usage.ts';
 import { gpuMemorySizeText } from './gpu-bars.tsx';
 import type { ViewTotals } from './model/view.ts';
 import { type HealthProblem, type HostRow, healthProblemsOf, type NotebookRow } from './rows.ts';

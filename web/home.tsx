@@ -1,8 +1,8 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import type { SystemStatus, UserUsage } from '../live/api/admin-types.ts';
-import type { NamedGpuUsage } from '../live/api/gpu-usage.ts';
-import { interventionText } from '../live/api/interventions.ts';
+import type { SystemStatus, UserUsage } from '../live/protocol/api/admin-types.ts';
+import type { NamedGpuUsage } from '../live/protocol/api/gpu-usage.ts';
+import { interventionText } from '../live/protocol/api/interventions.ts';
 import { ClosedNotebooks } from './closed-notebooks.tsx';
 import { notebookDisplayName } from './display-text.ts';
 import { GpuBars } from './gpu-bars.tsx';

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { useState } from 'preact/hooks';
-import type { JobStatus } from '../live/api/job-types.ts';
+import type { JobStatus } from '../live/protocol/api/job-types.ts';
 import { commandText, isJobListed, JobItem, jobStateText } from './jobs.tsx';
 import { selectedNotebookId } from './model/model.ts';
 import { DetailsPanel } from './panel.tsx';

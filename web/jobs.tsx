@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { workOutcomeOf } from '../core/status/outcome.ts';
 import { outcomeText } from '../core/status/state-labels.ts';
 import { gpusText } from '../core/text.ts';
-import type { JobLogPage, JobStatus } from '../live/api/job-types.ts';
+import type { JobLogPage, JobStatus } from '../live/protocol/api/job-types.ts';
 import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
 import { momentText } from './time-format.ts';

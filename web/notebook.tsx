@@ -1,9 +1,9 @@
 import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { gpusText } from '../core/text.ts';
-import type { CellRecord } from '../live/api/admin-types.ts';
-import { jobIdOf } from '../live/api/job-name.ts';
-import { SAVING_LABELS } from '../live/api/saving-status.ts';
+import type { CellRecord } from '../live/protocol/api/admin-types.ts';
+import { jobIdOf } from '../live/protocol/api/job-name.ts';
+import { SAVING_LABELS } from '../live/protocol/api/saving-status.ts';
 import { KernelActionButtons, LastActionResult } from './actions.tsx';
 import { CellDetails } from './cell.tsx';
 import { savedSizeText, waitTimeText } from './display-text.ts';

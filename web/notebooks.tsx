@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { jobIdOf } from '../live/api/job-name.ts';
+import { jobIdOf } from '../live/protocol/api/job-name.ts';
 import { LastActionResult } from './actions.tsx';
 import { savedSizeText, waitTimeText } from './display-text.ts';
 import { gpuMemorySizeText } from './gpu-bars.tsx';

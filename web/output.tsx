@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
-import { outputsAsPlainText } from '../live/gateway/api/output-text.ts';
+import { outputsAsPlainText } from '../live/gateway/server/api/output-text.ts';
 import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
 

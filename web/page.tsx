@@ -1,5 +1,5 @@
 import { render } from 'preact';
-import type { JobStatus } from '../live/api/job-types.ts';
+import type { JobStatus } from '../live/protocol/api/job-types.ts';
 import { ActionConfirmDialog } from './actions.tsx';
 import { ActivityLog } from './activity.tsx';
 import {

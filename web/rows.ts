@@ -1,9 +1,9 @@
 import { sumMb } from '../core/gpus/usage.ts';
 import { isNotebookStalled, type NotebookState } from '../core/status/notebook-state.ts';
-import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
-import { type NamedGpu, type NamedGpuUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
-import { SAVING_LABELS, savingBadge } from '../live/api/saving-status.ts';
-import { caveatsOf, knownLosses } from '../live/log/process-pins.ts';
+import type { HostStatus, KernelStatus, SystemStatus } from '../live/protocol/api/admin-types.ts';
+import { type NamedGpu, type NamedGpuUsage, NO_USAGE } from '../live/protocol/api/gpu-usage.ts';
+import { SAVING_LABELS, savingBadge } from '../live/protocol/api/saving-status.ts';
+import { caveatsOf, knownLosses } from '../live/protocol/log/process-pins.ts';
 import { notebookDisplayName } from './display-text.ts';
 import type { DashboardHost, DashboardNotebook, DashboardView } from './model/view.ts';
 

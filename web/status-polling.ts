@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import type { SystemStatus } from '../live/api/admin-types.ts';
+import type { SystemStatus } from '../live/protocol/api/admin-types.ts';
 import { clockText } from './time-format.ts';
 
 const EVERY_MS = 1_000;

@@ -20,10 +20,10 @@ import {
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

@@ -1,9 +1,9 @@
 import { join, resolve } from 'node:path';
 import type { ComparedPolicies, CompareOptions } from '../../experiments/run/compare.ts';
-import { makeFolder } from '../../traces/files/output.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
+import { makeFolder } from '../../util/files/output.ts';
 import { DEMO_CAVEAT } from '../text/compare.ts';
 
 export interface DemoOptions {

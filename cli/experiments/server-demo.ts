@@ -17,9 +17,9 @@ import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import type { SerializedError } from '../../experiments/run/worker-loop.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import { isPeopleProfileName, PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

@@ -1,4 +1,5 @@
 import type { LiveRunWriter } from '../../live/client/replay/live-run.ts';
+import type { PolicyLoader } from '../../live/site/system-options.ts';
 import {
   addCommand,
   addCommandGroup,
@@ -10,14 +11,14 @@ import {
   type ParsedArguments,
   stringOption,
 } from '../arguments.ts';
-import { DOCTOR_FLAGS } from './doctor-flags.ts';
+import { DOCTOR_FLAGS } from './doctor/flags.ts';
 import { addExecCommands, OUTPUT_FLAGS } from './exec/commands.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import { addLaptopCommands } from './laptop/commands.ts';
-import { addMaintenanceCommands } from './maintenance-commands.ts';
-import type { PolicyLoader } from './options/system-options.ts';
-import { addReplayCommand } from './replay-commands.ts';
+import { addMaintenanceCommands } from './maintenance/commands.ts';
+import { addReplayCommand } from './replay/commands.ts';
+import { UP_FLAGS } from './serve/up-flags.ts';
 import {
   AGENT_FLAGS,
   CLUSTER_FLAGS,
@@ -25,8 +26,7 @@ import {
   GATEWAY_FLAGS,
   SHARED_FLAGS,
   SITE_FILE_FLAG,
-} from './settings/flags.ts';
-import { UP_FLAGS } from './up-flags.ts';
+} from './setting-flags.ts';
 
 /** Simulator and experiment functions that are injected into the live commands. */
 export interface LiveCommandDependencies {
@@ -86,7 +86,7 @@ export function addLiveCommands(
     'doctor',
     'check whether this machine can be a host, or diagnose why a kernel died',
     { data: DATA, ...DOCTOR_FLAGS, ...DOCKER_FLAGS },
-    async (given) => (await import('./doctor-actions.ts')).runDoctorCommand(given),
+    async (given) => (await import('./doctor/actions.ts')).runDoctorCommand(given),
   );
   addLaptopCommands(program);
   addMaintenanceCommands(program);
@@ -139,7 +139,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
         'in a pod: the Kubernetes secret to make of shared keys and a first token',
       ),
     },
-    async (given) => (await import('./keys-actions.ts')).writeHostKeyFiles(given),
+    async (given) => (await import('./serve/keys-actions.ts')).writeHostKeyFiles(given),
   );
   addCommand(
     program,
@@ -152,7 +152,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
       list: booleanOption('list the invitations that are still valid'),
       withdraw: stringOption('withdraw the invitation with this id'),
     },
-    async (given) => (await import('./invite-actions.ts')).runInviteCommand(given),
+    async (given) => (await import('./serve/invite-actions.ts')).runInviteCommand(given),
   );
 }
 

@@ -6,12 +6,14 @@ import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
+import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
+import { OPERATOR_OPTIONS } from '../../live/site/operator-options.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { configTable } from '../../traces/files/config.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { configTable } from '../../util/config/config.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getString,
   isFlagSet,
@@ -20,8 +22,6 @@ import {
   printResult,
   requireString,
 } from '../arguments.ts';
-import { INTERNAL_OPTIONS } from '../live/options/internal-options.ts';
-import { OPERATOR_OPTIONS } from '../live/options/operator-options.ts';
 import { configLayers, requestedReports } from '../run-flags.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
@@ -29,7 +29,7 @@ import { printImportNotes } from '../trace/actions.ts';
 import { printModelSizeNote, warnOfModelSize } from '../trace/model-size.ts';
 import { clusterOptions, siteNote } from '../trace/site.ts';
 import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
-import { explainRun } from './explain.ts';
+import { explainSimulatedCell } from './explain.ts';
 import type { Explanation } from './explanation.ts';
 
 /** `nbos simulate`: runs one trace under one policy, and prints a summary. */
@@ -123,7 +123,7 @@ async function explanationOf(given: ParsedArguments): Promise<Explanation> {
   const isFolder = statSync(run, { throwIfNoEntry: false })?.isDirectory() === true;
   const isRun = isFolder || (run.includes('/') && !run.endsWith('.ipynb'));
   const isRecorded = existsSync(join(run, JOURNAL_FILE));
-  if (isRun && !isRecorded) return explainRun(given);
+  if (isRun && !isRecorded) return explainSimulatedCell(given);
   const { explainFromJournal, explainLiveCell } = await import('./explain-recorded.ts');
   return isRecorded ? explainFromJournal(given) : explainLiveCell(given);
 }
@@ -164,7 +164,7 @@ export async function showConfig(given: ParsedArguments): Promise<void> {
     ...row,
     internal: INTERNAL_OPTIONS.has(row.option),
   }));
-  const ofUp = await (await import('../live/options/up-defaults.ts')).upCommandDefaults();
+  const ofUp = await (await import('../live/serve/up-defaults.ts')).upCommandDefaults();
   const prefixOf = ({ option, internal, default: usual }: (typeof rows)[number]): string => {
     const live = shown(ofUp[option] ?? usual);
     return internal ? 'internal: ' : live === shown(usual) ? '' : `(nbos up: ${live}) `;

@@ -1,8 +1,8 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
 import { type ConformanceResult, policyChecks } from '../../sim/policy-suite.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
 import {
   getNumber,
   isFlagSet,

@@ -104,7 +104,7 @@ export function addSimulationCommands(program: CommandParser): void {
     },
     async (given) =>
       isFlagSet(given, 'effective')
-        ? (await import('../live/config-actions.ts')).showEffectiveConfig(given)
+        ? (await import('../live/inspect/config-actions.ts')).showEffectiveConfig(given)
         : run('showConfig')(given),
   );
 }

@@ -9,10 +9,10 @@ import {
   whyReplayDiverges,
 } from '../../experiments/fidelity/journal.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
-import { JOB_ID_PATTERN, type JobStatus } from '../../live/api/job-types.ts';
-import { withoutVsCodeIds } from '../../live/api/session-path.ts';
 import { AdminClient, findKernelByName } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running-systems.ts';
+import { JOB_ID_PATTERN, type JobStatus } from '../../live/protocol/api/job-types.ts';
+import { withoutVsCodeIds } from '../../live/protocol/api/session-path.ts';
 import { notebookName, recordedWork } from '../../sim/recorded/work.ts';
 import { getNumber, getString, type ParsedArguments, requireString } from '../arguments.ts';
 import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';

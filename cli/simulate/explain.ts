@@ -2,7 +2,7 @@ import type { SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { type RunHistory, readHistory } from '../../experiments/fidelity/run-history.ts';
-import { didYouMeanHint } from '../../traces/files/suggest.ts';
+import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { type ParsedArguments, requireString } from '../arguments.ts';
 import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';
 import { explainFromRecord, readCellEvents } from './explanation-from-record.ts';
@@ -13,7 +13,7 @@ import { loadRepeatableRun, type RepeatableRun, repeatRun } from './repeat-run.t
  * the explanation includes why each host was refused. Otherwise it uses only the reports.
  * @throws NbosError as `readHistory`; usage for an unknown cell
  */
-export async function explainRun(given: ParsedArguments): Promise<Explanation> {
+export async function explainSimulatedCell(given: ParsedArguments): Promise<Explanation> {
   const folder = requireString(given, 'run');
   const history = await readHistory(folder);
   const id = requireString(given, 'session');

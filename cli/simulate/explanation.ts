@@ -6,7 +6,7 @@ import { reasonText, refusalText } from '../../core/reasons.ts';
 import { taskCompletionMs } from '../../core/record/cell-row.ts';
 import type { PastCell } from '../../core/record/history.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
-import { formatShortNumber } from '../../traces/files/text-table.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 
 /** The output of `nbos explain`, as text and as the value to print with `--json`. */
 export interface Explanation {

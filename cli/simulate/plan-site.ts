@@ -25,17 +25,17 @@ import {
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
-import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import type { RecordedSite } from '../../traces/formats/site.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { TraceCopy } from '../../traces/native/copy.ts';
 import { importNoteText, totalCellWork } from '../../traces/native/import-notes.ts';
 import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { makeFolder, writeWholeFile } from '../../util/files/output.ts';
 import {
   getNumber,
   getString,

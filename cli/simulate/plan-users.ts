@@ -8,11 +8,11 @@ import {
 import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
 import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { sessionsByUser } from '../../traces/native/population.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

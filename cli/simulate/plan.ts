@@ -12,11 +12,11 @@ import {
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

@@ -9,8 +9,8 @@ import {
 } from '../../experiments/report/overview.ts';
 import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import { isChangedWorkNote } from '../../traces/native/import-notes.ts';
+import { textTable } from '../../util/text/text-table.ts';
 
 /**
  * Formats a policy comparison as a table, with measures as rows and policies as columns. With

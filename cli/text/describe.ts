@@ -1,6 +1,6 @@
 import { formatPercent } from '../../core/text.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { DESCRIBED_QUANTILES, type TraceDescription } from '../../traces/inspect/describe.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 
 /** Formats a trace's statistics for a terminal. The text ends with a newline. */
 export function traceDescriptionText(d: TraceDescription): string {

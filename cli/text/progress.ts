@@ -1,5 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { formatShortNumber } from '../../traces/files/text-table.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 
 const FIRST_AFTER_MS = 1_000;
 const REDRAW_MS = 100;

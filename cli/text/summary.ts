@@ -8,7 +8,7 @@ import {
   MEASURES,
 } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import { textTable } from '../../traces/files/text-table.ts';
+import { textTable } from '../../util/text/text-table.ts';
 
 const COUNTS = ['sessions', 'cells', 'completed', 'aborted', 'rejected', 'unfinished'] as const;
 

@@ -1,10 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { interruptController } from '../../live/async/interrupt.ts';
-import type { OnProgress } from '../../traces/files/input.ts';
-import { didYouMeanHint } from '../../traces/files/suggest.ts';
-import { formatShortNumber } from '../../traces/files/text-table.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace, type TraceFinding } from '../../traces/inspect/check.ts';
 import { describeTrace } from '../../traces/inspect/describe.ts';
@@ -14,6 +10,10 @@ import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { type NativeWriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
 import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
 import { isPeopleProfileName } from '../../traces/synthesize/people.ts';
+import { interruptController } from '../../util/async/interrupt.ts';
+import type { OnProgress } from '../../util/files/input.ts';
+import { didYouMeanHint } from '../../util/text/suggest.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

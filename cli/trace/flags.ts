@@ -1,5 +1,4 @@
 import { NbosError } from '../../core/errors.ts';
-import { didYouMeanHint } from '../../traces/files/suggest.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,
@@ -7,6 +6,7 @@ import {
   TRACE_FORMATS,
   type TraceFormat,
 } from '../../traces/formats/import-options.ts';
+import { didYouMeanHint } from '../../util/text/suggest.ts';
 import {
   booleanOption,
   durationOption,

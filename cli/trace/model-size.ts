@@ -1,10 +1,10 @@
 import { resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { assumedModelSizeOptions } from '../../sim/scenarios.ts';
-import { formatShortNumber } from '../../traces/files/text-table.ts';
 import type { RecordedSite } from '../../traces/formats/site.ts';
 import { gpuMemoryText, knownGpuMemory } from '../../traces/native/gpu-memory.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 import { type ParsedArguments, printNote } from '../arguments.ts';
 
 /** GPU memory assumed when neither metrics nor options give it: that of an A100 or H100. */

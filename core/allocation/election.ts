@@ -1,8 +1,8 @@
-import { askPolicyForExecutor } from '../asking/policy-hooks.ts';
 import { warmGpuMillis } from '../gpus/costs.ts';
 import { hasRoomFor, processBlockedFromItsGpus } from '../gpus/own-gpu.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
 import { subscriptionRatioWith } from '../hosts/subscription.ts';
+import { askPolicyForExecutor } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';

@@ -1,8 +1,8 @@
-import { askPolicyForGpu } from '../asking/policy-hooks.ts';
 import { isSmallGpu } from '../gpus/gpu-choice.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import { gpuView, sessionGpuLoad } from '../gpus/views.ts';
 import type { GpuOffer, GpuRequest } from '../policies/views.ts';
+import { askPolicyForGpu } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';

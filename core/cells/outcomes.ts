@@ -1,6 +1,7 @@
 import { chooseExecutor } from '../allocation/election.ts';
 import { reactToOutOfMemory } from '../allocation/plain-sharing-offers.ts';
-import { notifyPolicyOfOutcome } from '../asking/policy-hooks.ts';
+import { learnFromCellEnd } from '../allocation/shared-gpu-reports.ts';
+import { checkDueOrScheduleReview } from '../allocation/shared-gpu-review.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -11,8 +12,7 @@ import type {
 } from '../events.ts';
 import { recordCudaStarted, restartLastExecutor } from '../gpus/processes.ts';
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
-import { learnFromCellEnd } from '../sharing/reports.ts';
-import { checkDueOrScheduleReview } from '../sharing/review.ts';
+import { notifyPolicyOfOutcome } from '../policy-calls/policy-hooks.ts';
 import { markCellDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, totalSuspendedMs } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';

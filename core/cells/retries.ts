@@ -1,4 +1,4 @@
-import { checkDueOrScheduleReview } from '../sharing/review.ts';
+import { checkDueOrScheduleReview } from '../allocation/shared-gpu-review.ts';
 import type { Execution } from '../state/execution.ts';
 import { ANY_GPU } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';

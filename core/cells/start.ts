@@ -1,5 +1,6 @@
 import { gpuCandidatesForCell } from '../allocation/candidates.ts';
 import { commitPlan } from '../allocation/commit.ts';
+import { rebookCells } from '../allocation/shared-gpu-review.ts';
 import { planAfterMigration } from '../allocation/whole-gpus.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
@@ -7,7 +8,6 @@ import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsForExecution } from '../hosts/gang-packing.ts';
 import { executionsWithReservations } from '../hosts/reservations.ts';
 import { hasTooManyFailedStarts, kernelWaitStep, openKernel } from '../kernels/kernel.ts';
-import { rebookCells } from '../sharing/review.ts';
 import {
   markCellDirty,
   markKernelDirty,

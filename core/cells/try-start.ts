@@ -3,7 +3,6 @@ import { commitPlan } from '../allocation/commit.ts';
 import { planFor } from '../allocation/plan.ts';
 import { migrationDueAt } from '../allocation/shared-gpus.ts';
 import { planMigration } from '../allocation/whole-gpus.ts';
-import { askPolicyForPlace, askPolicyForReplicaHost } from '../asking/policy-hooks.ts';
 import {
   admitsExecution,
   admitsMigration,
@@ -20,6 +19,7 @@ import {
   startMigration,
   whyReplicaCannotMove,
 } from '../kernels/migrations.ts';
+import { askPolicyForPlace, askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import { allowedGpus } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';

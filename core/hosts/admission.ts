@@ -3,7 +3,7 @@ import type { HostRefusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-types.ts';
 import { devicesCanHold, type Host } from '../state/host.ts';
-import type { PlacementRequest } from '../state/placement.ts';
+import type { PlacementRequest } from '../state/placement-request.ts';
 import { canAllocate, isReservedAgainst } from '../state/resource-ledger.ts';
 import { fitsIn, type ResourceVector } from '../state/resources.ts';
 import { isHostAvoided, type Session } from '../state/session.ts';

@@ -1,9 +1,9 @@
-import { askPolicyForReplicaHost } from '../asking/policy-hooks.ts';
 import type { MoveRequested } from '../events.ts';
 import { admitsReplica, hasPartitionedReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
 import { maxSubscriptionRatio } from '../hosts/subscription.ts';
+import { askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import { markClaimsDirty, markHostDirty, markKernelDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';

@@ -1,4 +1,3 @@
-import { askPolicyForReplicaHost } from '../asking/policy-hooks.ts';
 import {
   admitsReplica,
   chooseHost,
@@ -12,6 +11,7 @@ import { askForHosts, endNomination, nominateBootingHost } from '../hosts/provis
 import { maxReservedHosts, reserveForSession } from '../hosts/reservations.ts';
 import { mayKeepReplicas, rentsHostsForStandbys } from '../hosts/site.ts';
 import { maxSubscriptionRatio, mayExceedSubscription } from '../hosts/subscription.ts';
+import { askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import type { DelayReason } from '../reasons.ts';
 import { takeDirtyMarks } from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';

@@ -1,4 +1,3 @@
-import { askPolicyForHostRange } from '../asking/policy-hooks.ts';
 import { warmGpuMillis } from '../gpus/costs.ts';
 import { hostTypeFits } from '../hosts/admission.ts';
 import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer-hosts.ts';
@@ -7,6 +6,7 @@ import { releaseHost } from '../hosts/lifecycle.ts';
 import { provision, totalHostCount, unmatchedGpuMillis } from '../hosts/provisioning.ts';
 import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/site.ts';
 import { sampleDemandRatio } from '../hosts/subscription.ts';
+import { askPolicyForHostRange } from '../policy-calls/policy-hooks.ts';
 import { markClaimsDirty, markFleetDirty, markScalingRoundDue } from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';
 import { ZERO_RESOURCES } from '../state/resources.ts';

@@ -1,7 +1,7 @@
 // Where people without a scheduler go: to the host with the fewest users of what they need.
 
 import { minBy } from '../min-by.ts';
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 import { leastLoadedPlacement } from './least-loaded.ts';
 
 export const emptiestPlacement = {

@@ -1,6 +1,6 @@
 // Gandiva (Xiao et al., OSDI 2018): groups hosts into pools by their jobs' GPU count, so that jobs
 // of the same size share hosts.
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 
 /**
  * Largest job size, in thousandths of a GPU, of each pool of hosts. Larger jobs use the last pool.

@@ -1,4 +1,4 @@
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 import { emptiestPlacement } from './emptiest.ts';
 import { gandivaPoolsPlacement } from './gandiva-pools.ts';
 import { leastLoadedPlacement } from './least-loaded.ts';

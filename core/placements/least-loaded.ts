@@ -1,6 +1,6 @@
 // Spreads the load: chooses the host with the lowest ratio of subscribed to total GPUs. If the
 // placement also allocates GPUs, chooses the host with the most idle GPUs.
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 
 export const leastLoadedPlacement = {
   name: 'least-loaded',

@@ -1,6 +1,6 @@
 // Packs the load: chooses the fullest host that fits the container, so that other hosts stay empty
 // and can be released.
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 
 export const mostLoadedPlacement = {
   name: 'most-loaded',

@@ -1,7 +1,11 @@
 // Chooses uniformly among the hosts that fit, by a hash of (seed, session, replica, attempt).
 
 import { hashFourIntegers } from '../hash.ts';
-import type { PlacementHosts, PlacementRequest, PlacementStrategy } from '../state/placement.ts';
+import type {
+  PlacementHosts,
+  PlacementRequest,
+  PlacementStrategy,
+} from '../state/placement-request.ts';
 
 /** Number of random probes before falling back to a linear scan from a random start. */
 const PROBES = 24;

@@ -1,5 +1,5 @@
 // Chooses the fitting host with the fewest idle GPUs, preferring hosts with a prewarmed container.
-import type { PlacementStrategy } from '../state/placement.ts';
+import type { PlacementStrategy } from '../state/placement-request.ts';
 
 export const warmFirstPlacement = {
   name: 'warm-first',

@@ -3,7 +3,7 @@
 // moves standby replicas to hosts where the next cell will fit, and packs cells onto hosts that
 // stay busy anyway. Its forecast uses only past cells, and no information that a user's policy file
 // could not get.
-import { type IdleNotebookGroup, idleGroupsOf } from './idle-groups.ts';
+import { type IdleNotebookGroup, idleGroupsOf } from './idle-notebook-groups.ts';
 import { notebookosPolicy } from './notebookos.ts';
 import type {
   ClusterView,

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { didYouMeanHint } from '../../traces/files/suggest.ts';
+import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { readExperiment } from '../matrix/matrix.ts';
 import { type Study, studyOf } from '../report/study.ts';
 import { faultStudy } from './faults.ts';

@@ -2,7 +2,7 @@ import { AUTO_POLICY } from '../../core/auto-policy.ts';
 import { minBy } from '../../core/min-by.ts';
 import { pluralize } from '../../core/text.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
-import { textTable } from '../../traces/files/text-table.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure, type Figure, type WinnerMapCell, winnerMapFigure } from '../figures/index.ts';
 import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';

@@ -1,6 +1,6 @@
 import { formatMeasure, measureNamed } from '../../sim/record/measures.ts';
 import { modelSizeOptions } from '../../sim/scenarios.ts';
-import { textTable } from '../../traces/files/text-table.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import type { Matrix } from '../matrix/matrix.ts';
 import {
   comparisonsOf,

@@ -1,7 +1,7 @@
 import { formatMeasure, minutesText } from '../../sim/record/measures.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure, type Figure } from '../figures/index.ts';
 import type { OptionSet } from '../matrix/matrix.ts';
 import { comparisonsOf } from '../report/comparison.ts';

@@ -1,8 +1,8 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { minutesText } from '../../sim/record/measures.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure } from '../figures/index.ts';
 import type { Matrix } from '../matrix/matrix.ts';
 import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';

@@ -1,8 +1,8 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { pluralize } from '../../core/text.ts';
 import { minutesText } from '../../sim/record/measures.ts';
-import { formatShortNumber, textTable } from '../../traces/files/text-table.ts';
 import { percentText } from '../../traces/native/import-notes.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import { escapeText } from '../figures/index.ts';
 import type { ResultTable } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';

@@ -3,7 +3,7 @@ import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import { didYouMeanHint } from '../../traces/files/suggest.ts';
+import { didYouMeanHint } from '../../util/text/suggest.ts';
 
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
 export interface ServiceLevelTarget {

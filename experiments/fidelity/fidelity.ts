@@ -14,9 +14,9 @@ import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
 import { recordedWorkToTrace, type TraceWithOptions } from '../../sim/recorded/workload.ts';
 import { buildRunConfig, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
+import { textTable } from '../../util/text/text-table.ts';
 import { fittedLatencies, noTransferTimeOptions, parkingWarnings } from './fitted-latencies.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
 import {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const FOLDERS = ['core', 'traces', 'sim'] as const;
+const FOLDERS = ['core', 'util', 'traces', 'sim'] as const;
 let known: string | undefined;
 
 /**

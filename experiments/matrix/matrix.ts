@@ -5,7 +5,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { preferGivenModelSizes, SCENARIOS } from '../../sim/scenarios.ts';
-import { parseConfig, readJsonFile } from '../../traces/files/config.ts';
+import { parseConfig, readJsonFile } from '../../util/config/config.ts';
 import { MAX_RUNS } from './limits.ts';
 import {
   type ExperimentDefinition,

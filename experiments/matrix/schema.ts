@@ -3,13 +3,13 @@ import { z } from 'zod';
 import { parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
-import { didYouMeanHint, nearestWord } from '../../traces/files/suggest.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,
   TRACE_FORMATS,
 } from '../../traces/formats/import-options.ts';
 import { PROFILE_NAMES } from '../../traces/synthesize/index.ts';
+import { didYouMeanHint, nearestWord } from '../../util/text/suggest.ts';
 import { MAX_SEEDS } from './limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 

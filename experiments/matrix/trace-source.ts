@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import type { OnProgress } from '../../traces/files/input.ts';
 import type { ImportOptions, TraceFormat } from '../../traces/formats/import-options.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { findNotebooks, isNotebookName } from '../../traces/formats/notebooks/folder.ts';
@@ -20,6 +19,7 @@ import {
   synthesize,
   synthesizeDemo,
 } from '../../traces/synthesize/index.ts';
+import type { OnProgress } from '../../util/files/input.ts';
 
 /** Transformations that an experiment applies to a trace, in the order of these fields. */
 export interface TraceChanges {

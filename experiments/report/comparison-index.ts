@@ -1,8 +1,8 @@
 import { existsSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { readVersioned } from '../../traces/files/versioned.ts';
 import { removeRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
+import { readVersioned } from '../../util/files/versioned.ts';
 
 export const COMPARISON_FORMAT = { format: 'nbos-comparison', version: 1 } as const;
 const INDEX = 'compare.json';

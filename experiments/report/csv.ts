@@ -1,4 +1,4 @@
-import { type CsvValue, CsvWriter } from '../../traces/files/csv.ts';
+import { type CsvValue, CsvWriter } from '../../util/files/csv.ts';
 
 /** Writes a CSV file and returns its path. NaN and infinite numbers become empty fields. */
 export function writeCsv(

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
+import { makeFolder, writeWholeFile } from '../../util/files/output.ts';
 import { drawFigures, type PolicyDisplayNames } from '../figures/index.ts';
 import { type ReportPageContent, reportPage } from './page.ts';
 

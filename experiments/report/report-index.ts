@@ -1,8 +1,8 @@
 import { existsSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
-import { readVersioned } from '../../traces/files/versioned.ts';
+import { writeWholeFile } from '../../util/files/output.ts';
+import { readVersioned } from '../../util/files/versioned.ts';
 import type { Figure } from '../figures/index.ts';
 import { figureFiles } from './files.ts';
 import type { ReportPageContent } from './page.ts';

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
-import { readVersioned } from '../../traces/files/versioned.ts';
+import { writeWholeFile } from '../../util/files/output.ts';
+import { readVersioned } from '../../util/files/versioned.ts';
 import { codeVersion } from '../matrix/code-version.ts';
 
 const MARK = 'experiment.json';

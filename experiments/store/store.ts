@@ -2,9 +2,9 @@ import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { makeFolder, unwritableError, writeWholeFile } from '../../traces/files/output.ts';
-import { readVersioned } from '../../traces/files/versioned.ts';
 import { removeRun } from '../../traces/runs/run-folder.ts';
+import { makeFolder, unwritableError, writeWholeFile } from '../../util/files/output.ts';
+import { readVersioned } from '../../util/files/versioned.ts';
 import type { RunOutcome } from './result.ts';
 
 /** A run's result as saved in its result.json, with the run's cache key and display name. */

@@ -1,13 +1,14 @@
 import type { Logger } from 'pino';
-import type { KeyPair } from '../keys/keys.ts';
-import type { KeyAuthorizer } from '../keys/zap-authentication.ts';
-import type { KernelMeta } from '../log/entries.ts';
+import type { KeyPair } from '../protocol/keys/keys.ts';
+import type { KeyAuthorizer } from '../protocol/keys/zap-authentication.ts';
+import type { KernelMeta } from '../protocol/log/entries.ts';
+import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
+import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
+import type { HostAddress, HostOptions, MemberAddress } from '../protocol/wire/messages.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
-import type { InProcessTransport } from '../wire/in-process-transport.ts';
-import type { DeferredEndpoint } from '../wire/link-server.ts';
-import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/kernel-devices.ts';
+import type { HostSetupService } from './grants/host-setup.ts';
 import type {
   HostBlobStore,
   LogStore,
@@ -25,9 +26,8 @@ import type {
 import type { AgentLimits } from './limits.ts';
 import type { GatewayEndpoint } from './links/gateway-link.ts';
 import type { LogReader } from './links/log-reader.ts';
-import type { MemoryBudget } from './memory/budget.ts';
 import type { HostSaver } from './saving/host-saver.ts';
-import type { HostSetupService } from './setup/setup.ts';
+import type { MemoryBudget } from './supervisor/memory-budget.ts';
 import type { ImportPreloader } from './undo/preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */

@@ -1,15 +1,15 @@
 import { mkdir, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import { runInBackground } from '../async/background.ts';
-import { PeriodicTimer } from '../async/periodic.ts';
-import { DiskReserve } from '../files/disk-reserve.ts';
-import { keyProof } from '../keys/key-proof.ts';
-import type { LogEntry } from '../log/entries.ts';
-import { bracketIpv6 } from '../wire/addresses.ts';
-import type { WireMessageHead } from '../wire/codec.ts';
-import { startIterationTimer } from '../wire/loop-iterations.ts';
-import { type AgentHello, WIRE_FORMAT } from '../wire/messages.ts';
+import { runInBackground } from '../../util/async/background.ts';
+import { PeriodicTimer } from '../../util/async/periodic.ts';
+import { DiskReserve } from '../../util/files/disk-reserve.ts';
+import { keyProof } from '../protocol/keys/key-proof.ts';
+import type { LogEntry } from '../protocol/log/entries.ts';
+import { bracketIpv6 } from '../protocol/wire/addresses.ts';
+import type { WireMessageHead } from '../protocol/wire/codec.ts';
+import { startIterationTimer } from '../protocol/wire/loop-iterations.ts';
+import { type AgentHello, WIRE_FORMAT } from '../protocol/wire/messages.ts';
 import {
   type Agent,
   type AgentOptions,

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import type { NbosError } from '../../core/errors.ts';
-import { writeFileAtomically } from '../files/atomic-write.ts';
+import { writeFileAtomically } from '../../util/files/atomic-write.ts';
 import type { ContainerGpuSetup, GpuConsumer } from './gpu/access.ts';
 import {
   type DiscoveredGpu,

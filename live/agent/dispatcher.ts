@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
-import { runInBackground } from '../async/background.ts';
-import { framesToJupyterMessage, type WireMessageHead } from '../wire/codec.ts';
+import { runInBackground } from '../../util/async/background.ts';
+import { framesToJupyterMessage, type WireMessageHead } from '../protocol/wire/codec.ts';
 import type {
   AgentFault,
   AnswerTo,
@@ -9,10 +9,11 @@ import type {
   GatewayRequest,
   RequestKind,
   RequestOf,
-} from '../wire/messages.ts';
-import { answerError, answerOk, type WireAnswer } from '../wire/requests.ts';
+} from '../protocol/wire/messages.ts';
+import { answerError, answerOk, type WireAnswer } from '../protocol/wire/requests.ts';
 import type { ClusterHostsInfo } from './agent-options.ts';
 import type { GrantClient } from './grants/grant-client.ts';
+import type { HostSetupService } from './grants/host-setup.ts';
 import type { UserCgroups } from './kernel/users/user-cgroups.ts';
 import type { LinkFaults } from './links/faults.ts';
 import type { GatewayVoter } from './links/gateway-voter.ts';
@@ -21,7 +22,6 @@ import { truncateReports } from './links/report-size.ts';
 import { PortForwards } from './port-forwards.ts';
 import type { PrewarmedProcessPool } from './prewarm-pool.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
-import type { HostSetupService } from './setup/setup.ts';
 import { isMarkerVisible } from './workspace-probe.ts';
 
 /** The parts of the agent to which the Dispatcher routes the gateway's messages. */

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { KernelReport } from '../wire/messages.ts';
+import type { KernelReport } from '../protocol/wire/messages.ts';
 
 const POLL_MS = 250;
 

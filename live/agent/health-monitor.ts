@@ -1,8 +1,8 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
-import type { HostMemoryReport, HostVitals } from '../wire/messages.ts';
+import type { HostMemoryReport, HostVitals } from '../protocol/wire/messages.ts';
 import { isGatewayListening } from './links/standby-probe.ts';
-import { availableHostMemory } from './memory/available-memory.ts';
+import { availableHostMemory } from './supervisor/available-memory.ts';
 
 export interface HealthMonitorDependencies {
   /** Directory of the host's logs and blobs. */

@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeFileAtomically } from '../files/atomic-write.ts';
-import { parseVersionedJson } from '../files/format-version.ts';
-import type { HostAddress, HostOptions } from '../wire/messages.ts';
+import { writeFileAtomically } from '../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../util/files/format-version.ts';
+import type { HostAddress, HostOptions } from '../protocol/wire/messages.ts';
 
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface StoredAgentState {

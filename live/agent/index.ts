@@ -42,6 +42,8 @@ export {
 export { listGpuProcesses } from './gpu/nvidia-health.ts';
 export { createAccountLauncher, findSetpriv } from './grants/account-launcher.ts';
 export { withFolderCheck } from './grants/folder-check-launcher.ts';
+export { HostAccountChecker } from './grants/host-accounts.ts';
+export { HostSetupService } from './grants/host-setup.ts';
 export { openUserCgroups } from './grants/open-user-cgroups.ts';
 export { readAgentState } from './host-files.ts';
 export {
@@ -56,14 +58,12 @@ export { findPython, probeWorkspaceVenvs } from './kernel/environment/python.ts'
 export { helperSource } from './kernel/helper-injection.ts';
 export { KernelFactory } from './kernel/kernel-factory.ts';
 export { createLocalLauncher } from './kernel/local/local-launcher.ts';
+export { loadLibcudaStandIn } from './kernel/memory-requests/libcuda-stand-in.ts';
 export { removeTree } from './kernel/remove-tree.ts';
-export { loadLibcudaStandIn } from './kernel/room/libcuda-stand-in.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
 export { LogReader } from './links/log-reader.ts';
 export { replicaOpener } from './replica/open.ts';
-export { HostAccountChecker } from './setup/host-accounts.ts';
-export { HostSetupService } from './setup/setup.ts';
 export {
   forgetVerdicts,
   hasFailed,

@@ -1,7 +1,7 @@
 import type { HardState, RaftEntry, RaftMessage, RaftSnapshot } from '../../core/raft/index.ts';
 import type { MemoryClaim } from '../../core/state/gpu.ts';
-import type { JupyterMessage } from '../jupyter/message.ts';
-import type { Blob, KernelMeta, LogEntry } from '../log/entries.ts';
+import type { JupyterMessage } from '../protocol/jupyter/message.ts';
+import type { Blob, KernelMeta, LogEntry } from '../protocol/log/entries.ts';
 import type {
   AgentFault,
   AgentNotification,
@@ -16,7 +16,7 @@ import type {
   SaveAnswer,
   StateReport,
   SuspendAnswer,
-} from '../wire/messages.ts';
+} from '../protocol/wire/messages.ts';
 import type { PortBridge } from './kernel/runtime.ts';
 
 /** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */

@@ -5,7 +5,7 @@ import {
   limitDefaultsOf,
   limitsToOptions,
   ZERO_ALLOWED_BOUNDS,
-} from '../limits.ts';
+} from '../protocol/limits.ts';
 import { STORE_LIMITS } from '../stores/retrying-store.ts';
 
 const HOST = {

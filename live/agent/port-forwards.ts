@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
-import { withTimeout } from '../async/with-timeout.ts';
+import { withTimeout } from '../../util/async/with-timeout.ts';
 import {
   PORT_FORWARD_TIMEOUT_MS,
   type PortForwardAnswer,
   type PortForwardOperation,
-} from '../wire/port-forward.ts';
+} from '../protocol/wire/port-forward.ts';
 import type { PortBridge } from './kernel/runtime.ts';
 
 const PER_KERNEL = 32;

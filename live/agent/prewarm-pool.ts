@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
-import { runInBackground } from '../async/background.ts';
-import { PeriodicTimer } from '../async/periodic.ts';
-import type { HostEnvironment } from '../grants/grant.ts';
-import { POOLED_HASH_SEED } from '../log/entries.ts';
-import type { AgentNotification } from '../wire/messages.ts';
+import { runInBackground } from '../../util/async/background.ts';
+import { PeriodicTimer } from '../../util/async/periodic.ts';
+import type { HostEnvironment } from '../protocol/grants/grant.ts';
+import { POOLED_HASH_SEED } from '../protocol/log/entries.ts';
+import type { AgentNotification } from '../protocol/wire/messages.ts';
 import { EnvironmentPools } from './grants/environment-pools.ts';
 import type { GrantClient } from './grants/grant-client.ts';
 import type {

@@ -2,7 +2,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
-import { WORKSPACE_MARKER_PATTERN, type WorkspaceProbeAnswer } from '../wire/messages.ts';
+import { WORKSPACE_MARKER_PATTERN, type WorkspaceProbeAnswer } from '../protocol/wire/messages.ts';
 
 /** How long a file created by another host may take to appear in a shared file system. */
 const SEEN_MS = 3_000;

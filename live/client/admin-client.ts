@@ -19,11 +19,11 @@ import type {
   SystemStatus,
   TokenRecord,
   UserUsage,
-} from '../api/admin-types.ts';
-import { withoutVsCodeIds } from '../api/session-path.ts';
-import { MAX_MOVE_MS } from '../limits.ts';
-import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
-import { STANDBY_HEADER } from '../wire/leadership.ts';
+} from '../protocol/api/admin-types.ts';
+import { withoutVsCodeIds } from '../protocol/api/session-path.ts';
+import { MAX_MOVE_MS } from '../protocol/limits.ts';
+import type { ForkAnswer, ForkRequest } from '../protocol/wire/fork.ts';
+import { STANDBY_HEADER } from '../protocol/wire/leadership.ts';
 import { fetchTrustOptions } from './certificate-trust.ts';
 import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
 import type { GatewayAddress } from './running-systems.ts';

@@ -11,8 +11,8 @@ import {
   type Invitation,
   JOIN_ANSWER_SCHEMA,
   type JoinAnswer,
-} from '../keys/invitation.ts';
-import { unbracketIpv6 } from '../wire/addresses.ts';
+} from '../protocol/keys/invitation.ts';
+import { unbracketIpv6 } from '../protocol/wire/addresses.ts';
 import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
 
 const PATH = '/nbos/join';

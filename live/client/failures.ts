@@ -1,5 +1,5 @@
 import { ERROR_CODES, type ErrorCode, NbosError } from '../../core/errors.ts';
-import { HOST_SHORTAGE_HINT, HostShortageError } from '../api/host-shortage.ts';
+import { HOST_SHORTAGE_HINT, HostShortageError } from '../protocol/api/host-shortage.ts';
 
 /** What went wrong with TLS and what to do, by the codes of Node and OpenSSL. */
 const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [

@@ -3,8 +3,8 @@ import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeFileAtomically } from '../files/atomic-write.ts';
-import { parseVersionedJson } from '../files/format-version.ts';
+import { writeFileAtomically } from '../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../util/files/format-version.ts';
 
 const FORMAT = 1;
 

@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { NbosError } from '../../core/errors.ts';
-import type { NotebookIdentity } from '../files/notebook-identity.ts';
-import { parseHeader, parseObject } from '../jupyter/fields.ts';
-import type { Channel, JupyterMessage, MessageHeader } from '../jupyter/message.ts';
-import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../jupyter/websocket-v1.ts';
+import { parseHeader, parseObject } from '../protocol/jupyter/fields.ts';
+import type { Channel, JupyterMessage, MessageHeader } from '../protocol/jupyter/message.ts';
+import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../protocol/jupyter/websocket-v1.ts';
+import type { NotebookIdentity } from '../protocol/notebook/notebook-identity.ts';
 import type { AdminClient } from './admin-client.ts';
 import { tlsTrustOptions } from './certificate-trust.ts';
-import { ReceivedMessages } from './received-messages.ts';
+import { ReceivedMessages } from './duplicate-messages.ts';
 
 /**
  * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { PreopenedFile } from '../files/preopened-file.ts';
+import { PreopenedFile } from '../../util/files/preopened-file.ts';
 import { storedLogin } from './login.ts';
 
 /** The record that a running gateway writes, so that its user's commands can find it. */

@@ -3,6 +3,7 @@ import { access, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type Docker from 'dockerode';
+import { succeeds } from '../../util/async/succeeds.ts';
 import {
   bindMountOf,
   type ContainerEngineClient,
@@ -14,7 +15,6 @@ import {
   parseContainerUser,
   workspaceMountOf,
 } from '../agent/index.ts';
-import { succeeds } from '../async/succeeds.ts';
 import { PROBE_SCRIPT, PROBE_SOCKET_NAME } from './python-probe.ts';
 
 const RUN_MS = 40_000;

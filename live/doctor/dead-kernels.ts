@@ -8,7 +8,7 @@ import {
   diagnoseExit,
   KERNEL_DEATH_LOG_MESSAGE,
   LAST_OUTPUT_SEPARATOR,
-} from '../exit-diagnosis.ts';
+} from '../protocol/exit-diagnosis.ts';
 import {
   type DoctorFinding,
   type DoctorResult,

@@ -1,4 +1,4 @@
-import { withTimeout } from '../async/with-timeout.ts';
+import { withTimeout } from '../../util/async/with-timeout.ts';
 import { CERTIFICATE_CHECK } from './checks/certificate.ts';
 import { DISK_CHECK, SHARED_MEMORY_CHECK } from './checks/disk.ts';
 import {

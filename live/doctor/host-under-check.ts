@@ -1,6 +1,6 @@
 import type { ContainerEngineClient, DockerSettings, NvidiaPaths } from '../agent/index.ts';
 import type { GatewayAddress } from '../client/running-systems.ts';
-import type { GrantSettings } from '../grants/settings.ts';
+import type { GrantSettings } from '../protocol/grants/settings.ts';
 import type { TrialRequest } from './gpu/trial.ts';
 
 /**

@@ -2,10 +2,10 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { CellResult, KernelRuntime, RuntimeFactory } from '../agent/index.ts';
-import type { KernelRights } from '../grants/grant.ts';
-import { parseObject } from '../jupyter/fields.ts';
-import { newHeader } from '../jupyter/headers.ts';
-import type { KernelMeta } from '../log/entries.ts';
+import type { KernelRights } from '../protocol/grants/grant.ts';
+import { parseObject } from '../protocol/jupyter/fields.ts';
+import { newHeader } from '../protocol/jupyter/headers.ts';
+import type { KernelMeta } from '../protocol/log/entries.ts';
 
 const VARIABLE = 'sample';
 /**

@@ -3,6 +3,7 @@ import { whyNotMoved } from '../../core/kernels/migrations.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { countStates, type NotebookState } from '../../core/status/notebook-state.ts';
 import type { ExplanationAudience } from '../../core/wait-text.ts';
+import { finishesWithin } from '../../util/async/with-timeout.ts';
 import type {
   CellRecord,
   ClosedNotebook,
@@ -20,44 +21,43 @@ import type {
   ReplicaStatus,
   SystemStatus,
   UserUsage,
-} from '../api/admin-types.ts';
-import { HOST_SHORTAGE_HINT } from '../api/host-shortage.ts';
-import type { AdminIntervention } from '../api/interventions.ts';
-import { JOB_SESSION } from '../api/job-types.ts';
-import { finishesWithin } from '../async/with-timeout.ts';
-import { SHARED_KEY_PAIR_NAME } from '../keys/host-keys.ts';
-import { senderOf } from '../log/cell-sender.ts';
-import { defaultCellResources } from '../log/entries.ts';
-import { pinsOf } from '../log/process-pins.ts';
-import { isErrorReply } from '../log/stop-on-error.ts';
-import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
-import type { AgentFault } from '../wire/messages.ts';
+} from '../protocol/api/admin-types.ts';
+import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
+import type { AdminIntervention } from '../protocol/api/interventions.ts';
+import { JOB_SESSION } from '../protocol/api/job-types.ts';
+import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
+import { senderOf } from '../protocol/log/cell-sender.ts';
+import { defaultCellResources } from '../protocol/log/entries.ts';
+import { pinsOf } from '../protocol/log/process-pins.ts';
+import { isErrorReply } from '../protocol/log/stop-on-error.ts';
+import type { ForkAnswer, ForkRequest } from '../protocol/wire/fork.ts';
+import type { AgentFault } from '../protocol/wire/messages.ts';
 import {
   PORT_FORWARD_TIMEOUT_MS,
   type PortForwardAnswer,
   type PortForwardOperation,
-} from '../wire/port-forward.ts';
-import { gpuReasonOf } from './cells/on-demand-gpus.ts';
-import { undoResultOf } from './cells/others-undos.ts';
-import { cellOutcome } from './cells/states.ts';
-import { loadProgressText } from './cells/wait-notices.ts';
-import type { ControlPlane } from './control-plane.ts';
-import { lacksBufferedOutputs } from './delivery/cell-outputs.ts';
-import { currentGpuUsage } from './hosts/gpu-usage.ts';
-import type { LiveHost } from './hosts/hosts.ts';
-import { schedulingStatusText } from './hosts/scheduling-status.ts';
-import { needsHost, shortageNotice } from './hosts/shortage.ts';
-import { driverProblem, hostStatus } from './hosts/status.ts';
-import { type GatewayCell, isUnstarted } from './kernels/cell.ts';
-import { cellSourceOf } from './kernels/execute-request.ts';
-import { type LiveKernel, replicaId } from './kernels/kernel.ts';
-import { hostOutageNotice } from './kernels/lifecycle/host-outage.ts';
-import { targetReplicas } from './kernels/lifecycle/resizing.ts';
-import { isWorthRetaining, whyNotHibernate } from './kernels/lifecycle/status.ts';
-import type { ReplicaRecord } from './kernels/lifecycle-state.ts';
-import { saveStatusOf } from './kernels/save-status.ts';
+} from '../protocol/wire/port-forward.ts';
+import { gpuReasonOf } from './control/cells/on-demand-gpus.ts';
+import { undoResultOf } from './control/cells/others-undos.ts';
+import { cellOutcome } from './control/cells/states.ts';
+import { loadProgressText } from './control/cells/wait-notices.ts';
+import type { ControlPlane } from './control/control-plane.ts';
+import { lacksBufferedOutputs } from './control/delivery/cell-outputs.ts';
+import { currentGpuUsage } from './control/hosts/gpu-usage.ts';
+import type { LiveHost } from './control/hosts/hosts.ts';
+import { schedulingStatusText } from './control/hosts/scheduling-status.ts';
+import { needsHost, shortageNotice } from './control/hosts/shortage.ts';
+import { driverProblem, hostStatus } from './control/hosts/status.ts';
+import { type GatewayCell, isUnstarted } from './control/kernels/cell.ts';
+import { cellSourceOf } from './control/kernels/execute-request.ts';
+import { type LiveKernel, replicaId } from './control/kernels/kernel.ts';
+import { hostOutageNotice } from './control/kernels/lifecycle/host-outage.ts';
+import { targetReplicas } from './control/kernels/lifecycle/resizing.ts';
+import { isWorthRetaining, whyNotHibernate } from './control/kernels/lifecycle/status.ts';
+import type { ReplicaRecord } from './control/kernels/lifecycle-state.ts';
+import { saveStatusOf } from './control/kernels/save-status.ts';
+import type { AgentConnections } from './control/links.ts';
 import type { GatewayLimits } from './limits.ts';
-import type { AgentConnections } from './links.ts';
 import type { DiskSpaceMonitor } from './record/disk-monitor.ts';
 import type { JournalChunkReader } from './record/journal-files.ts';
 import type { User } from './users/known-users.ts';
@@ -202,7 +202,7 @@ export class Admin {
       spec: meta.spec,
       path: meta.path,
       ...(meta.sessionType === JOB_SESSION && { job: meta.name }),
-      state: isLost ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
+      state: isLost ? 'lost-quorum' : kernel.isHibernatedOrArchived ? 'asleep' : state,
       notebookState,
       ...(why !== '' && { why }),
       executor: executor === undefined ? '' : replicaId(kernel, executor),
@@ -222,7 +222,7 @@ export class Admin {
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
       idleMs: kernel.cells.size > 0 ? 0 : Math.max(0, Date.now() - kernel.activity.lastActivityMs),
-      ...(kernel.isAsleep && kernel.life.slept && { slept: kernel.life.slept }),
+      ...(kernel.isHibernatedOrArchived && kernel.life.slept && { slept: kernel.life.slept }),
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthRetaining(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],
@@ -352,7 +352,7 @@ export class Admin {
     const kernel = this.#known(id);
     if (kernel.meta.userId !== user.id)
       throw new NbosError('request-refused', "only a kernel's owner can forward its ports");
-    const host = kernel.front()?.host;
+    const host = kernel.servingReplica()?.host;
     if (host === undefined)
       throw new NbosError(
         'request-refused',
@@ -556,7 +556,7 @@ export class Admin {
       case 'kill-replica': {
         const kernel = this.#known(request.kernel);
         const named = request.fault === 'kill-replica' ? request.replica : undefined;
-        const member = named === undefined ? kernel.front() : this.#member(kernel, named);
+        const member = named === undefined ? kernel.servingReplica() : this.#member(kernel, named);
         if (member === undefined)
           throw new NbosError('request-invalid', `no replica of ${kernel.id} runs`);
         const { id } = kernel;
@@ -596,7 +596,7 @@ export class Admin {
 
   cellsOf(id: string): readonly CellRecord[] {
     const kernel = this.#known(id);
-    const decided = [...kernel.line.decided.values()].map((cell) => {
+    const decided = [...kernel.cellQueue.decided.values()].map((cell) => {
       const { decision } = cell;
       const failed = decision?.type === 'end' && isErrorReply(decision.reply.content);
       return record(cell, decision?.type === 'abort' ? 'aborted' : failed ? 'error' : 'ok');

@@ -6,45 +6,46 @@ import type { Config } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { cullingSavedPolicy } from '../../core/policies/culling-saved.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { runInBackground } from '../async/background.ts';
-import { problemsReader } from '../files/problems-file.ts';
-import { whyClaimRejected } from '../keys/key-proof.ts';
-import { AllowList, loadOrCreateKeyPair, revokedKeys, revokeKey } from '../keys/keys.ts';
-import { scheduledUser } from '../log/entries.ts';
+import { runInBackground } from '../../util/async/background.ts';
+import { problemsReader } from '../../util/files/problems-file.ts';
 import { reconcileLimits } from '../options.ts';
-import { endpointOf } from '../wire/addresses.ts';
-import { AgentLinks } from '../wire/agent-links.ts';
-import type { InProcessTransport } from '../wire/in-process-transport.ts';
-import type { DeferredEndpoint } from '../wire/link-server.ts';
-import type { AgentHello, HostOptions } from '../wire/messages.ts';
+import { whyClaimRejected } from '../protocol/keys/key-proof.ts';
+import { AllowList, loadOrCreateKeyPair, revokedKeys, revokeKey } from '../protocol/keys/keys.ts';
+import { scheduledUser } from '../protocol/log/entries.ts';
+import { endpointOf } from '../protocol/wire/addresses.ts';
+import { AgentLinks } from '../protocol/wire/agent-links.ts';
+import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
+import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
+import type { AgentHello, HostOptions } from '../protocol/wire/messages.ts';
 import { Admin, type AdminService } from './admin.ts';
-import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
-import type { TakeGpusMode } from './cells/on-demand-gpus.ts';
+import type { TakeGpusMode } from './control/cells/on-demand-gpus.ts';
 import {
   ControlPlane,
   type ControlPlaneObservers,
   type ControlPlaneOptions,
-} from './control-plane.ts';
-import { interventionsFile } from './delivery/admin-interventions.ts';
-import { StoredCells } from './delivery/stored-cells.ts';
+} from './control/control-plane.ts';
+import { interventionsFile } from './control/delivery/admin-interventions.ts';
+import { StoredCells } from './control/delivery/stored-cells.ts';
+import { CommandProvisioner } from './control/hosts/command-provisioner.ts';
+import { persistDrainedHosts } from './control/hosts/drains.ts';
+import { Enrolment } from './control/hosts/enrolment.ts';
+import type { Provisioner, ProvisionerHostView } from './control/hosts/provisioner.ts';
+import { rentalsFile } from './control/hosts/rental-list.ts';
+import { MachineRentals } from './control/hosts/rentals.ts';
+import { SpareHostProvisioner } from './control/hosts/spare-host-provisioner.ts';
+import { archivedKernelsFile } from './control/kernel-actions/archived-kernels.ts';
+import { kernelHostsFile } from './control/kernel-actions/last-known-hosts.ts';
+import { persistDeletedKernelIds } from './control/kernels/deleted-kernels.ts';
+import type { KernelSpecs } from './control/kernels/service.ts';
+import { mergeDomainAliases } from './control/merge-aliases.ts';
+import { quotasFile } from './control/quotas.ts';
+import { UsageHistory } from './control/usage-history.ts';
 import { domainAliasOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
-import { CommandProvisioner } from './hosts/command-provisioner.ts';
-import { persistDrainedHosts } from './hosts/drains.ts';
-import { Enrolment } from './hosts/enrolment.ts';
-import { HostPool } from './hosts/host-pool.ts';
-import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
-import { rentalsFile } from './hosts/rental-list.ts';
-import { MachineRentals } from './hosts/rentals.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { openNetworkError, usersExposedError } from './isolation-errors.ts';
 import { JobControl } from './jobs/jobs.ts';
 import { jobsFile } from './jobs/store.ts';
-import { archivedKernelsFile } from './kernel-control/archived-kernels.ts';
-import { kernelHostsFile } from './kernel-control/last-known-hosts.ts';
-import { persistDeletedKernelIds } from './kernels/deleted-kernels.ts';
-import type { KernelSpecs } from './kernels/service.ts';
-import { type LabSearchPaths, ServedJupyterLab } from './lab/lab.ts';
 import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { createCellLogger } from './record/cell-log.ts';
@@ -55,11 +56,10 @@ import { KernelFactsRecorder } from './record/kernel-facts.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunReportWriter } from './record/run-report-writer.ts';
 import { siteMetrics } from './record/site-metrics.ts';
-import { UsageHistory } from './record/usage.ts';
 import { usageCounter } from './record/usage-metrics.ts';
+import { type HttpOptions, type HttpServer, serveHttp } from './server/api/serve.ts';
+import { type LabSearchPaths, ServedJupyterLab } from './server/lab/lab.ts';
 import { createInitialFolders, type WorkspaceSettings } from './users/folders.ts';
-import { mergeDomainAliases } from './users/merge-aliases.ts';
-import { quotasFile } from './users/quotas.ts';
 import { FIRST_USER, openUsers, type Users, type UsersDependencies } from './users/users.ts';
 import { openWorkloads, type WorkloadDependencies } from './workloads/open-workloads.ts';
 
@@ -540,7 +540,7 @@ function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits:
   const runMs = limits.provisionCommandMs;
   return (hosts: ProvisionerHostView): Provisioner =>
     path === ''
-      ? new HostPool(hosts)
+      ? new SpareHostProvisioner(hosts)
       : new MachineRentals({
           cloud: new CommandProvisioner({ path, invitationOf, log, outer: process.env, runMs }),
           hosts,

@@ -1,17 +1,28 @@
 // All that the command line and the doctor use of the gateway. Its other files are private.
 
-export { dashboardRoutes } from './api/dashboard-routes.ts';
-export { JournalStreams } from './api/journal-streams.ts';
-export { TAKE_GPUS_MODES } from './cells/on-demand-gpus.ts';
+export {
+  type Backup,
+  countHeldJobs,
+  createBackup,
+  readBackup,
+  readExternalFiles,
+  restoreBackup,
+  restoreExternalFiles,
+  SECRETS_FILE,
+  writeBackup,
+} from './backup.ts';
 export { isHomeElsewhere } from './contents/accounts/new-home.ts';
 export { AccountProcesses } from './contents/accounts/processes.ts';
-export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
-export { gatewayAccount } from './grants/accounts.ts';
+export { TAKE_GPUS_MODES } from './control/cells/on-demand-gpus.ts';
 export {
   containerSettingsOf,
   environmentKernelSpecs,
   ipykernelArgvOf,
-} from './grants/environments.ts';
+} from './control/kernels/environments.ts';
+export { readHints } from './control/kernels/hints.ts';
+export type { KernelSpecs } from './control/kernels/service.ts';
+export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
+export { gatewayAccount } from './grants/accounts.ts';
 export type { GrantOptions } from './grants/open-grants.ts';
 export { SECRET_NAMES_SCHEMA } from './grants/secret-names.ts';
 export { HTTP_LIMITS } from './http/limits.ts';
@@ -20,15 +31,15 @@ export { ONE_TIME_LINK_MINUTES, OneTimeLink } from './http/one-time-link.ts';
 export type { ApiContext, ApiEnvironment } from './http/responses.ts';
 export { isHostHeaderAllowed, isLoopback } from './http/secret-path.ts';
 export type { JobRequest } from './jobs/record.ts';
-export { readHints } from './kernels/hints.ts';
-export type { KernelSpecs } from './kernels/service.ts';
-export { findJupyterLab } from './lab/installation.ts';
-export { EXTENSION_NAME, loadNbosExtension } from './lab/nbos-extension.ts';
 export { Leadership } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
-export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './openid/provider.ts';
 export { JournalChunkReader, journalFileName, listJournalFiles } from './record/journal-files.ts';
 export { RestartingGateway } from './restarting-gateway.ts';
+export { dashboardRoutes } from './server/api/dashboard-routes.ts';
+export { JournalStreams } from './server/api/journal-streams.ts';
+export { findJupyterLab } from './server/lab/installation.ts';
+export { EXTENSION_NAME, loadNbosExtension } from './server/lab/nbos-extension.ts';
+export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './server/openid/provider.ts';
 export { stateFile } from './state-file.ts';
 export { parseUserName, userNamesInClassList } from './users/class-list.ts';
 export { AmbiguousColumnError, readClassTable } from './users/class-table.ts';

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../grants/network.ts';
+import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../protocol/grants/network.ts';
 
 /** The error for having several users on hosts that cannot isolate them from each other. */
 export function usersExposedError(

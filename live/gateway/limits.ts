@@ -1,4 +1,4 @@
-import { INBOX_LIMITS } from '../jupyter/inbox.ts';
+import { INBOX_LIMITS } from '../protocol/jupyter/inbox.ts';
 import {
   BEYOND_TIMER_BOUNDS,
   HOST_ANSWER_TIMEOUT_MS,
@@ -7,8 +7,8 @@ import {
   limitsToOptions,
   MAX_MOVE_MS,
   ZERO_ALLOWED_BOUNDS,
-} from '../limits.ts';
-import { GRACE_PERIOD } from '../log/grace-period.ts';
+} from '../protocol/limits.ts';
+import { GRACE_PERIOD } from '../protocol/log/grace-period.ts';
 
 const MIB = 1024 * 1024;
 

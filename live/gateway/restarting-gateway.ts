@@ -1,9 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
-import { endpointOf } from '../wire/addresses.ts';
+import { endpointOf } from '../protocol/wire/addresses.ts';
 import type { AdminService } from './admin.ts';
-import { refuseInsecureBind } from './api/serve.ts';
 import {
   assertPolicyRunsLive,
   type ChangeableSettings,
@@ -12,6 +11,7 @@ import {
   startGateway,
 } from './gateway.ts';
 import { GATEWAY_LIMITS } from './limits.ts';
+import { refuseInsecureBind } from './server/api/serve.ts';
 
 const PORT_MS = 10_000;
 const AGAIN_MS = 100;

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../traces/files/output.ts';
-import { assertSupportedVersion } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../../util/files/format-version.ts';
+import { writeWholeFile } from '../../util/files/output.ts';
 
 const FORMAT = 1;
 

@@ -26,7 +26,7 @@ ARG PIP_INDEX_URL
 RUN PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir \
     ipykernel==7.4.0 ipython==9.19.1 numpy==2.4.6 pandas==3.1.2 matplotlib==3.11.2
 # Exports and course links get an environment of their own, so that they upgrade no package of
-# kernels. Keep the versions in sync with cli/live/install/jupyterlab.ts.
+# kernels. Keep the versions in sync with live/launch/install/jupyterlab.ts.
 RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
  && /opt/nbos/tools/bin/python -m pip install --no-cache-dir nbconvert==7.17.2 nbgitpuller==1.3.0 \
  && ln -s /opt/nbos/tools/bin/jupyter-nbconvert /opt/nbos/tools/bin/gitpuller /usr/local/bin/

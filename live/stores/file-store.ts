@@ -2,9 +2,9 @@ import { constants } from 'node:fs';
 import { access, link, mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { succeeds } from '../async/succeeds.ts';
-import { syncFolder } from '../files/atomic-write.ts';
-import { appenderWithPeriodicSync } from '../files/disk-queue.ts';
+import { succeeds } from '../../util/async/succeeds.ts';
+import { syncFolder } from '../../util/files/atomic-write.ts';
+import { appenderWithPeriodicSync } from '../../util/files/disk-queue.ts';
 import { STORE_CHUNK_BYTES } from './checked-content.ts';
 import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
 import {

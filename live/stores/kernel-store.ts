@@ -1,10 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
-import { assertSupportedVersion } from '../files/format-version.ts';
-import { parseInChunks } from '../log/chunked-json.ts';
-import type { Blob, StateUnit } from '../log/entries.ts';
-import { type KernelLogState, STATE_FORMAT } from '../log/log-state.ts';
+import { assertSupportedVersion } from '../../util/files/format-version.ts';
+import type { StoreCipher } from '../protocol/keys/store-encryption.ts';
+import { parseInChunks } from '../protocol/log/chunked-json.ts';
+import type { Blob, StateUnit } from '../protocol/log/entries.ts';
+import { type KernelLogState, STATE_FORMAT } from '../protocol/log/log-state.ts';
 import { contentOfFile, RunningChecksum, STORE_CHUNK_BYTES } from './checked-content.ts';
-import type { StoreCipher } from './encryption.ts';
 import {
   type AcquiredClaim,
   claimsIn,

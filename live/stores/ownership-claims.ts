@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
-import { assertSupportedVersion } from '../files/format-version.ts';
+import { assertSupportedVersion } from '../../util/files/format-version.ts';
+import type { StoreCipher } from '../protocol/keys/store-encryption.ts';
 import { contentOf } from './checked-content.ts';
-import type { StoreCipher } from './encryption.ts';
 import type { RetryingStore } from './retrying-store.ts';
 import { storeCorruptError } from './store-errors.ts';
 

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import type { Redis, RedisOptions } from 'ioredis';
 import pMap from 'p-map';
 import { NbosError } from '../../core/errors.ts';
-import { parseVersionedJson } from '../files/format-version.ts';
+import { parseVersionedJson } from '../../util/files/format-version.ts';
 import type {
   DataLossRisk,
   ObjectContent,

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts';
 import { NbosError } from '../../core/errors.ts';
-import { StreamHash } from '../files/hash-threads.ts';
+import { StreamHash } from '../../util/files/hash-threads.ts';
 import { checkHash, RunningChecksum, withChecksumGuard } from './checked-content.ts';
 import {
   isKey,

@@ -1,7 +1,7 @@
 import { type FinishedExecution, taskCompletionMs } from '../../core/record/cell-row.ts';
 import { CELL_STEPS, startDelayMs } from '../../core/state/execution.ts';
-import { growableFloat64 } from '../../traces/files/growable-array.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
+import { growableFloat64 } from '../../util/growable-array.ts';
 
 /** Upper bounds, in GPU-millis, of the size classes by which delays are reported. */
 const SIZE_BOUNDS = [1000, 4000] as const;

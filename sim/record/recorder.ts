@@ -17,8 +17,8 @@ import {
 } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { advanceTotals, type ClusterTotals } from '../../core/state/totals.ts';
-import type { CsvWriter } from '../../traces/files/csv.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
+import type { CsvWriter } from '../../util/files/csv.ts';
 import type { SimulationObserver } from '../engine.ts';
 import { CellStatistics } from './cell-statistics.ts';
 import { LostStateCounter } from './lost-state.ts';

@@ -1,8 +1,8 @@
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { hostRow } from '../../core/record/host-row.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import type { CsvWriter } from '../../util/files/csv.ts';
 import type { Recorder } from './recorder.ts';
 import type { RunSummary } from './summary.ts';
 

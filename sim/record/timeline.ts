@@ -1,8 +1,8 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
-import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type IdealGpuUsage, wholeHostGpus } from '../../traces/inspect/oracle.ts';
+import type { CsvWriter } from '../../util/files/csv.ts';
 
 /**
  * Writes timeline.csv at regular intervals. Each row shows the cluster just before the row's time.

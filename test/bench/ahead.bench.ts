@@ -8,7 +8,7 @@ import { buildRunConfig } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
 import { bootstrapBounds } from './bootstrap.ts';
 

@@ -16,7 +16,7 @@ import {
   traceOf,
   worstShareError,
 } from '../sim/fair-share-kit.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
 import { bootstrapBounds } from './bootstrap.ts';
 

@@ -10,7 +10,7 @@ import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { readOpenbNodes } from '../../traces/formats/openb.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { publishedTrace } from '../skip.ts';
+import { publishedTrace } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 
 const SEEDS = 10;

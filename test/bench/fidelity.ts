@@ -10,16 +10,16 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ComparedMetric } from '../../experiments/fidelity/fidelity.ts';
 import { formatInUnit, formatMeasure } from '../../sim/record/measures.ts';
-import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
-import { missingEngines } from '../live/container/engines.ts';
+import { textTable } from '../../util/text/text-table.ts';
+import { missingEngines } from '../live/agent/container/engines.ts';
 import {
   busyTrace,
   type LiveRun,
   GPUS_PER_HOST as TESTED,
   withLiveRun,
-} from '../live/replay/live-run.ts';
+} from '../live/client/replay/live-run.ts';
 import { bootstrapBounds } from './bootstrap.ts';
 
 const GPUS_PER_HOST: typeof TESTED = { ...TESTED, ahead: TESTED['notebookos']! };

@@ -13,7 +13,7 @@ import { idealGpuUsageOf, oraclePeakGpuMillis } from '../../traces/inspect/oracl
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/fair-share-kit.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
 import { bootstrapBounds } from './bootstrap.ts';
 import { CLUSTER, measured, openNotebooks } from './fair.bench.ts';

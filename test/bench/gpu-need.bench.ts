@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { runPython } from '../live/helper/python.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache/libraries/bin/python');

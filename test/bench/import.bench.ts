@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { hashFourIntegers } from '../../core/hash.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
-import { DEBIAN_PYTHON, JUPYTER_PYTHON } from '../live/stacks/python.ts';
+import { DEBIAN_PYTHON, JUPYTER_PYTHON } from '../system/clients/python.ts';
 import { type BenchResult, median } from './bench.ts';
 import { commandCost } from './processes.ts';
 

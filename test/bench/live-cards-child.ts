@@ -9,7 +9,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { pythonWithTorch } from '../gpu/device.ts';
 import { COPIED_MB, OneHost } from '../gpu/one-host.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const NOTEBOOKS = 20;

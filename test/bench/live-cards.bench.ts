@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 
 /** Parking, copies and leases on the pretend driver, whose copies are those of main memory. */

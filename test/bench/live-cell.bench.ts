@@ -2,10 +2,10 @@ import { existsSync, mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { NotebookClient as Client } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { NotebookClient as Client } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, median, RELEASE_LIMIT } from './bench.ts';
 import { BareKernel, fsyncMs, hasModule, PYTHON, percentile, StockServer } from './live-peers.ts';
 

@@ -2,15 +2,15 @@ import { chmodSync, chownSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CONTAINER_LABELS, DEFAULT_IMAGE, KERNEL_ARGV } from '../../live/agent/container/names.ts';
-import type { MigrateAnswer } from '../../live/api/admin-types.ts';
+import type { MigrateAnswer } from '../../live/protocol/api/admin-types.ts';
 import {
   missingEngines,
   startEngines,
   type TestEngine,
   type TestEngines,
-} from '../live/container/engines.ts';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
+} from '../live/agent/container/engines.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 import { againstRelease, replyMs } from './live-cell.bench.ts';
 import { BareKernel, type LaunchBare, percentile } from './live-peers.ts';

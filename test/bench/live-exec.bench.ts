@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { missingKernel, missingModule } from '../live/e2e/parts.ts';
-import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../live/e2e/system.ts';
-import { cell, notebook } from '../live/notebook/notebooks.ts';
-import { PROGRAM } from '../program.ts';
+import { cell, notebook } from '../live/protocol/notebook/notebooks.ts';
+import { PROGRAM } from '../support/program.ts';
+import { missingKernel, missingModule } from '../system/e2e/parts.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { cpuMs } from './process-tree.ts';
 

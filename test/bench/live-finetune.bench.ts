@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { BareKernel, hasModule, PYTHON } from './live-peers.ts';
 import { cpuMs, untilQuiet } from './process-tree.ts';

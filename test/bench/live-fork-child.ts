@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { ForkAnswer } from '../../live/wire/fork.ts';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
+import type { ForkAnswer } from '../../live/protocol/wire/fork.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { cpuMs, untilQuiet } from './process-tree.ts';
 

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache/cuda/bin/python');

@@ -5,13 +5,13 @@ import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
-import { findFreePort } from '../../live/wire/free-port.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { choose, kernelIsIdle } from '../live/stacks/lab-page.ts';
-import { JUPYTER_BIN, missingJupyter } from '../live/stacks/python.ts';
-import { notebookOf } from '../live/stacks/served-site.ts';
+import { findFreePort } from '../../live/protocol/wire/free-port.ts';
 import { launchChromium, missingChromium } from '../support/chromium.ts';
+import { choose, kernelIsIdle } from '../system/clients/lab-page.ts';
+import { JUPYTER_BIN, missingJupyter } from '../system/clients/python.ts';
+import { notebookOf } from '../system/clients/served-site.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { proportionalMb, untilQuiet } from './process-tree.ts';
 

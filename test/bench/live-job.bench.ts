@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { System } from '../live/e2e/system.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const RUNS = 7;

@@ -4,7 +4,7 @@ import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } fr
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Dealer, Subscriber } from 'zeromq';
-import { findFreePort } from '../../live/wire/free-port.ts';
+import { findFreePort } from '../../live/protocol/wire/free-port.ts';
 import { median } from './bench.ts';
 
 /** What the live system is measured against, in the same run. */

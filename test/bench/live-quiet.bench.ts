@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { hasModule, PYTHON, StockServer } from './live-peers.ts';
 import { ownCpuMs, untilQuiet } from './process-tree.ts';

@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { replyMs } from './live-cell.bench.ts';
 import { BareKernel } from './live-peers.ts';

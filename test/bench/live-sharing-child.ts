@@ -11,8 +11,8 @@ import { readReport } from '../../traces/runs/run-folder.ts';
 import { Lab } from '../gpu/lab.ts';
 import { CELL_MS, type Notebook } from '../gpu/one-host.ts';
 import { setMachine } from '../gpu/pretend-machine.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { StockServer } from './live-peers.ts';
 

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 
 /** Six users on one pretend GPU of 8 GB: under plain Jupyter, here, and simulated. */

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
-import type { KernelStatus } from '../../live/api/admin-types.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
+import type { KernelStatus } from '../../live/protocol/api/admin-types.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import type { BenchResult } from './bench.ts';
 import { median } from './bench.ts';
 import { replyMs } from './live-cell.bench.ts';

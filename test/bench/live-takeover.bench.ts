@@ -1,5 +1,5 @@
-import { missingKernel } from '../live/e2e/parts.ts';
-import { Pair } from '../live/upkeep/pair.ts';
+import { missingKernel } from '../system/e2e/parts.ts';
+import { Pair } from '../system/operations/pair.ts';
 import { type BenchResult, median } from './bench.ts';
 
 const ROUNDS = 5;

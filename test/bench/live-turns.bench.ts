@@ -1,6 +1,6 @@
 import seedrandom from 'seedrandom';
 import type { Trace } from '../../traces/native/trace.ts';
-import { withLiveRun } from '../live/replay/live-run.ts';
+import { withLiveRun } from '../live/client/replay/live-run.ts';
 import { traceOf } from '../sim/fair-share-kit.ts';
 import type { BenchResult } from './bench.ts';
 

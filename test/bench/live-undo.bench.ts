@@ -3,10 +3,10 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { ForkAnswer } from '../../live/wire/fork.ts';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { System } from '../live/e2e/system.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import type { ForkAnswer } from '../../live/protocol/wire/fork.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { System } from '../system/e2e/system.ts';
 import { type BenchResult, median } from './bench.ts';
 import { hasModule, PYTHON } from './live-peers.ts';
 

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { missingKernel } from '../live/e2e/parts.ts';
-import type { System } from '../live/e2e/system.ts';
-import { HAND_OVER, HOSTS, Services } from '../live/upkeep/services.ts';
-import { type Worked, work } from '../live/upkeep/steady-user.ts';
+import { missingKernel } from '../system/e2e/parts.ts';
+import type { System } from '../system/e2e/system.ts';
+import { HAND_OVER, HOSTS, Services } from '../system/operations/services.ts';
+import { type Worked, work } from '../system/operations/steady-user.ts';
 import type { BenchResult } from './bench.ts';
 
 /** Notebooks in which a cell runs nearly all the time. */

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import type { EngineTimes } from './engine-child.ts';
 
 /** A child that prints its peak memory and CPU time as the last thing it does. */

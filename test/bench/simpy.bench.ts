@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { csvOfJobs, drawJobs } from '../sim/job-log.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { type BenchResult, costRatio } from './bench.ts';
 import { commandCost, inScratch } from './processes.ts';
 

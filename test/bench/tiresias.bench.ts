@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { type BenchResult, median } from './bench.ts';
 import { type CommandCost, commandCost } from './processes.ts';
 

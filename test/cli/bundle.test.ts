@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { PROGRAM } from './nbos.ts';
 
 test('the command runs from its bundle, and reports a bug with source files and lines', () => {

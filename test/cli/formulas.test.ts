@@ -4,7 +4,7 @@ import { parse } from 'csv-parse/sync';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { loadTrace, readReport } from '../../experiments/index.ts';
-import { escapeCsv } from '../../traces/files/csv.ts';
+import { escapeCsv } from '../../util/files/csv.ts';
 import { works } from './here.ts';
 import { filesBelow, inFolder } from './nbos.ts';
 

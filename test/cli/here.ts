@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { complaint, type Ended } from './nbos.ts';
 
 /**

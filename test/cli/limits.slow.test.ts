@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROGRAM } from '../program.ts';
+import { PROGRAM } from '../support/program.ts';
 import { refuses, works } from './here.ts';
 import { inFolder } from './nbos.ts';
 

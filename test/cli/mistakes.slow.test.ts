@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { skipAloud } from '../skip.ts';
+import { skipAloud } from '../support/skip.ts';
 import { nbosHere, refuses, works } from './here.ts';
 import { ended, filesBelow, inFolder, start, TIRESIAS } from './nbos.ts';
 

@@ -15,9 +15,9 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { replayedJournalPart } from '../../web/model/journal-part.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from '../../web/model/what-if.ts';
+import { Dice } from '../core/random-run.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
-import { Dice } from '../random-run.ts';
-import { seedCount, seedsWith } from '../seeds.ts';
+import { seedCount, seedsWith } from '../support/seeds.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { works } from './here.ts';
 

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { ended, inFolder, start, works } from './nbos.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');

@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { JUPYTER_PYTHON, runProgram } from '../live/stacks/python.ts';
-import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
+import { JUPYTER_PYTHON, runProgram } from '../system/clients/python.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 
 const NBOS = join(PROJECT_ROOT, 'dist/cli/main.js');

@@ -5,8 +5,8 @@ import { jobReasonLines } from '../../cli/live/jobs/table.ts';
 import { CellEventCollector, formatExplanation } from '../../cli/simulate/explanation.ts';
 import { shellQuote } from '../../core/config/shell-quote.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
-import type { JobStatus } from '../../live/api/job-types.ts';
 import type { AdminClient } from '../../live/client/admin-client.ts';
+import type { JobStatus } from '../../live/protocol/api/job-types.ts';
 import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
 import { HOUR_MS, play, traceOf } from '../sim/fair-share-kit.ts';
 

@@ -2,9 +2,9 @@ import { cpSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { kernelsWithSentCells, withExecJournal } from '../../cli/live/exec/cell-journal.ts';
 import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
 import { readVerdicts } from '../../live/agent/trial/verdicts.ts';
+import { kernelsWithSentCells, withExecJournal } from '../../live/client/exec/cell-journal.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
 for (const release of readdirSync(dataFile('releases'))) {

@@ -7,17 +7,17 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
-import type { EffectiveSettings } from '../../live/api/admin-types.ts';
 import { storedLogin } from '../../live/client/login.ts';
 import {
   kernelHostsFile,
   LastKnownKernelHosts,
-} from '../../live/gateway/kernel-control/last-known-hosts.ts';
-import { PreferenceFiles } from '../../live/gateway/lab/preferences.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { missingKernel } from '../live/e2e/parts.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+} from '../../live/gateway/control/kernel-actions/last-known-hosts.ts';
+import { PreferenceFiles } from '../../live/gateway/server/lab/preferences.ts';
+import type { EffectiveSettings } from '../../live/protocol/api/admin-types.ts';
+import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { missingKernel } from '../system/e2e/parts.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import {
   CHECK,
   FILE_TEXT,

@@ -5,8 +5,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ensurePackageEnvironment } from '../../live/agent/kernel/environment/packages.ts';
 import { userDirectoriesOf } from '../../live/agent/kernel/user-folders.ts';
-import { missingKernel } from '../live/e2e/parts.ts';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
+import { missingKernel } from '../system/e2e/parts.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 
 async function print(place: ReturnType<typeof userDirectoriesOf>, imports: string, value: string) {

@@ -1,4 +1,4 @@
-import type { System } from '../live/e2e/system.ts';
+import type { System } from '../system/e2e/system.ts';
 import { fieldsOf } from './snapshot.ts';
 
 /** What a test needs to know about the site that `record-live.ts` had a release store. */

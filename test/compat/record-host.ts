@@ -4,9 +4,9 @@ import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { withExecJournal } from '../../cli/live/exec/cell-journal.ts';
 import type { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
 import type { writeVerdict } from '../../live/agent/trial/verdicts.ts';
+import type { withExecJournal } from '../../live/client/exec/cell-journal.ts';
 import { dataFile } from '../traces/scratch.ts';
 
 const [checkout = '', commit = ''] = process.argv.slice(2);
@@ -30,7 +30,7 @@ await overflow.append([{ type: 'put', key: 'kept', value: Buffer.from('value') }
 await overflow.append([{ type: 'del', key: 'gone' }]);
 overflow.close();
 
-const journalModule = resolve(checkout, 'dist/cli/live/exec/cell-journal.js');
+const journalModule = resolve(checkout, 'dist/live/client/exec/cell-journal.js');
 if (existsSync(journalModule)) {
   const state = mkdtempSync(join(tmpdir(), 'nbos-state-'));
   process.env['XDG_STATE_HOME'] = state;

@@ -16,10 +16,10 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
 import type { recordCosts } from '../../live/doctor/gpu/costs.ts';
-import type { InvitationList } from '../../live/keys/invitation-list.ts';
-import { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import type { InvitationList } from '../../live/protocol/keys/invitation-list.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
+import { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import {
   CELLS,
   FILE_TEXT,
@@ -121,7 +121,7 @@ async function runJob(token: string): Promise<string> {
   const status = () => system.json<{ exitCode: number }>(`/nbos/jobs/${id}`);
   await system.until('the job has ended', async () => (await status()).exitCode === 3);
 
-  const module = pathToFileURL(join(checkout, 'dist/live/keys/invitation-list.js')).href;
+  const module = pathToFileURL(join(checkout, 'dist/live/protocol/keys/invitation-list.js')).href;
   const release: { InvitationList: typeof InvitationList } = await import(module);
   const invitations = new release.InvitationList(join(system.data, 'keys'));
   await invitations.add(SECRET, Date.now() + LIFE_DAYS * 86_400_000);
@@ -233,7 +233,7 @@ try {
   if (hasLab) await personalize(token);
   await measureGpu();
   const single = hasLab ? { single: await runSingleHost() } : {};
-  const listsRentals = existsSync(join(checkout, 'dist/live/gateway/hosts/rental-list.js'));
+  const listsRentals = existsSync(join(checkout, 'dist/live/gateway/control/hosts/rental-list.js'));
   const rented = listsRentals ? { rented: await runRentingSite() } : {};
   const facts: SiteFacts = {
     token,

@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 
 /** The recorder reads only these statistics of PyTorch, so a stand-in spares us a GPU. */

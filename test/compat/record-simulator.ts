@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { inFolder } from '../cli/nbos.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { addToSnapshot } from './snapshot.ts';
 import { type Build, SLOW_SURFACES, SURFACES } from './surface.ts';
 

@@ -1,5 +1,5 @@
 import { test } from 'uvu';
-import { registeredRoutes } from '../reference/routes.ts';
+import { registeredRoutes } from '../system/reference/routes.ts';
 import { assertOnlyGrows } from './snapshot.ts';
 
 test('routes of the HTTP API only grow, and nobody loses access to one', () => {

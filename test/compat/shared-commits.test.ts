@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { journalPartHistory, parseJournal } from '../../experiments/fidelity/journal.ts';
-import { parseEntry } from '../../live/log/entry-codec.ts';
-import { KernelLogStateMachine } from '../../live/log/kernel-log.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { parseEntry } from '../../live/protocol/log/entry-codec.ts';
+import { KernelLogStateMachine } from '../../live/protocol/log/kernel-log.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 
 /**
  * A gateway of 0.3.0 with fake agents wrote these files during a Run All of three cells. The second

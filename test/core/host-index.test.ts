@@ -6,7 +6,7 @@ import { type Host, newHost } from '../../core/state/host.ts';
 import { HostIndex, type HostQuery } from '../../core/state/host-index.ts';
 import { HOST_ORDERS } from '../../core/state/host-orders.ts';
 import { fitsIn, vectorForGpus } from '../../core/state/resources.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 const ORDERS = Object.values(HOST_ORDERS);
 

@@ -20,7 +20,7 @@ import {
   resourceVector,
   vectorForGpus,
 } from '../../core/state/resources.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 const GPUS = 6;
 const TYPE = {

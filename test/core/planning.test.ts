@@ -9,7 +9,7 @@ import {
   randomGpuRun,
   randomNewSiteRun,
   randomSharingRun,
-} from '../random-run.ts';
+} from './random-run.ts';
 
 const SEEDS = 12;
 /** Snapshots are slow, so only some moments of a run are tried. */

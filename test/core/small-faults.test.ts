@@ -11,8 +11,8 @@ import { LatencyModel } from '../../sim/chance/latency.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import las from '../policies/las.policy.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
+import las from './policies/las.policy.ts';
 
 test('each container start after a suspension uses a distinct random key', () => {
   const config = buildRunConfig(las, { hosts: 1, gpusPerHost: 2, fixed: true });

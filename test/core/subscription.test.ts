@@ -18,7 +18,7 @@ import { newSession } from '../../core/state/session.ts';
 import { newState, type SchedulerState } from '../../core/state/state.ts';
 import { advanceTotals, newTotals } from '../../core/state/totals.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.max(1, a, b);
 

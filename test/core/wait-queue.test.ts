@@ -13,7 +13,7 @@ import {
   type StartAttemptResult,
   WaitQueue,
 } from '../../core/state/wait-queue.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 const ACTION = fc.record({
   what: fc.constantFrom('add', 'add', 'add', 'remove', 'pass', 'before', 'change'),

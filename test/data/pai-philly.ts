@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { readBytes } from '../../traces/files/input.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { readBytes } from '../../util/files/input.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 
 /** Jobs of pai-philly-20000.csv.gz in file order: hundredths of a GPU and of a CPU, seconds. */
 export interface PaiJobs {

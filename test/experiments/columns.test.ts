@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
 import { readExperiment } from '../../experiments/matrix/matrix.ts';
 import { planMatrices } from '../../experiments/matrix/plan.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 
 test('numeric columns have a unit in their name, and a name has one type in all reports', () => {
   const kinds = new Map<string, string>();

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { longestFirst } from '../../experiments/run/order.ts';
-import { PROGRAM } from '../program.ts';
+import { PROGRAM } from '../support/program.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'nbos-ending-'));
 test.after(() => rmSync(cwd, { recursive: true }));

@@ -14,7 +14,7 @@ import {
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
 import { dataFile, put, scratchFolder } from '../traces/scratch.ts';
 
 const SCRATCH = scratchFolder();

@@ -5,7 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import { runExperiment } from '../../experiments/run/runner.ts';
-import { testOnTrace } from '../skip.ts';
+import { testOnTrace } from '../support/skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 
 /** From commit e16452ca of ds2-lab/NotebookOS-Dashboard; docs/reference/studies.md says how to get it. */

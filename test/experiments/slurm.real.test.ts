@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 import { finalFiles } from './fakes.ts';
 import { missingForSlurm, OneNodeSlurm, until } from './slurm.ts';

@@ -1,8 +1,8 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { UserUsage } from '../../live/api/admin-types.ts';
-import { type Running, textOf } from '../live/e2e/notebook-client.ts';
+import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
+import { type Running, textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { IS_PRETEND, type Notebook, onPretend } from './one-host.ts';
 

@@ -17,8 +17,8 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../core/config/config.ts';
 import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
 import type { GpuTrialEvidence } from '../../live/doctor/gpu/evidence.ts';
-import { startEngines } from '../live/container/engines.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { startEngines } from '../live/agent/container/engines.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { pythonWithTorch } from './device.ts';
 import { CAN_PARK, IS_CONTAINED } from './one-host.ts';
 

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { IS_PRETEND, onPretend } from './one-host.ts';
 import { LIBRARIES, setMachine } from './pretend-machine.ts';

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
-import { findFreePort } from '../../live/wire/free-port.ts';
-import type { NotebookClient } from '../live/e2e/notebook-client.ts';
-import { NO_POOL, System } from '../live/e2e/system.ts';
-import { skipAloud } from '../skip.ts';
+import { findFreePort } from '../../live/protocol/wire/free-port.ts';
+import { skipAloud } from '../support/skip.ts';
+import type { NotebookClient } from '../system/e2e/notebook-client.ts';
+import { NO_POOL, System } from '../system/e2e/system.ts';
 import { pythonWithTorch, seesUsers } from './device.ts';
 import { CELL_MS, LAGGING } from './one-host.ts';
 

@@ -2,7 +2,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
-import { skipAloud } from '../skip.ts';
+import { skipAloud } from '../support/skip.ts';
 import { CAN_PARK, DRIVER_VERSION, GPUS, LAGGING, OneHost, PID } from './one-host.ts';
 
 function onTwoGpus(name: string, body: () => Promise<void>): void {

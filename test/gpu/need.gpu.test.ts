@@ -1,9 +1,9 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { CellRecord } from '../../live/api/admin-types.ts';
-import { textOf } from '../live/e2e/notebook-client.ts';
-import { seedCount, seedsWith } from '../seeds.ts';
+import type { CellRecord } from '../../live/protocol/api/admin-types.ts';
+import { seedCount, seedsWith } from '../support/seeds.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { hidingProgram, PRELUDE } from './hidden-use.ts';
 import { CELL_MS, GPUS, IS_PRETEND, ifParking, type Notebook, OneHost, PID } from './one-host.ts';
 

@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { disableFailedOptions } from '../../live/agent/gpu/disabled-options.ts';
-import { PROJECT_ROOT, testWithPart } from '../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
 import { CUDA, missingMachine, onPretendMachine } from './pretend-machine.ts';
 
 const DOCTOR = [join(PROJECT_ROOT, 'dist/cli/main.js'), 'doctor', '--gpu'];

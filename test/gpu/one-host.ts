@@ -5,11 +5,11 @@ import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { minParkingDriver, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
 import { driverVersion } from '../../live/doctor/gpu-features.ts';
-import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../live/wire/gpu-memory.ts';
-import { startEngines } from '../live/container/engines.ts';
-import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { skipAloud } from '../skip.ts';
+import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../live/protocol/wire/gpu-memory.ts';
+import { startEngines } from '../live/agent/container/engines.ts';
+import { skipAloud } from '../support/skip.ts';
+import { type NotebookClient, textOf } from '../system/e2e/notebook-client.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
 import { pythonWithTorch } from './device.ts';
 
 /** The first import of torch reads gigabytes. */

@@ -1,11 +1,10 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { whileFilled } from './device.ts';
 import {
   CELL_MS,
-  COPIED_MB,
   DRIVER,
   IS_PRETEND,
   ifParking,
@@ -147,15 +146,20 @@ onPretend(
   test,
   'a tensor is copied off the GPU once, and only after a cell that refers to it',
   async () => {
-    const copied = async (): Promise<number> =>
-      Number(await notebook.printed(`print(${COPIED_MB})`));
-    const before = await copied();
+    const bytes = async (): Promise<number> =>
+      Number(await notebook.printed(`print(${DRIVER}.pretend_bytes_to_host())`));
+    const before = await bytes();
+    const copiedMb = async (): Promise<number> => {
+      const b = await bytes();
+      console.log(b - before);
+      return (b - before) >> 20;
+    };
     await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
-    assert.is((await copied()) - before, 32);
+    assert.is(await copiedMb(), 32);
     for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
-    assert.is((await copied()) - before, 32);
+    assert.is(await copiedMb(), 32);
     await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
-    assert.is((await copied()) - before, 64);
+    assert.is(await copiedMb(), 64);
   },
 );
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
 import { buildDriver, missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 import { OTHER_FILES } from './sharing-files.ts';
 

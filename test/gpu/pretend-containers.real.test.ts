@@ -1,8 +1,8 @@
 // time-limit: 1800 s
 import { test } from 'uvu';
-import { missingEngines } from '../live/container/engines.ts';
-import { missingDevices } from '../live/gpu/device-container.ts';
-import { testWithPart } from '../skip.ts';
+import { missingEngines } from '../live/agent/container/engines.ts';
+import { missingDevices } from '../live/agent/gpu/device-container.ts';
+import { testWithPart } from '../support/skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 
 testWithPart(

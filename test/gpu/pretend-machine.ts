@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 
 const DRIVER = join(PROJECT_ROOT, 'test/gpu/driver');
 export const CUDA = join(PROJECT_ROOT, '.cache/cuda');

@@ -1,5 +1,5 @@
 import { test } from 'uvu';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 import { GATE_FILE } from './sharing-files.ts';
 

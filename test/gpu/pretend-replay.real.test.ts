@@ -1,6 +1,6 @@
 // time-limit: 1000 s
 import { test } from 'uvu';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 import { REPLAY_FILE } from './sharing-files.ts';
 

@@ -1,6 +1,6 @@
 // `node dist/test/gpu/pretend-run.js NAME…`: runs these GPU test files on two pretend GPUs.
 import { join } from 'node:path';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { missingMachine, onPretendMachine } from './pretend-machine.ts';
 
 if (missingMachine !== '') throw new Error(missingMachine);

@@ -1,6 +1,6 @@
 // time-limit: 1800 s
 import { test } from 'uvu';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 import { SHARING_FILES, TUTORIAL_FILE } from './sharing-files.ts';
 

@@ -1,7 +1,7 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { skipAloud } from '../skip.ts';
+import { skipAloud } from '../support/skip.ts';
 import { whileFilled } from './device.ts';
 import { GPU, GPUS, IS_PRETEND, type Notebook, OneHost, onPretend, PID } from './one-host.ts';
 

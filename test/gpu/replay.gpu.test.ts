@@ -10,7 +10,7 @@ import { sharedGpuMemoryOf } from '../../experiments/fidelity/recorded-site.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { Lab } from './lab.ts';
 import { onPretend } from './one-host.ts';

@@ -1,7 +1,7 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { CELL_MS, onPretend } from './one-host.ts';
 

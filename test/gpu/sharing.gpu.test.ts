@@ -2,8 +2,8 @@
 import { userInfo } from 'node:os';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { UserUsage } from '../../live/api/admin-types.ts';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { IS_PRETEND, type Notebook, onPretend } from './one-host.ts';
 import { setMachine } from './pretend-machine.ts';

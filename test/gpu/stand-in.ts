@@ -1,4 +1,4 @@
-import { helperFolder } from '../../live/files/helper-folder.ts';
+import { helperFolder } from '../../live/helper/helper-folder.ts';
 
 /** Python that loads the stand-in as a kernel does. Its arguments are the socket and a directory. */
 export const LOAD_STAND_IN = `import ctypes, os, sys

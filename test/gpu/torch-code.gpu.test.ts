@@ -2,7 +2,7 @@
 // Code that people run with PyTorch beside a neighbour, mistakes included.
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { CELL_MS, IS_PRETEND, type Notebook, onPretend, PID } from './one-host.ts';
 

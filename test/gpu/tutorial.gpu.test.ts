@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
-import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
-import { assertPrinted, nbosArguments, readSteps } from '../tutorials/page.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
+import { LONG_HOST_TIMEOUT, System } from '../system/e2e/system.ts';
+import { assertPrinted, nbosArguments, readSteps } from '../system/tutorials/page.ts';
 import { pythonWithTorch } from './device.ts';
 import { CELL_MS, onPretend } from './one-host.ts';
 

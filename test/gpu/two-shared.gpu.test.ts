@@ -1,7 +1,7 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { textOf } from '../live/e2e/notebook-client.ts';
+import { textOf } from '../system/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { CELL_MS, GPUS, IS_PRETEND, onPretend, PID } from './one-host.ts';
 

@@ -1,7 +1,7 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { TerminalClient } from '../live/e2e/terminal-client.ts';
+import { TerminalClient } from '../system/e2e/terminal-client.ts';
 import { Lab } from './lab.ts';
 import { onPretend } from './one-host.ts';
 

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { test } from 'uvu';
-import { testWithPart } from '../skip.ts';
 import { assertCountsHold } from '../support/counts.ts';
+import { testWithPart } from '../support/skip.ts';
 
 /**
  * Optimised code allocates less, and a background thread decides when it takes over. Without the

@@ -13,9 +13,9 @@ import { REPORTS } from '../../core/record/columns.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import las from '../policies/las.policy.ts';
-import { type RandomRun, randomRun } from '../random-run.ts';
-import { FIRST_SEED, seedCount } from '../seeds.ts';
+import las from '../core/policies/las.policy.ts';
+import { type RandomRun, randomRun } from '../core/random-run.ts';
+import { FIRST_SEED, seedCount } from '../support/seeds.ts';
 
 const HERE = fileURLToPath(import.meta.url);
 const MAX_EVENTS = 2_000_000;

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { EventHeap, MAX_PRIORITY } from '../../sim/heap.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 interface Pending {
   atMs: number;

@@ -7,7 +7,7 @@ import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { randomRun } from '../random-run.ts';
+import { randomRun } from '../core/random-run.ts';
 
 type Row = Record<string, string>;
 

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from './skip.ts';
 
 const ALLOWED_RISE_PERCENT = 10;
 

@@ -1,5 +1,5 @@
-import { buildMessage, newHeader } from '../../live/jupyter/headers.ts';
-import type { JupyterMessage } from '../../live/jupyter/message.ts';
+import { buildMessage, newHeader } from '../../live/protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../live/protocol/jupyter/message.ts';
 
 /** What a kernel sends when the user's code prints, under the request with the header `parent`. */
 export function streamOutput(

@@ -8,7 +8,7 @@ import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { streamJsonArray } from '../../traces/tables/json-stream.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();

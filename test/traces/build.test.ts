@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 import { refuses } from './scratch.ts';
 
 const META = { name: 'built', source: 'test' };

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { NATIVE_CELL_COLUMNS, NATIVE_SESSION_COLUMNS } from '../../traces/native/header.ts';
-import { testOnTrace } from '../skip.ts';
+import { testOnTrace } from '../support/skip.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();

@@ -4,10 +4,10 @@ import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CsvWriter, formulaUnescaperFor } from '../../traces/files/csv.ts';
 import { parseDecimal } from '../../traces/tables/numbers.ts';
 import { readTable } from '../../traces/tables/table.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { CsvWriter, formulaUnescaperFor } from '../../util/files/csv.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();

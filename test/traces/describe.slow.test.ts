@@ -11,7 +11,7 @@ import { TraceBuilder } from '../../traces/native/build.ts';
 import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { testOnTrace } from '../skip.ts';
+import { testOnTrace } from '../support/skip.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;

@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { loadTrace } from '../../traces/formats/load.ts';
-import { testOnTrace } from '../skip.ts';
+import { testOnTrace } from '../support/skip.ts';
 import { counts, load, rowsOf } from './rows.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { detectFormat } from '../../traces/formats/detect.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { testOnTrace } from '../skip.ts';
+import { testOnTrace } from '../support/skip.ts';
 import { counts, load, rowsOf } from './rows.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 

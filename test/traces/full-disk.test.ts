@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { CsvWriter } from '../../traces/files/csv.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { testWithPart } from '../skip.ts';
+import { CsvWriter } from '../../util/files/csv.ts';
+import { testWithPart } from '../support/skip.ts';
 import { refuses, scratchFolder } from './scratch.ts';
 
 const disk = join(scratchFolder(), 'disk');

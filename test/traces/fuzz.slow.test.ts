@@ -4,12 +4,12 @@ import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { readConfigFile } from '../../traces/files/config.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { validateTrace } from '../../traces/native/validate.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { Dice } from '../random-run.ts';
-import { FIRST_SEED, seedCount } from '../seeds.ts';
+import { readConfigFile } from '../../util/config/config.ts';
+import { Dice } from '../core/random-run.ts';
+import { FIRST_SEED, seedCount } from '../support/seeds.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
 
 const COUNT = seedCount(1_000);

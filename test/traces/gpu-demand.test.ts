@@ -2,10 +2,10 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readBytes } from '../../traces/files/input.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { totalCellWork } from '../../traces/native/import-notes.ts';
+import { readBytes } from '../../util/files/input.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 // An import keeps the GPU time of its source, or fails until a flag accepts the difference.

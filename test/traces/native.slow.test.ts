@@ -20,7 +20,7 @@ import { checkTrace } from '../../traces/inspect/check.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const folder = scratchFolder();

@@ -7,7 +7,7 @@ import { loadTraceFile, traceIdentity } from '../../experiments/matrix/trace-sou
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
 import { nbosHere, works } from '../cli/here.ts';
-import { skipAloud } from '../skip.ts';
+import { skipAloud } from '../support/skip.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const SCRATCH = scratchFolder();

@@ -11,7 +11,7 @@ import {
 } from '../../traces/inspect/oracle.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { FIRST_SEED } from '../seeds.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
 
 interface Cell {
   readonly submitMs: number;

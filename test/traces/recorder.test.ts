@@ -5,7 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { works } from '../cli/here.ts';
 import { pythons } from '../live/helper/python.ts';
-import { testWithPart } from '../skip.ts';
+import { testWithPart } from '../support/skip.ts';
 import { put, scratchFolder } from './scratch.ts';
 
 /** Runs one cell for each answer of nvidia-smi, in which PID and CHILD stand for process ids. */

@@ -16,8 +16,8 @@ import {
 } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { FIRST_SEED } from '../seeds.ts';
-import { testOnTrace } from '../skip.ts';
+import { FIRST_SEED } from '../support/seeds.ts';
+import { testOnTrace } from '../support/skip.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import * as assert from 'uvu/assert';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { PROJECT_ROOT } from '../skip.ts';
+import { PROJECT_ROOT } from '../support/skip.ts';
 
 /** A folder for one test file; removed when the process ends. */
 export function scratchFolder(): string {

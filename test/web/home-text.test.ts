@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { UserUsage } from '../../live/api/admin-types.ts';
-import type { NamedGpuHolder } from '../../live/api/gpu-usage.ts';
-import { perQuota } from '../../live/api/quotas.ts';
+import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
+import type { NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
+import { perQuota } from '../../live/protocol/api/quotas.ts';
 import { freeGpusText, usageRows } from '../../web/home-text.ts';
 
 const usage = (some: Partial<UserUsage>) =>

@@ -1,10 +1,14 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { notebookStateText } from '../../core/status/state-labels.ts';
-import type { HostStatus, KernelStatus, SystemStatus } from '../../live/api/admin-types.ts';
-import { NO_USAGE } from '../../live/api/gpu-usage.ts';
-import { savingStatus } from '../../live/api/saving-status.ts';
-import type { PinKind } from '../../live/log/process-pins.ts';
+import type {
+  HostStatus,
+  KernelStatus,
+  SystemStatus,
+} from '../../live/protocol/api/admin-types.ts';
+import { NO_USAGE } from '../../live/protocol/api/gpu-usage.ts';
+import { savingStatus } from '../../live/protocol/api/saving-status.ts';
+import type { PinKind } from '../../live/protocol/log/process-pins.ts';
 import { activityLinesOf } from '../../web/activity-log.ts';
 import { cellViewDelayMs, cellWaitAndOutcomeText, savedSizeText } from '../../web/display-text.ts';
 import type {
@@ -22,7 +26,7 @@ import {
   hostRows,
   notebookRows,
 } from '../../web/rows.ts';
-import { kernelStatus } from '../live/commands/fake-gateway.ts';
+import { kernelStatus } from '../live/client/fake-gateway.ts';
 
 function allocated(id: string, more: Partial<DashboardHost> = {}): DashboardHost {
   const usual = { state: 'up' as const, isSuspect: false, gpuType: '', replicas: [] };

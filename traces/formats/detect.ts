@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { pathKindOf } from '../files/input.ts';
+import { pathKindOf } from '../../util/files/input.ts';
 import { TRACE_FORMATS, type TraceFormat } from './import-options.ts';
 import { IMPORTERS } from './index.ts';
 import { looksLikeDataRow, proposeColumns } from './jobs/guess-columns.ts';

@@ -1,5 +1,5 @@
 import type { HostType } from '../../core/config/options.ts';
-import type { OnProgress } from '../files/input.ts';
+import type { OnProgress } from '../../util/files/input.ts';
 import type { ImportNoteList } from '../native/import-notes.ts';
 import type { Trace } from '../native/trace.ts';
 import type { RowErrorList } from '../tables/row-errors.ts';

@@ -1,8 +1,8 @@
 import { basename } from 'node:path';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { type OnProgress, pathKindOf } from '../files/input.ts';
-import { refuseUnknownKeys } from '../files/script-input.ts';
+import { refuseUnknownKeys } from '../../util/config/script-input.ts';
+import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
 import { ImportNoteList } from '../native/import-notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
 import { scaleArrivals, splitSessions } from '../native/sample.ts';

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { joinProgress } from '../files/input.ts';
+import { joinProgress } from '../../util/files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { tablePath } from '../native/header.ts';
 import { NameInterner } from '../native/interning.ts';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { type FieldUnescaper, formulaUnescaperFor } from '../files/csv.ts';
-import { joinProgress, pathKindOf } from '../files/input.ts';
+import { type FieldUnescaper, formulaUnescaperFor } from '../../util/files/csv.ts';
+import { joinProgress, pathKindOf } from '../../util/files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import {
   CELLS_FILE,

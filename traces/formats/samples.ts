@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
-import { growableFloat64, growableUint16, growableUint32 } from '../files/growable-array.ts';
+import { growableFloat64, growableUint16, growableUint32 } from '../../util/growable-array.ts';
 import type { SessionInput, TraceBuilder } from '../native/build.ts';
 import { MS_PER_S } from './fields.ts';
 import type { ImportOptions } from './import-options.ts';

@@ -6,7 +6,7 @@ import {
   growableUint16,
   growableUint32,
   LazyOptionalColumn,
-} from '../files/growable-array.ts';
+} from '../../util/growable-array.ts';
 import { traceHash } from './columns.ts';
 import { DuplicateIdDetector, NameInterner, Renumbering, ResourceInterner } from './interning.ts';
 import { type Trace, UNKNOWN_MB } from './trace.ts';

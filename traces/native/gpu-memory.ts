@@ -1,5 +1,5 @@
 import { pluralize } from '../../core/text.ts';
-import { formatShortNumber } from '../files/text-table.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 import { traceHash } from './columns.ts';
 import { type Trace, UNKNOWN_MB } from './trace.ts';
 

@@ -1,4 +1,4 @@
-import { formatShortNumber } from '../files/text-table.ts';
+import { formatShortNumber } from '../../util/text/text-table.ts';
 import type { ImportNote, Trace } from './trace.ts';
 
 const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;

@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, renameSync, rmSync, type Stats, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { CsvWriter, ESCAPES_FORMULAS_KEY } from '../files/csv.ts';
+import { CsvWriter, ESCAPES_FORMULAS_KEY } from '../../util/files/csv.ts';
 import {
   makeFolder,
   OutputFile,
   temporaryName,
   unwritableError,
   writeWholeFile,
-} from '../files/output.ts';
+} from '../../util/files/output.ts';
 import { columnsFileParts } from './columns.ts';
 import {
   CELLS_FILE,

@@ -2,11 +2,16 @@ import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { REPORTS, type ReportColumn, type ReportName } from '../../core/record/columns.ts';
-import { CsvWriter, ESCAPES_FORMULAS_KEY, formulaUnescaperFor } from '../files/csv.ts';
-import { growableFloat64 } from '../files/growable-array.ts';
-import { type OnProgress, pathKindOf } from '../files/input.ts';
-import { makeFolder, OutputFile, unwritableError, writeWholeFile } from '../files/output.ts';
-import { readVersioned } from '../files/versioned.ts';
+import { CsvWriter, ESCAPES_FORMULAS_KEY, formulaUnescaperFor } from '../../util/files/csv.ts';
+import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
+import {
+  makeFolder,
+  OutputFile,
+  unwritableError,
+  writeWholeFile,
+} from '../../util/files/output.ts';
+import { readVersioned } from '../../util/files/versioned.ts';
+import { growableFloat64 } from '../../util/growable-array.ts';
 import { tablePath } from '../native/header.ts';
 import { headersIn, readHead } from '../tables/header.ts';
 import { readTable, type TableRow } from '../tables/table.ts';

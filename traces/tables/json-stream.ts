@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import type { OnProgress } from '../files/input.ts';
-import { JSON_TOO_DEEP_TEXT, MAX_JSON_DEPTH } from '../files/json.ts';
+import type { OnProgress } from '../../util/files/input.ts';
+import { JSON_TOO_DEEP_TEXT, MAX_JSON_DEPTH } from '../../util/files/json.ts';
 import { readText } from './text.ts';
 
 /**

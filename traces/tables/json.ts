@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import type { OnProgress } from '../files/input.ts';
-import { JSON_TOO_DEEP_TEXT, parseJson } from '../files/json.ts';
+import type { OnProgress } from '../../util/files/input.ts';
+import { JSON_TOO_DEEP_TEXT, parseJson } from '../../util/files/json.ts';
 import type { Header } from './header.ts';
 import { MAX_JSON_TEXT, streamJsonLists } from './json-stream.ts';
 import { RowError, RowErrorList } from './row-errors.ts';

@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import { type OnProgress, pathKindOf } from '../files/input.ts';
+import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
 
 const MAGIC = 'PAR1';
 /** A group of rows is unpacked as a whole, and a few bytes can stand for millions of equal values. */

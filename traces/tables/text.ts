@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { analyse } from 'chardet';
 import { NbosError } from '../../core/errors.ts';
-import { type OnProgress, readBytes } from '../files/input.ts';
+import { type OnProgress, readBytes } from '../../util/files/input.ts';
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
 const BINARY = /[\u0000-\u0008\u000e-\u001f].*[\u0000-\u0008\u000e-\u001f]/s;

@@ -3,8 +3,13 @@ import { useState } from 'preact/hooks';
 import { shellQuote } from '../../core/config/shell-quote.ts';
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/text.ts';
-import type { TokenRecord } from '../../live/api/admin-types.ts';
-import { type ClassList, isWorkingLink, linksCsv, SEMESTER_DAYS } from '../../live/api/people.ts';
+import type { TokenRecord } from '../../live/protocol/api/admin-types.ts';
+import {
+  type ClassList,
+  DEFAULT_SIGN_IN_LINK_DAYS,
+  isWorkingLink,
+  linksCsv,
+} from '../../live/protocol/api/people.ts';
 import { CopyButton } from '../copy.tsx';
 import { askForConfirmation, Dialog } from '../dialog.tsx';
 import { GatewayResponseError } from '../gateway-request.ts';
@@ -37,7 +42,7 @@ export function LinkDaysField() {
   return (
     <label>
       Days for which a link works
-      <input name="days" type="number" min={1} required defaultValue={SEMESTER_DAYS} />
+      <input name="days" type="number" min={1} required defaultValue={DEFAULT_SIGN_IN_LINK_DAYS} />
     </label>
   );
 }

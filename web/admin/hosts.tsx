@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { pluralize } from '../../core/text.ts';
-import type { HostStatus, SystemStatus } from '../../live/api/admin-types.ts';
-import { stopObstacles } from '../../live/api/stop-obstacles.ts';
+import type { HostStatus, SystemStatus } from '../../live/protocol/api/admin-types.ts';
+import { stopObstacles } from '../../live/protocol/api/stop-obstacles.ts';
 import { CopyButton } from '../copy.tsx';
 import { askForConfirmation } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';

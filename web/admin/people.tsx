@@ -5,9 +5,9 @@ import type {
   SystemStatus,
   TokenRecord,
   UserUsage,
-} from '../../live/api/admin-types.ts';
-import { LINK_LABEL, linkExpiryDay } from '../../live/api/people.ts';
-import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+} from '../../live/protocol/api/admin-types.ts';
+import { LINK_LABEL, linkExpiryDay } from '../../live/protocol/api/people.ts';
+import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../live/protocol/api/quotas.ts';
 import { askForConfirmation } from '../dialog.tsx';
 import { usePolled } from '../use-polled.ts';
 import { AddedPeople, AddPeopleForm } from './add-people.tsx';

@@ -1,6 +1,6 @@
-import type { QuotaChange, TokenRecord, UserUsage } from '../../live/api/admin-types.ts';
-import { LINK_LABEL, linkExpiryDay } from '../../live/api/people.ts';
-import { QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+import type { QuotaChange, TokenRecord, UserUsage } from '../../live/protocol/api/admin-types.ts';
+import { LINK_LABEL, linkExpiryDay } from '../../live/protocol/api/people.ts';
+import { QUOTA_KINDS, QUOTAS } from '../../live/protocol/api/quotas.ts';
 import { Dialog } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';
 import { LinkDaysField } from './add-people.tsx';

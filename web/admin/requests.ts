@@ -1,13 +1,17 @@
 import { signal } from '@preact/signals';
 import { NbosError } from '../../core/errors.ts';
-import type { ClosedNotebook, EffectiveSettings, TokenRecord } from '../../live/api/admin-types.ts';
+import type {
+  ClosedNotebook,
+  EffectiveSettings,
+  TokenRecord,
+} from '../../live/protocol/api/admin-types.ts';
 import {
   type ClassList,
   LINK_LABEL,
   type SignInLink,
   signInLinkOf,
   siteUrlOf,
-} from '../../live/api/people.ts';
+} from '../../live/protocol/api/people.ts';
 import { requestGateway } from '../gateway-request.ts';
 
 /** In base64, a larger class list exceeds the gateway's limit on the body of a request. */

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
-import type { MonthlyUsage } from '../../live/api/admin-types.ts';
-import { usageCsv } from '../../live/api/people.ts';
+import type { MonthlyUsage } from '../../live/protocol/api/admin-types.ts';
+import { usageCsv } from '../../live/protocol/api/people.ts';
 import { usePolled } from '../use-polled.ts';
 import { DownloadCsv } from './download.tsx';
 

@@ -1,5 +1,5 @@
 import { gpusText } from '../../core/text.ts';
-import type { NotebookRequest, NotebookStatus } from '../../live/api/notebook-status.ts';
+import type { NotebookRequest, NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
 import type { Command, LabModules, Menu } from './jupyterlab.ts';
 import { statusDetailLines } from './status-text.ts';
 

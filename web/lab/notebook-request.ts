@@ -2,7 +2,7 @@ import {
   NOTEBOOK_REQUEST,
   type NotebookReply,
   type NotebookRequest,
-} from '../../live/api/notebook-status.ts';
+} from '../../live/protocol/api/notebook-status.ts';
 import type { Kernel } from './jupyterlab.ts';
 
 /**

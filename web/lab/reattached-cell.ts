@@ -2,7 +2,7 @@ import {
   CELL_OUTPUTS,
   type CellOutputs,
   type NotebookStatus,
-} from '../../live/api/notebook-status.ts';
+} from '../../live/protocol/api/notebook-status.ts';
 import type { CodeCell, Kernel, LabKernelMessage } from './jupyterlab.ts';
 
 /**

@@ -1,4 +1,4 @@
-import type { NotebookStatus, RecentCell } from '../../live/api/notebook-status.ts';
+import type { NotebookStatus, RecentCell } from '../../live/protocol/api/notebook-status.ts';
 import type { CodeCell, Kernel, LabModules, NotebookPanel } from './jupyterlab.ts';
 import { sendNotebookRequest } from './notebook-request.ts';
 import { ReattachedCell } from './reattached-cell.ts';

@@ -2,8 +2,8 @@ import {
   KERNEL_INFO_FEATURE,
   type NotebookRequest,
   type NotebookStatus,
-} from '../../live/api/notebook-status.ts';
-import { SAVING_LABELS } from '../../live/api/saving-status.ts';
+} from '../../live/protocol/api/notebook-status.ts';
+import { SAVING_LABELS } from '../../live/protocol/api/saving-status.ts';
 import { showLabDialog } from './dialog.ts';
 import type {
   Application,

@@ -1,9 +1,9 @@
 import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
 import { stateLabel } from '../../core/status/state-labels.ts';
 import { gpusText } from '../../core/text.ts';
-import { INTERVENTION_VERBS } from '../../live/api/interventions.ts';
-import type { NotebookStatus } from '../../live/api/notebook-status.ts';
-import { SAVING_LABELS, savingBadge } from '../../live/api/saving-status.ts';
+import { INTERVENTION_VERBS } from '../../live/protocol/api/interventions.ts';
+import type { NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
+import { SAVING_LABELS, savingBadge } from '../../live/protocol/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
 

@@ -9,7 +9,7 @@ import {
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { notebookState } from '../../core/status/notebook-state.ts';
 import type { WorkOutcome } from '../../core/status/outcome.ts';
-import type { NamedGpu, NamedGpuHolder } from '../../live/api/gpu-usage.ts';
+import type { NamedGpu, NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
 import { changesBetween } from './kernel-changes.ts';
 import { recentActivityOf } from './recent-activity.ts';

@@ -4,7 +4,7 @@ import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import type { Host } from '../../core/state/host.ts';
 import type { Session } from '../../core/state/session.ts';
 import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
-import { addNamesToUsage, type NamedGpuUsage } from '../../live/api/gpu-usage.ts';
+import { addNamesToUsage, type NamedGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { JournalReplay, RawActivityEvent } from './replay.ts';

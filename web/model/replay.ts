@@ -24,7 +24,7 @@ import {
   notebookState,
 } from '../../core/status/notebook-state.ts';
 import { type WorkOutcome, workOutcomeOf } from '../../core/status/outcome.ts';
-import { jobIdOf } from '../../live/api/job-name.ts';
+import { jobIdOf } from '../../live/protocol/api/job-name.ts';
 import { GpuMemoryCollector } from '../../sim/recorded/gpu-memory.ts';
 import {
   type CellRow,

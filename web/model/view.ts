@@ -2,7 +2,7 @@ import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
 import type { HostRefusal } from '../../core/reasons.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
 import type { WorkOutcome } from '../../core/status/outcome.ts';
-import type { NamedGpuUsage } from '../../live/api/gpu-usage.ts';
+import type { NamedGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 
 /**
  * The whole cluster at one moment, as plain data for the page to render. It is built from the

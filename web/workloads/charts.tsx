@@ -3,7 +3,7 @@ import {
   SESSION_STATE_LETTERS,
   type SessionRow,
   type Workload,
-} from '../../live/api/workload-types.ts';
+} from '../../live/protocol/api/workload-types.ts';
 import { timelinePathOf } from './timeline-path.ts';
 
 const HEIGHT = 40;

@@ -6,7 +6,7 @@ import type {
   TraceCheck,
   TraceFile,
   Workload,
-} from '../../live/api/workload-types.ts';
+} from '../../live/protocol/api/workload-types.ts';
 import { traceNameOf } from './names.ts';
 
 const EVERY_MS = 1_000;

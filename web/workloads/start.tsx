@@ -3,7 +3,7 @@ import type {
   OversizeHandling,
   SyntheticTraceRequest,
   TraceCheck,
-} from '../../live/api/workload-types.ts';
+} from '../../live/protocol/api/workload-types.ts';
 import { parseTypedColumns, workloadNameOf } from './names.ts';
 import {
   listTraces,

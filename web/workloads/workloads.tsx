@@ -1,5 +1,5 @@
 import { Fragment } from 'preact';
-import type { Workload } from '../../live/api/workload-types.ts';
+import type { Workload } from '../../live/protocol/api/workload-types.ts';
 import { askForConfirmation } from '../dialog.tsx';
 import { systemStatus } from '../status-polling.ts';
 import { formatHours, GpuChart, SessionTimelines } from './charts.tsx';

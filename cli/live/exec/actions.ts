@@ -1,8 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
-import { succeeds } from '../../../live/async/succeeds.ts';
-import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import { CellQueue } from '../../../live/client/exec/cell-queue.ts';
+import {
+  formatCellSelection,
+  type SelectedCell,
+} from '../../../live/client/exec/cell-selection.ts';
+import { findOrStartKernel } from '../../../live/client/exec/notebook-kernel.ts';
+import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
+import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
+import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   getString,
   isFlagSet,
@@ -12,18 +20,13 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { connectAdminClient, connectToKernel } from '../inspect/inspect-actions.ts';
-import { isCellUnfinished, readOutputs } from '../inspect/stored-outputs.ts';
 import { CellPrinter } from './cell-printer.ts';
-import { CellQueue } from './cell-queue.ts';
 import {
   buildCellResult,
   CellRunner,
   type ExecCellResult,
   logsCommandText,
 } from './cell-runner.ts';
-import { formatCellSelection, type SelectedCell } from './cell-selection.ts';
-import { findOrStartKernel } from './notebook-kernel.ts';
-import { NotebookWriter } from './notebook-writer.ts';
 
 /** EX_TEMPFAIL of sysexits.h: the cell has not ended yet. */
 const UNFINISHED = 75;

@@ -1,6 +1,6 @@
 import { stripVTControlCharacters } from 'node:util';
-import type { NotebookOutput } from '../../../live/jupyter/output-collector.ts';
-import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import type { NotebookOutput } from '../../../live/protocol/jupyter/output-collector.ts';
+import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import {
   getBoolean,
   isFlagSet,

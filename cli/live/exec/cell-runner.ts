@@ -1,13 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { historyCommandOf } from '../../../live/log/history-command.ts';
+import { BatchedWrites } from '../../../live/client/exec/batched-writes.ts';
+import type { SelectedCell } from '../../../live/client/exec/cell-selection.ts';
+import type { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
+import { SentCell, type SentCellOutcome } from '../../../live/client/exec/sent-cell.ts';
+import { isCellUnfinished } from '../../../live/client/stored-outputs.ts';
+import { historyCommandOf } from '../../../live/protocol/log/history-command.ts';
 import { getNumber, isFlagSet, type ParsedArguments } from '../../arguments.ts';
-import { isCellUnfinished } from '../inspect/stored-outputs.ts';
-import { BatchedWrites } from './batched-writes.ts';
 import type { CellPrinter } from './cell-printer.ts';
-import type { SelectedCell } from './cell-selection.ts';
-import type { NotebookWriter } from './notebook-writer.ts';
-import { SentCell, type SentCellOutcome } from './sent-cell.ts';
 
 const KERNEL_ID_CHARS = 8;
 /** The longest delay that `setTimeout` supports. With a longer delay, the timer fires at once. */

@@ -3,6 +3,8 @@ import { copyFile, rm } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
+import { SERVER_PATH_PREFIX } from '../../../live/client/notebook/open-notebook.ts';
 import {
   getString,
   isFlagSet,
@@ -12,8 +14,6 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { connectToKernel } from '../inspect/inspect-actions.ts';
-import { NotebookWriter } from './notebook-writer.ts';
-import { SERVER_PATH_PREFIX } from './open-notebook.ts';
 
 /** Deletes the copied notebook file; called when forking the kernel fails. */
 type Discard = () => Promise<unknown>;

@@ -1,7 +1,7 @@
 import { appendFileSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { runningSystemsFolder } from '../../../live/client/running-systems.ts';
-import { systemErrorText } from '../../../traces/files/output.ts';
+import { systemErrorText } from '../../../util/files/output.ts';
 
 /** The default place keeps the folders of this many cells. */
 const MAX_FOLDERS = 100;

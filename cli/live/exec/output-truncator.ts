@@ -1,4 +1,4 @@
-import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import type { OutputFolder } from './output-folder.ts';
 
 /** A long text keeps this many characters of its start, and as many of its end. */

@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from 'node:util';
-import { TerminalText } from '../../../live/jupyter/terminal-text.ts';
+import { TerminalText } from '../../../live/protocol/jupyter/terminal-text.ts';
 
 /** Nested progress bars move the cursor up by at most this many lines. */
 const MAX_HELD_LINES = 8;

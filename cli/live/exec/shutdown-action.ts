@@ -1,6 +1,8 @@
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
-import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import { findOrStartKernel } from '../../../live/client/exec/notebook-kernel.ts';
+import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
+import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import {
   isFlagSet,
   type ParsedArguments,
@@ -9,8 +11,6 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
-import { findOrStartKernel } from './notebook-kernel.ts';
-import { NotebookWriter } from './notebook-writer.ts';
 
 /**
  * `nbos shutdown`: stops the caller's kernel of a notebook, with its detached cells. It finds the

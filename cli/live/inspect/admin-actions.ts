@@ -1,14 +1,14 @@
 import { spawn } from 'node:child_process';
 import { readFileSync, readlinkSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
+import { type AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import type {
   FaultRequest,
   KernelStatus,
   MigrateRequest,
   TokenRecord,
-} from '../../../live/api/admin-types.ts';
-import { type AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
-import { textTable } from '../../../traces/files/text-table.ts';
+} from '../../../live/protocol/api/admin-types.ts';
+import { textTable } from '../../../util/text/text-table.ts';
 import {
   getNumber,
   getString,

@@ -1,8 +1,8 @@
 import { findSystem, runningDataFolder } from '../../../live/client/running-systems.ts';
 import { pathSecret } from '../../../live/gateway/index.ts';
+import { publicUrlOf } from '../../../live/launch/startup-message.ts';
+import { readClusterFile } from '../../../live/site/cluster-file.ts';
 import { type ParsedArguments, printResult } from '../../arguments.ts';
-import { readClusterFile } from '../options/cluster-file.ts';
-import { publicUrlOf } from './connect-text.ts';
 
 /**
  * Environment variables for a Jupyter Server that uses our gateway. The first makes the server send

@@ -2,12 +2,12 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import {
   PORT_FORWARD_TIMEOUT_MS,
   type PortForwardAnswer,
   type PortForwardOperation,
-} from '../../../live/wire/port-forward.ts';
+} from '../../../live/protocol/wire/port-forward.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
 import { type ParsedArguments, printNote, printResult, requireString } from '../../arguments.ts';
 import { connectToKernel } from './inspect-actions.ts';
 

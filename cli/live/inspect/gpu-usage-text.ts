@@ -7,9 +7,9 @@ import {
   type NamedGpuUsage,
   parkedText,
   queuePositionText,
-} from '../../../live/api/gpu-usage.ts';
-import { gbText } from '../../../live/wire/gpu-memory.ts';
-import { textTable } from '../../../traces/files/text-table.ts';
+} from '../../../live/protocol/api/gpu-usage.ts';
+import { gbText } from '../../../live/protocol/wire/gpu-memory.ts';
+import { textTable } from '../../../util/text/text-table.ts';
 
 /** The table of who is on each GPU, who is parked and who waits; '' without GPUs. */
 export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedGpuUsage): string {

@@ -1,10 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
-import type { HostStatus, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
-import { majorityObstacle } from '../../../live/api/stop-obstacles.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { assertDrainCanFinish, waitUntilSafeToStop } from '../../../live/client/drain-wait.ts';
+import type {
+  HostStatus,
+  KernelStatus,
+  SystemStatus,
+} from '../../../live/protocol/api/admin-types.ts';
+import { majorityObstacle } from '../../../live/protocol/api/stop-obstacles.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
 import {
   getNumber,
   getString,
@@ -12,7 +17,6 @@ import {
   printNote,
   printResult,
 } from '../../arguments.ts';
-import { assertDrainCanFinish, waitUntilSafeToStop } from './drain-wait.ts';
 import { connectAdminClient } from './inspect-actions.ts';
 import { hostsText } from './status-text.ts';
 

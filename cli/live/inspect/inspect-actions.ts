@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
 import { pluralize } from '../../../core/text.ts';
-import type { KernelStatus } from '../../../live/api/admin-types.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
+import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
+import type { KernelStatus } from '../../../live/protocol/api/admin-types.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
 import {
   getNumber,
   isFlagSet,
@@ -15,7 +16,6 @@ import {
 } from '../../arguments.ts';
 import { outputsText } from './outputs-text.ts';
 import { kernelsText, statusText } from './status-text.ts';
-import { isCellUnfinished, readOutputs } from './stored-outputs.ts';
 
 const WATCH_MS = 1_000;
 const CLEAR_SCREEN = '\u001b[2J\u001b[H';
@@ -110,7 +110,9 @@ export async function saveOutput(given: ParsedArguments): Promise<void> {
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );
-  const { insertOutputs, LocalNotebook } = await import('./notebook-file.ts');
+  const { insertOutputs, LocalNotebook } = await import(
+    '../../../live/client/notebook/notebook-file.ts'
+  );
   const notebook = new LocalNotebook(file, client, (note) => printNote(given, note));
   const { filled, missed } = await notebook.change((text) => insertOutputs(text, withOutputs));
   const rest = missed === 0 ? '' : `; not in the file: ${pluralize(missed, 'cell')} that ran`;

@@ -11,17 +11,17 @@ import type {
   KernelStatus,
   ReplicaStatus,
   SystemStatus,
-} from '../../../live/api/admin-types.ts';
-import { fullDiskText } from '../../../live/api/disks.ts';
-import { NO_USAGE } from '../../../live/api/gpu-usage.ts';
-import { withoutVsCodeIds } from '../../../live/api/session-path.ts';
+} from '../../../live/protocol/api/admin-types.ts';
+import { fullDiskText } from '../../../live/protocol/api/disks.ts';
+import { NO_USAGE } from '../../../live/protocol/api/gpu-usage.ts';
+import { withoutVsCodeIds } from '../../../live/protocol/api/session-path.ts';
 import {
   caveatsOf,
   pinsWithCost,
   unsavedCellsText,
   withoutCaveats,
-} from '../../../live/log/process-pins.ts';
-import { formatShortNumber, textTable } from '../../../traces/files/text-table.ts';
+} from '../../../live/protocol/log/process-pins.ts';
+import { formatShortNumber, textTable } from '../../../util/text/text-table.ts';
 import { gpuUsageText } from './gpu-usage-text.ts';
 
 const SHORT_ID = 8;

@@ -8,21 +8,7 @@ import { pluralize } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystemByDataFolder } from '../../../live/client/running-systems.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
-import { TEMPORARY_FOLDER } from '../../../live/stores/file-store.ts';
-import {
-  getNumber,
-  isFlagSet,
-  type ParsedArguments,
-  printNote,
-  printResult,
-} from '../../arguments.ts';
-import { runChecks } from '../doctor-actions.ts';
-import { dataFolder, readClusterFile } from '../options/cluster-file.ts';
-import { gatewayRunsKernels, readSiteFile } from '../settings/site-file.ts';
-import { joinedHostId } from '../site/joined-host.ts';
-import { applyHostsFlag, installHost, rejoinCommand } from './additional-hosts.ts';
-import { prepareDocker } from './docker.ts';
-import { installJupyterLab } from './jupyterlab.ts';
+import { installJupyterLab } from '../../../live/launch/install/jupyterlab.ts';
 import {
   AGENT_DATA_FOLDER,
   CHECKSUMS_FILE,
@@ -35,8 +21,8 @@ import {
   SITE_FILE,
   systemdUnitText,
   UNIT_FILE,
-} from './layout.ts';
-import { commandSucceeds, MachineChanger } from './machine.ts';
+} from '../../../live/launch/install/layout.ts';
+import { commandSucceeds, MachineChanger } from '../../../live/launch/install/machine.ts';
 import {
   checkHostnameResolves,
   ensureSelfSignedCert,
@@ -44,13 +30,27 @@ import {
   prepareKernelPython,
   readCertificate,
   serviceCommandLine,
-} from './prepare.ts';
-import { applyFlagsToSite } from './site-flags.ts';
+} from '../../../live/launch/install/prepare-server.ts';
 import {
   applySystemSettings,
   createSharedFolder,
   revertSystemSettings,
-} from './system-settings.ts';
+} from '../../../live/launch/install/system-settings.ts';
+import { dataFolder, readClusterFile } from '../../../live/site/cluster-file.ts';
+import { gatewayRunsKernels, readSiteFile } from '../../../live/site/site-file.ts';
+import { TEMPORARY_FOLDER } from '../../../live/stores/file-store.ts';
+import {
+  getNumber,
+  isFlagSet,
+  type ParsedArguments,
+  printNote,
+  printResult,
+} from '../../arguments.ts';
+import { runChecks } from '../doctor/actions.ts';
+import { joinedHostId } from '../serve/joined-host.ts';
+import { applyHostsFlag, installHost, rejoinCommand } from './additional-hosts.ts';
+import { prepareDocker } from './docker.ts';
+import { applyFlagsToSite } from './site-flags.ts';
 
 /** The wanted site file, while the doctor checks it. */
 const CANDIDATE = `${SITE_FILE}.new`;

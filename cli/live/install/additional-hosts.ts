@@ -3,13 +3,6 @@ import { resolve } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
-import { readInvitation } from '../../../live/keys/invitation.ts';
-import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
-import { runChecks } from '../doctor-actions.ts';
-import { readSecret } from '../read-secret.ts';
-import { hostSettings } from '../settings/flags.ts';
-import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../site/joined-host.ts';
-import { prepareDocker } from './docker.ts';
 import {
   AGENT_DATA_FOLDER,
   AGENT_LISTEN_ADDRESS,
@@ -18,9 +11,16 @@ import {
   SERVICE_NAME,
   systemdUnitText,
   UNIT_FILE,
-} from './layout.ts';
-import type { MachineChanger } from './machine.ts';
-import { applySystemSettings } from './system-settings.ts';
+} from '../../../live/launch/install/layout.ts';
+import type { MachineChanger } from '../../../live/launch/install/machine.ts';
+import { applySystemSettings } from '../../../live/launch/install/system-settings.ts';
+import { readInvitation } from '../../../live/protocol/keys/invitation.ts';
+import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
+import { runChecks } from '../doctor/actions.ts';
+import { readSecret } from '../read-secret.ts';
+import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../serve/joined-host.ts';
+import { hostSettings } from '../setting-flags.ts';
+import { prepareDocker } from './docker.ts';
 
 /** `nbos install --join` adds a machine to a site, and `--hosts` limits the number of hosts. */
 

@@ -1,9 +1,9 @@
 import { createEngineClient, ensureIsolatedNetwork } from '../../../live/agent/index.ts';
-import { DEFAULT_DOCKER_NETWORK } from '../../../live/grants/network.ts';
+import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/network.ts';
+import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
+import type { Settings } from '../../../live/site/settings.ts';
 import { type ParsedArguments, printNote } from '../../arguments.ts';
 import { buildImageIfMissing } from '../image-actions.ts';
-import { resolveDockerSettings } from '../options/docker-options.ts';
-import type { Settings } from '../settings/settings.ts';
 
 const REACH = `\
 made the Docker network ${DEFAULT_DOCKER_NETWORK}. Kernels cannot reach each other on it.

@@ -1,9 +1,9 @@
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { DEFAULT_DOCKER_NETWORK } from '../../../live/grants/network.ts';
+import { INSTALLED_PORT, type InstalledSiteFile } from '../../../live/launch/install/layout.ts';
+import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/network.ts';
+import { parsePublicUrl, readTlsFiles } from '../../../live/site/system-options.ts';
 import { getBoolean, getString, type ParsedArguments } from '../../arguments.ts';
-import { parsePublicUrl, readTlsFiles } from '../options/system-options.ts';
-import { INSTALLED_PORT, type InstalledSiteFile } from './layout.ts';
 
 const HTTPS_PORT = 443;
 

@@ -2,13 +2,13 @@ import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
-import { JOB_ID_PATTERN, type JobStatus } from '../../../live/api/job-types.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
-import { fileIdAt } from '../../../live/files/notebook-identity.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
-import { withSenderPrefix } from '../../../live/jupyter/user-notes.ts';
+import { JOB_ID_PATTERN, type JobStatus } from '../../../live/protocol/api/job-types.ts';
+import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
+import { fileIdAt } from '../../../live/protocol/notebook/notebook-identity.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
 import {
   getNumber,
   getString,

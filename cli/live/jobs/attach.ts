@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
 import pLimit from 'p-limit';
-import type { JobStatus, TerminalSize } from '../../../live/api/job-types.ts';
-import { noteContent } from '../../../live/jupyter/user-notes.ts';
+import type { JobStatus, TerminalSize } from '../../../live/protocol/api/job-types.ts';
+import { noteContent } from '../../../live/protocol/jupyter/user-notes.ts';
 import { type RemoteJob, writeToStream } from './remote-job.ts';
 
 /** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */

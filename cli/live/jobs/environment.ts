@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
-import { machineId } from '../../../live/files/machine-id.ts';
 import type { JobRequest } from '../../../live/gateway/index.ts';
-import { shellVariables } from '../../../live/grants/shell-variables.ts';
+import { shellVariables } from '../../../live/protocol/grants/shell-variables.ts';
+import { machineId } from '../../../util/files/machine-id.ts';
 
 const PROBE_MS = 30_000;
 

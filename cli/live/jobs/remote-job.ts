@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
 import {
   type JobInput,
   type JobLogPage,
   type JobOutput,
   type JobStatus,
   MAX_JOB_INPUT_BYTES,
-} from '../../../live/api/job-types.ts';
-import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
-import { noteContent } from '../../../live/jupyter/user-notes.ts';
+} from '../../../live/protocol/api/job-types.ts';
+import { noteContent } from '../../../live/protocol/jupyter/user-notes.ts';
 import { isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */

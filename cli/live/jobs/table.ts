@@ -1,7 +1,7 @@
 import { formatDuration } from '../../../core/config/duration.ts';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
-import type { JobStatus } from '../../../live/api/job-types.ts';
-import { textTable } from '../../../traces/files/text-table.ts';
+import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
+import { textTable } from '../../../util/text/text-table.ts';
 
 const COMMAND_COLUMNS = 60;
 const FAILURES_EXPLAINED = 3;

@@ -2,12 +2,22 @@ import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { HostShortageError } from '../../../live/api/host-shortage.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
+import { PendingKernel } from '../../../live/client/relay/pending-kernel.ts';
+import {
+  Relay,
+  type RelayExitReason,
+  type RelayedKernel,
+  readConnectionFile,
+} from '../../../live/client/relay/relay.ts';
+import { NotebookRenameTracker } from '../../../live/client/relay/renames.ts';
+import { VsCodeKernel } from '../../../live/client/relay/vscode-kernel.ts';
+import { isVsCodeConnectionFile } from '../../../live/client/relay/vscode-requests.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
-import { readNotebookIdentity } from '../../../live/files/notebook-identity.ts';
-import { unwritableError } from '../../../traces/files/output.ts';
+import { HostShortageError } from '../../../live/protocol/api/host-shortage.ts';
+import { readNotebookIdentity } from '../../../live/protocol/notebook/notebook-identity.ts';
+import { unwritableError } from '../../../util/files/output.ts';
 import {
   getString,
   type ParsedArguments,
@@ -16,11 +26,6 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
-import { PendingKernel } from './pending-kernel.ts';
-import { Relay, type RelayExitReason, type RelayedKernel, readConnectionFile } from './relay.ts';
-import { NotebookRenameTracker } from './renames.ts';
-import { VsCodeKernel } from './vscode-kernel.ts';
-import { isVsCodeConnectionFile } from './vscode-requests.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;

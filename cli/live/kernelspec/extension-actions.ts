@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { EXTENSION_NAME, loadNbosExtension } from '../../../live/gateway/index.ts';
-import { unwritableError } from '../../../traces/files/output.ts';
+import { unwritableError } from '../../../util/files/output.ts';
 import { getString, type ParsedArguments, printResult } from '../../arguments.ts';
 import { jupyterFolder } from './jupyter-folder.ts';
 

@@ -4,12 +4,12 @@ import { basename, dirname, join, posix, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
 import { findSystem } from '../../../live/client/running-systems.ts';
-import { pathKindOf } from '../../../traces/files/input.ts';
-import { systemErrorText } from '../../../traces/files/output.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
+import { pathKindOf } from '../../../util/files/input.ts';
+import { systemErrorText } from '../../../util/files/output.ts';
 import { type ParsedArguments, printResult, requireString } from '../../arguments.ts';
 
 const REMOTE = 'server:';

@@ -4,7 +4,6 @@ import { mkdir, readFile, rm, rmdir } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
 import {
@@ -21,8 +20,9 @@ import {
   type LoginAnswer,
   proofPath,
   SERVER_FILE,
-} from '../../../live/grants/login-proof.ts';
-import { unwritableError } from '../../../traces/files/output.ts';
+} from '../../../live/protocol/grants/login-proof.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
+import { unwritableError } from '../../../util/files/output.ts';
 import {
   getString,
   type ParsedArguments,

@@ -1,4 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
+import { CHECKSUMS_FILE } from '../../../live/launch/install/layout.ts';
+import { MachineChanger } from '../../../live/launch/install/machine.ts';
 import {
   isWorkingLink,
   LINK_LABEL,
@@ -6,8 +8,8 @@ import {
   linksCsv,
   signInLinkOf,
   siteUrlOf,
-} from '../../../live/api/people.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/grants/user-directory.ts';
+} from '../../../live/protocol/api/people.ts';
+import { SYSTEM_DIRECTORY } from '../../../live/protocol/grants/user-directory.ts';
 import {
   getNumber,
   isFlagSet,
@@ -17,8 +19,6 @@ import {
 } from '../../arguments.ts';
 import { warnOfDownHosts } from '../inspect/admin-actions.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
-import { CHECKSUMS_FILE } from '../install/layout.ts';
-import { MachineChanger } from '../install/machine.ts';
 import { readUserNames } from './list.ts';
 
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */

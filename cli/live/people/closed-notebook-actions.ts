@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { formatShortNumber, textTable } from '../../../traces/files/text-table.ts';
+import { formatShortNumber, textTable } from '../../../util/text/text-table.ts';
 import { getString, type ParsedArguments, printResult } from '../../arguments.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
 

@@ -1,4 +1,4 @@
-import { SEMESTER_DAYS } from '../../../live/api/people.ts';
+import { DEFAULT_SIGN_IN_LINK_DAYS } from '../../../live/protocol/api/people.ts';
 import {
   addCommand,
   booleanOption,
@@ -15,7 +15,9 @@ const FROM = {
   column: stringOption('heading or number of the column of --from that has the user names'),
 };
 const DAYS = {
-  days: integerOption('days', 1, 'days for which the links work', { default: SEMESTER_DAYS }),
+  days: integerOption('days', 1, 'days for which the links work', {
+    default: DEFAULT_SIGN_IN_LINK_DAYS,
+  }),
 };
 
 function action(name: 'addPeople' | 'renewPeople' | 'removePeople') {

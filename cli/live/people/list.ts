@@ -6,8 +6,8 @@ import {
   readClassTable,
   userNamesInClassList,
 } from '../../../live/gateway/index.ts';
-import { pathKindOf } from '../../../traces/files/input.ts';
 import { decodeText, readText } from '../../../traces/tables/text.ts';
+import { pathKindOf } from '../../../util/files/input.ts';
 import { getString, getStrings, type ParsedArguments, printNote } from '../../arguments.ts';
 
 /**

@@ -18,50 +18,50 @@ import {
   replicaOpener,
   startAgent,
 } from '../../../live/agent/index.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
-import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
+import { closeAgents } from '../../../live/launch/close-agents.ts';
+import { installedHostData } from '../../../live/launch/install/layout.ts';
+import { openLog, openLogReader } from '../../../live/launch/log.ts';
+import { createProcessFactory } from '../../../live/launch/run-agent.ts';
+import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import { reconcileLimits } from '../../../live/options.ts';
-import { StoreCipher } from '../../../live/stores/encryption.ts';
-import { portableStoreUrl } from '../../../live/stores/open-store.ts';
+import { type HostKeys, readHostKeys } from '../../../live/protocol/keys/host-keys.ts';
+import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import {
   endpointOf,
   type HostPort,
   isWildcard,
   needsIpv6,
   unbracketIpv6,
-} from '../../../live/wire/addresses.ts';
-import { AcceptedPeers } from '../../../live/wire/known-hosts.ts';
-import { unwritableError } from '../../../traces/files/output.ts';
-import { type ParsedArguments, printNote, requireString } from '../../arguments.ts';
-import { installedHostData } from '../install/layout.ts';
-import { dataFolder } from '../options/cluster-file.ts';
+} from '../../../live/protocol/wire/addresses.ts';
+import { AcceptedPeers } from '../../../live/protocol/wire/known-hosts.ts';
+import { dataFolder } from '../../../live/site/cluster-file.ts';
 import {
   checkWorkspace,
   createContainerFactory,
   resolveDockerSettings,
-} from '../options/docker-options.ts';
+} from '../../../live/site/docker-options.ts';
 import {
   type AgentGpuSettings,
   detectHostGpus,
   resolveGpuSelection,
-} from '../options/gpu-options.ts';
-import { resolveGrantSettings } from '../options/grant-options.ts';
-import { checkKernelEnv, parseKernelEnvFlag } from '../options/kernel-env.ts';
-import { privateFolders, rejectPrivateFolderOverlap } from '../options/private-folders.ts';
-import { createSocketFolder } from '../options/runtime-folder.ts';
+} from '../../../live/site/gpu-options.ts';
+import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
+import { resolveHostId } from '../../../live/site/host-id.ts';
+import { HostLimits } from '../../../live/site/host-limits.ts';
+import { checkKernelEnv, parseKernelEnvFlag } from '../../../live/site/kernel-env.ts';
+import { privateFolders, rejectPrivateFolderOverlap } from '../../../live/site/private-folders.ts';
+import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
+import type { Settings } from '../../../live/site/settings.ts';
 import {
   openKernelStore,
   parseAddressOption,
   parseStoreUrl,
   readGivenOptions,
-} from '../options/system-options.ts';
-import type { Settings } from '../settings/settings.ts';
-import { resolveHostId } from '../site/host-id.ts';
-import { HostLimits } from '../site/host-limits.ts';
-import { closeAgents } from './close-agents.ts';
-import { openLog, openLogReader } from './log.ts';
-import { createProcessFactory } from './run-agent.ts';
-import { waitForInterrupt } from './until-interrupted.ts';
+} from '../../../live/site/system-options.ts';
+import { portableStoreUrl } from '../../../live/stores/open-store.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
+import { unwritableError } from '../../../util/files/output.ts';
+import { type ParsedArguments, printNote, requireString } from '../../arguments.ts';
 
 /** Time without an answer from the gateway before the first troubleshooting hint is printed. */
 const QUIET_MS = 10_000;

@@ -1,14 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
+import { exitWithParent } from '../../../live/launch/children.ts';
+import { closeAgents } from '../../../live/launch/close-agents.ts';
+import { openLog } from '../../../live/launch/log.ts';
+import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
+import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
+import { dataFolder, requireClusterFile } from '../../../live/site/cluster-file.ts';
+import type { PolicyLoader } from '../../../live/site/system-options.ts';
 import { isFlagSet, type ParsedArguments, requireString } from '../../arguments.ts';
-import { dataFolder, requireClusterFile } from '../options/cluster-file.ts';
-import type { PolicyLoader } from '../options/system-options.ts';
-import { gatewayCommandOf, hostSettings } from '../settings/flags.ts';
-import { joiningAgentArguments } from '../site/joined-host.ts';
-import { exitWithParent } from './children.ts';
-import { closeAgents } from './close-agents.ts';
-import { openLog } from './log.ts';
-import { raiseSessionPriority } from './session-priority.ts';
-import { waitForInterrupt } from './until-interrupted.ts';
+import { gatewayCommandOf, hostSettings } from '../setting-flags.ts';
+import { joiningAgentArguments } from './joined-host.ts';
 
 /** Settings of `nbos agent` that only a host with --join uses. */
 const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-network'] as const;
@@ -20,7 +20,7 @@ const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-net
 export async function serveGateway(given: ParsedArguments, load: PolicyLoader): Promise<void> {
   exitWithParent();
   raiseSessionPriority();
-  const { runGateway } = await import('./run-gateway.ts');
+  const { runGateway } = await import('../../../live/launch/run-gateway.ts');
   const gateway = await Promise.race([
     runGateway(gatewayCommandOf(given), load),
     waitForInterrupt(),
@@ -66,7 +66,7 @@ export async function serveAgent(typed: ParsedArguments): Promise<void> {
       `It has ${cluster.hosts.map((each) => each.id).join(', ')}.`,
     );
   const log = openLog(data, id, cluster.limits);
-  const { runAgent } = await import('./run-agent.ts');
+  const { runAgent } = await import('../../../live/launch/run-agent.ts');
   const agent = await runAgent({ data, cluster, host, log });
   process.stdout.write(`ready ${id}\n`);
   await waitForInterrupt();

@@ -1,37 +1,41 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { Agent } from '../../../live/agent/index.ts';
-import type { HostStatus } from '../../../live/api/admin-types.ts';
-import { interruptController } from '../../../live/async/interrupt.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem, type GatewayAddress } from '../../../live/client/running-systems.ts';
-import { InProcessTransport } from '../../../live/wire/in-process-transport.ts';
-import { getString, isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
-import { startupMessage } from '../inspect/connect-text.ts';
-import { SITE_FILE } from '../install/layout.ts';
+import { localAgentCommand } from '../../../live/launch/agent-command.ts';
+import {
+  exitWithParent,
+  type SplitChildProcess,
+  startChild,
+} from '../../../live/launch/children.ts';
+import { closeAgents } from '../../../live/launch/close-agents.ts';
+import { mustDropPrivileges } from '../../../live/launch/drop-privileges.ts';
+import { SITE_FILE } from '../../../live/launch/install/layout.ts';
+import { disabledGpuFeatureLines, localGpuSettings } from '../../../live/launch/local-gpus.ts';
+import { localHosts } from '../../../live/launch/local-hosts.ts';
+import { openLog } from '../../../live/launch/log.ts';
+import { startPeriodicDoctor } from '../../../live/launch/periodic-doctor.ts';
+import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
+import { startupMessage } from '../../../live/launch/startup-message.ts';
+import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
+import type { HostStatus } from '../../../live/protocol/api/admin-types.ts';
+import { InProcessTransport } from '../../../live/protocol/wire/in-process-transport.ts';
 import {
   type ClusterFile,
   dataFolder,
   prepareClusterRollback,
   readClusterFile,
   requireClusterFile,
-} from '../options/cluster-file.ts';
-import { resolveDockerSettings } from '../options/docker-options.ts';
-import { resolveGrantSettings } from '../options/grant-options.ts';
-import { loadLiveConfig, type PolicyLoader } from '../options/system-options.ts';
-import { gatewayCommandOf, settingsFromFlags, settingsToArguments } from '../settings/flags.ts';
-import { gatewayRunsKernels } from '../settings/site-file.ts';
-import { mergeGatewaySettings } from '../site/start-settings.ts';
-import { localAgentCommand } from './agent-command.ts';
-import { exitWithParent, type SplitChildProcess, startChild } from './children.ts';
-import { closeAgents } from './close-agents.ts';
-import { mustDropPrivileges } from './drop-privileges.ts';
-import { disabledGpuFeatureLines, localGpuSettings } from './local-gpus.ts';
-import { localHosts } from './local-hosts.ts';
-import { openLog } from './log.ts';
-import { startPeriodicDoctor } from './periodic-doctor.ts';
-import { raiseSessionPriority } from './session-priority.ts';
-import { waitForInterrupt } from './until-interrupted.ts';
+} from '../../../live/site/cluster-file.ts';
+import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
+import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
+import { gatewayRunsKernels } from '../../../live/site/site-file.ts';
+import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';
+import { loadLiveConfig, type PolicyLoader } from '../../../live/site/system-options.ts';
+import { interruptController } from '../../../util/async/interrupt.ts';
+import { getString, isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
+import { gatewayCommandOf, settingsFromFlags, settingsToArguments } from '../setting-flags.ts';
 
 /** Timeout for a process to start, and for hosts to connect. */
 const START_MS = 60_000;
@@ -127,7 +131,7 @@ async function serveTogether(
 ): Promise<void> {
   // Imported lazily, because `nbos up --split` runs the gateway in a child process and does not
   // need the gateway's code itself.
-  const { runGateway } = await import('./run-gateway.ts');
+  const { runGateway } = await import('../../../live/launch/run-gateway.ts');
   const nearby = new InProcessTransport();
   const gateway = await runGateway(gatewayCommandOf(given), load, nearby);
   const { data, cluster } = gateway;
@@ -211,7 +215,7 @@ async function agentsHere(
   cluster: ClusterFile,
   nearby?: InProcessTransport,
 ): Promise<Agent[]> {
-  const { runAgent } = await import('./run-agent.ts');
+  const { runAgent } = await import('../../../live/launch/run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
     localHosts(data, cluster).map(({ host, joinable }) =>

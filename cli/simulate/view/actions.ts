@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { loadLiveWhatIfBasis } from '../../../experiments/fidelity/fidelity.ts';
+import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import {
   getNumber,
@@ -12,7 +13,6 @@ import {
   printResult,
   requireString,
 } from '../../arguments.ts';
-import { waitForInterrupt } from '../../live/serve/until-interrupted.ts';
 import { loadSimulatedWhatIfBasis } from '../recorded-workload.ts';
 import { writeRecordedJournal, writeSimulatedJournal } from './journal-parts.ts';
 import { describeViewedRun } from './run-description.ts';

@@ -5,7 +5,6 @@ import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { NbosError } from '../../../core/errors.ts';
 import type { ViewedRun } from '../../../core/record/history.ts';
-import { pageQuery } from '../../../live/api/page-address.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
@@ -16,6 +15,7 @@ import {
   JournalStreams,
   listen,
 } from '../../../live/gateway/index.ts';
+import { pageQuery } from '../../../live/protocol/api/page-address.ts';
 import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
 
 const NO_ACCESS = {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWholeFile } from '../../../traces/files/output.ts';
+import { writeWholeFile } from '../../../util/files/output.ts';
 
 export interface PdfOptions {
   /** page width in points; the figure fills the page */

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { didYouMeanHint } from '../../../traces/files/suggest.ts';
+import { didYouMeanHint } from '../../../util/text/suggest.ts';
 import { TEXT_COLOR } from './theme.ts';
 
 /** How the lines, bars and points of one policy are drawn, in every figure of a report. */

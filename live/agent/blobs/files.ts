@@ -13,9 +13,9 @@ import {
 import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
-import { syncFolder } from '../../files/atomic-write.ts';
-import { appenderWithPeriodicSync, diskSyncQueue } from '../../files/disk-queue.ts';
-import { withDiskReserve } from '../../files/disk-reserve.ts';
+import { syncFolder } from '../../../util/files/atomic-write.ts';
+import { appenderWithPeriodicSync, diskSyncQueue } from '../../../util/files/disk-queue.ts';
+import { withDiskReserve } from '../../../util/files/disk-reserve.ts';
 import { cacheBlobHash } from './hash-cache.ts';
 
 /** In-memory metadata of a blob file. */

@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pMap from 'p-map';
-import { FileHash, sha256Hex } from '../../files/hash-threads.ts';
+import { FileHash, sha256Hex } from '../../../util/files/hash-threads.ts';
 
 /** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;

@@ -1,4 +1,4 @@
-import { PendingRequests } from '../../async/pending-requests.ts';
+import { PendingRequests } from '../../../util/async/pending-requests.ts';
 import { hostUnreachableError, type SendToPeer } from './sender.ts';
 
 /** A host's answer to an offer of blobs: the hashes that it does not have. */

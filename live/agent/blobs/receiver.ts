@@ -1,6 +1,6 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import type { Logger } from 'pino';
-import { FileHash, sha256Hex } from '../../files/hash-threads.ts';
+import { FileHash, sha256Hex } from '../../../util/files/hash-threads.ts';
 import { BlobFiles, type IncomingBlobFile } from './files.ts';
 import { CHUNK_BYTES, type SendToPeer } from './sender.ts';
 

@@ -1,7 +1,7 @@
 import { type FileHandle, open } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { PeerMessage } from '../../wire/messages.ts';
+import type { PeerMessage } from '../../protocol/wire/messages.ts';
 import type { BlobFiles } from './files.ts';
 
 /** Size of the chunks in which a blob is sent to another host. */

@@ -1,7 +1,7 @@
 import { Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { SIDE_COMMAND_GRACE_MS, SIDE_COMMAND_MAX_BYTES } from '../kernel/launcher.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import type { ContainerEngineClient } from './engine.ts';

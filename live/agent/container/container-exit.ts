@@ -1,5 +1,9 @@
 import type Docker from 'dockerode';
-import { diagnoseExit, LAST_OUTPUT_SEPARATOR, type MemoryLimit } from '../../exit-diagnosis.ts';
+import {
+  diagnoseExit,
+  LAST_OUTPUT_SEPARATOR,
+  type MemoryLimit,
+} from '../../protocol/exit-diagnosis.ts';
 import type { OomKillDetector } from '../kernel/tree/oom-watch.ts';
 import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
 

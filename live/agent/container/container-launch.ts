@@ -1,5 +1,5 @@
 import { delimiter, dirname, join, sep } from 'node:path';
-import type { KernelRights } from '../../grants/grant.ts';
+import type { KernelRights } from '../../protocol/grants/grant.ts';
 import {
   containerVariables,
   datasetVariables,

@@ -1,6 +1,6 @@
 import type Docker from 'dockerode';
-import { finishesWithin } from '../../async/with-timeout.ts';
-import { describeExit } from '../../exit-diagnosis.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
+import { describeExit } from '../../protocol/exit-diagnosis.ts';
 import type {
   ProcessLogger,
   ProcessOptions,

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
-import { MAX_STOP_MS } from '../../shutdown-timeouts.ts';
+import { MAX_STOP_MS } from '../../protocol/shutdown-timeouts.ts';
 import type { ContainerGpuSetup } from '../gpu/access.ts';
 import { STOP_SIGNAL } from './agent-liveness-socket.ts';
 import { CONTAINER_LABELS, type ContainerKind } from './names.ts';

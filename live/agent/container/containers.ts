@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import pLimit from 'p-limit';
-import type { HostEnvironment, KernelRights } from '../../grants/grant.ts';
+import type { HostEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
 import type { ContainerGpuSetup, GpuAccess } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';

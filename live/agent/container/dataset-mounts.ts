@@ -1,6 +1,6 @@
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import type { Dataset } from '../../grants/grant.ts';
+import type { Dataset } from '../../protocol/grants/grant.ts';
 import type { ContainerRequest } from './container-request.ts';
 import { folderContains, type ResolvedPath, resolveSymlinks } from './resolved-path.ts';
 import type { SharedWorkspace } from './workspace-mount.ts';

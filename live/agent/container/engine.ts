@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { inspect } from 'node:util';
 import Docker from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { CONTAINER_ENGINE_LIMITS, type EngineLimits } from './limits.ts';
 
 const DEFAULT_SOCKET = 'unix:///var/run/docker.sock';

@@ -1,4 +1,4 @@
-import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
 
 const ENGINE = {
   pullStallMs: [60_000, 'time after which a stalled image pull fails'],

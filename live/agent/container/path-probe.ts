@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { constants } from 'node:fs';
 import type { Socket } from 'node:net';
 import { NbosError } from '../../../core/errors.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
 
 /**
  * Inspects paths that may lie on a file server. A call to a server that does not answer blocks its

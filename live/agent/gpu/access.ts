@@ -1,4 +1,4 @@
-import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
+import type { UnfitGpu } from '../../protocol/wire/unfit-gpu.ts';
 import type { GpuReading } from './ledger/gpu-meter.ts';
 
 /** A health problem of a GPU. */

@@ -1,8 +1,8 @@
 import { totalmem } from 'node:os';
 import { CUDA_CONTEXT_MB, UNUSABLE_MB } from '../../../core/gpus/booking.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuReport } from '../../wire/gpu-memory.ts';
-import type { HostMemoryReport } from '../../wire/messages.ts';
+import type { GpuReport } from '../../protocol/wire/gpu-memory.ts';
+import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccess, GpuConsumer } from './access.ts';

@@ -1,4 +1,4 @@
-import { runInBackground } from '../../async/background.ts';
+import { runInBackground } from '../../../util/async/background.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccess, GpuConsumer } from './access.ts';
 import type { FreedMemoryWaiter } from './freed-memory.ts';

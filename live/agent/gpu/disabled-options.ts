@@ -1,7 +1,7 @@
 import { mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 
 /** Options that `nbos doctor --gpu` tries. A file `OPTION.off` says why one does not work here. */
 const TRIED = ['parking', 'parkedMoves'] as const;

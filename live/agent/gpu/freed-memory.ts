@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { finishesWithin } from '../../async/with-timeout.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { GpuAccess, GpuConsumer } from './access.ts';
 

@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../core/backoff.ts';
-import { runInBackground } from '../../async/background.ts';
-import { finishesWithin } from '../../async/with-timeout.ts';
-import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../wire/gpu-memory.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
+import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/gpu-memory.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuConsumer } from './access.ts';

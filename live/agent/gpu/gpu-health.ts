@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
+import type { UnfitGpu } from '../../protocol/wire/unfit-gpu.ts';
 import type { GpuAccess, GpuHealthProblem } from './access.ts';
 import type { DeviceGuard } from './device-guard.ts';
 

@@ -4,7 +4,7 @@ import { freemem } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { KeyedQueue } from '../../async/keyed-queue.ts';
+import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { processTreePids } from '../kernel/tree/start-tree.ts';
 import type { ContainerGpuSetup, GpuAccess, GpuConsumer, GpuHealthProblem } from './access.ts';
 import { cdiNames } from './cdi.ts';

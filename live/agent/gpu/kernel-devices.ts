@@ -1,7 +1,7 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverWork, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { VisibleGpuNumbers } from '../kernel/cuda.ts';
-import type { NeighbourGpuMemory } from '../kernel/room/request.ts';
+import type { NeighbourGpuMemory } from '../kernel/memory-requests/request.ts';
 import type { ForeignGpuProcess } from './ledger/gpu-meter.ts';
 import type { FailedAllocation, MakeRoomResult } from './ledger/make-room.ts';
 import type { GpuLeaseResult, GpuRequirements, ProcessGpuDescription } from './ledger/records.ts';

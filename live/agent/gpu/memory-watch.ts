@@ -1,7 +1,7 @@
-import { runInBackground } from '../../async/background.ts';
-import type { GpuReport } from '../../wire/gpu-memory.ts';
-import { spareMb } from '../../wire/memory-reserve.ts';
-import type { HostMemoryReport } from '../../wire/messages.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import type { GpuReport } from '../../protocol/wire/gpu-memory.ts';
+import { spareMb } from '../../protocol/wire/memory-reserve.ts';
+import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccess } from './access.ts';

@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs';
 import { chmod, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
-import { forkSiblingModule } from '../../grants/as-account.ts';
-import { type UnixAccount, VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
+import { forkSiblingModule } from '../../protocol/grants/as-account.ts';
+import { type UnixAccount, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
 import { chownToAgent, chownToContainerUser, SharedStateFolder } from '../container/state-share.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
 import {

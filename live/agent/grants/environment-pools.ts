@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
-import type { HostEnvironment } from '../../grants/grant.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import type { HostEnvironment } from '../../protocol/grants/grant.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { PrewarmedProcess, RuntimeFactory } from '../kernel/runtime.ts';
 import { DEFAULT_KERNEL_USER, type KernelUser, kernelUserOf } from '../kernel/user-folders.ts';
 

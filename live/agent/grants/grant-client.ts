@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import type { GrantRequest, KernelGrant } from '../../grants/grant.ts';
-import type { AgentNotification, GatewayNotification } from '../../wire/messages.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import type { GrantRequest, KernelGrant } from '../../protocol/grants/grant.ts';
+import type { AgentNotification, GatewayNotification } from '../../protocol/wire/messages.ts';
 
 /** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
 const AGAIN_MS = 1_000;

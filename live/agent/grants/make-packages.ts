@@ -1,5 +1,5 @@
-import { switchToAccount } from '../../grants/as-account.ts';
-import type { UnixAccount } from '../../grants/grant.ts';
+import { switchToAccount } from '../../protocol/grants/as-account.ts';
+import type { UnixAccount } from '../../protocol/grants/grant.ts';
 import { ensurePackageEnvironment } from '../kernel/environment/packages.ts';
 
 /**

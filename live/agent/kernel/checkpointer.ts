@@ -1,4 +1,4 @@
-import { withTimeout } from '../../async/with-timeout.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
 import type { CheckpointerCall } from './cuda.ts';
 import { helperSource } from './helper-injection.ts';
 import type { StartedProcess } from './launcher.ts';

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { HELPER_LOADER_FILE, helperFolder } from '../../files/helper-folder.ts';
-import { userRuntimePath } from '../../files/user-runtime.ts';
+import { userRuntimePath } from '../../../util/files/user-runtime.ts';
+import { HELPER_LOADER_FILE, helperFolder } from '../../helper/helper-folder.ts';
 
 /** The Python helper, packaged for injection into a kernel. */
 export interface HelperProgram {

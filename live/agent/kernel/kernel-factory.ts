@@ -1,4 +1,4 @@
-import type { HostEnvironment } from '../../grants/grant.ts';
+import type { HostEnvironment } from '../../protocol/grants/grant.ts';
 import { JupyterProcess, type JupyterProcessOptions, kernelDiedError } from './jupyter-process.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';

@@ -1,4 +1,4 @@
-import type { HostEnvironment, KernelRights } from '../../grants/grant.ts';
+import type { HostEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
 import type { PortBridge, StateUpdate } from './runtime.ts';
 import type { ProcessAddress, TreeTrackingHandle } from './tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';

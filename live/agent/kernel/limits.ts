@@ -1,5 +1,5 @@
-import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
-import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
+import { INBOX_LIMITS } from '../../protocol/jupyter/inbox.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
 
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],

@@ -1,6 +1,6 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { withTimeout } from '../../async/with-timeout.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
 /** What NotebookOS and Python put into a package directory by themselves. */

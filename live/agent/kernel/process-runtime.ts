@@ -5,20 +5,20 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import { JOB_SESSION } from '../../api/job-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import { setStallAwareTimeout } from '../../async/timeout.ts';
-import type { KernelGrant, KernelRights } from '../../grants/grant.ts';
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../jupyter/headers.ts';
-import { inboxFullResponse } from '../../jupyter/inbox.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/user-notes.ts';
-import { mergeDeltas } from '../../log/delta.ts';
-import type { Delta, StateUnit } from '../../log/entries.ts';
-import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
-import { type HelperProcessFacts, parseProcessFacts } from '../../wire/process-facts.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import { setStallAwareTimeout } from '../../../util/async/timeout.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import type { KernelGrant, KernelRights } from '../../protocol/grants/grant.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { inboxFullResponse } from '../../protocol/jupyter/inbox.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { mergeDeltas } from '../../protocol/log/delta.ts';
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
+import { type HelperProcessFacts, parseProcessFacts } from '../../protocol/wire/process-facts.ts';
 import { CellStartMarker } from './cell-start-marker.ts';
 import { runGpuCheckpointer } from './checkpointer.ts';
 import { asksToExit, buildCellRequest } from './connection/cell-request.ts';
@@ -37,9 +37,9 @@ import {
 import type { KernelLauncher, ProcessLogger, StartedProcess } from './launcher.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { pollLoadedModules } from './loaded-modules.ts';
+import { GpuMemoryRequestSocket } from './memory-requests/channel.ts';
+import type { GpuMemoryService } from './memory-requests/request.ts';
 import { removeTree } from './remove-tree.ts';
-import { GpuMemoryRequestSocket } from './room/channel.ts';
-import type { GpuMemoryService } from './room/request.ts';
 import type {
   ApplyResult,
   CellResult,

@@ -1,6 +1,6 @@
 import { readdir, rename, rmdir, unlink } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { OpenFolder } from '../../files/open-folder.ts';
+import { OpenFolder } from '../../../util/files/open-folder.ts';
 
 /** How long to keep trying while another process writes to the directory. */
 const TIMEOUT_MS = 60_000;

@@ -1,10 +1,10 @@
 import type { Writable } from 'node:stream';
-import type { HostEnvironment, KernelGrant, KernelRights } from '../../grants/grant.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../log/entries.ts';
-import type { HelperProcessFacts } from '../../wire/process-facts.ts';
+import type { HostEnvironment, KernelGrant, KernelRights } from '../../protocol/grants/grant.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../protocol/log/entries.ts';
+import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
 import type { CudaControl, VisibleGpuNumbers } from './cuda.ts';
-import type { GpuMemoryService } from './room/request.ts';
+import type { GpuMemoryService } from './memory-requests/request.ts';
 import type { ProcessAddress } from './tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';

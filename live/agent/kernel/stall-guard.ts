@@ -1,4 +1,4 @@
-import { PeriodicTimer } from '../../async/periodic.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import type { StartedProcess } from './launcher.ts';
 import type { RuntimeOptions, WatchedProcess } from './runtime.ts';
 

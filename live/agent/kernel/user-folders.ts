@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import type { UnixAccount } from '../../grants/grant.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
 
 /** A kernel's user, and the workspace folders that the user may access. */
 export type KernelUser = Pick<KernelMeta, 'userId' | 'folders'>;

@@ -1,15 +1,15 @@
 import type { Logger } from 'pino';
-import type { KeyPair } from '../../keys/keys.ts';
-import type { WireMessageHead } from '../../wire/codec.ts';
-import type { InProcessTransport } from '../../wire/in-process-transport.ts';
-import { LinkClient } from '../../wire/link-client.ts';
-import { gatewayMessageValidator } from '../../wire/message-fields.ts';
+import type { KeyPair } from '../../protocol/keys/keys.ts';
+import type { WireMessageHead } from '../../protocol/wire/codec.ts';
+import type { InProcessTransport } from '../../protocol/wire/in-process-transport.ts';
+import { LinkClient } from '../../protocol/wire/link-client.ts';
+import { gatewayMessageValidator } from '../../protocol/wire/message-fields.ts';
 import type {
   AgentHello,
   AgentNotification,
   NotificationBatch,
   OutputFlowMark,
-} from '../../wire/messages.ts';
+} from '../../protocol/wire/messages.ts';
 import type { LinkFaults } from './faults.ts';
 import { OutputWindow } from './output-window.ts';
 

@@ -3,15 +3,15 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import { parseVersionedJson } from '../../files/format-version.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../../util/files/format-version.ts';
 import {
   isNewer,
   type LeadershipRequest,
   type LeaderVoteAnswer,
   NO_STATE_VERSION,
   type SealedGatewayState,
-} from '../../wire/leadership.ts';
+} from '../../protocol/wire/leadership.ts';
 
 type Ask = Extract<LeadershipRequest, { t: 'follow' }>;
 

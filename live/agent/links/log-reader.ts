@@ -1,6 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { open, writeFile } from 'node:fs/promises';
-import { type LogLines, MAX_LOG_BYTES } from '../../wire/messages.ts';
+import { type LogLines, MAX_LOG_BYTES } from '../../protocol/wire/messages.ts';
 
 const NEWLINE = 0x0a;
 /** A position in the log is "INODE:OFFSET", so that it stays valid when the file is rotated. */

@@ -1,25 +1,33 @@
 import type { Logger } from 'pino';
 import type { RaftMessage } from '../../../core/raft/index.ts';
-import { PendingRequests } from '../../async/pending-requests.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import { type HostIdentityClaim, keyProof, whyClaimRejected } from '../../keys/key-proof.ts';
-import type { KeyPair } from '../../keys/keys.ts';
-import type { KeyAuthorizer } from '../../keys/zap-authentication.ts';
-import { isLargeJson } from '../../log/chunked-json.ts';
-import type { LogEntry } from '../../log/entries.ts';
-import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
-import type { WireMessageHead } from '../../wire/codec.ts';
-import type { InProcessTransport } from '../../wire/in-process-transport.ts';
-import { LinkClient } from '../../wire/link-client.ts';
-import { type DeferredEndpoint, type LinkCounts, LinkServer } from '../../wire/link-server.ts';
-import { peerMessageValidator } from '../../wire/message-fields.ts';
+import { PendingRequests } from '../../../util/async/pending-requests.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import {
+  type HostIdentityClaim,
+  keyProof,
+  whyClaimRejected,
+} from '../../protocol/keys/key-proof.ts';
+import type { KeyPair } from '../../protocol/keys/keys.ts';
+import type { KeyAuthorizer } from '../../protocol/keys/zap-authentication.ts';
+import { isLargeJson } from '../../protocol/log/chunked-json.ts';
+import type { LogEntry } from '../../protocol/log/entries.ts';
+import { encodeLargeEntries, parseLargeEntry } from '../../protocol/log/entry-codec.ts';
+import type { WireMessageHead } from '../../protocol/wire/codec.ts';
+import type { InProcessTransport } from '../../protocol/wire/in-process-transport.ts';
+import { LinkClient } from '../../protocol/wire/link-client.ts';
+import {
+  type DeferredEndpoint,
+  type LinkCounts,
+  LinkServer,
+} from '../../protocol/wire/link-server.ts';
+import { peerMessageValidator } from '../../protocol/wire/message-fields.ts';
 import {
   type FingerprintRequest,
   type HostAddress,
   type PeerMessage,
   WIRE_FORMAT,
-} from '../../wire/messages.ts';
-import { decodeRaftGroups, encodeRaftGroups } from '../../wire/raft-frames.ts';
+} from '../../protocol/wire/messages.ts';
+import { decodeRaftGroups, encodeRaftGroups } from '../../protocol/wire/raft-frames.ts';
 import type { BlobMessage } from '../blobs/blobs.ts';
 import { hostUnreachableError } from '../blobs/sender.ts';
 import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';

@@ -1,7 +1,7 @@
-import { readField } from '../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../jupyter/headers.ts';
-import { withSenderPrefix } from '../../jupyter/user-notes.ts';
-import type { DecidedCell, KernelReport } from '../../wire/messages.ts';
+import { readField } from '../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
+import type { DecidedCell, KernelReport } from '../../protocol/wire/messages.ts';
 
 const SHORT_REPLY_CHARS = 1_000;
 const NAMES_KEPT = 100;

@@ -1,5 +1,5 @@
 import { connect } from 'node:net';
-import { parseAddress } from '../../wire/addresses.ts';
+import { parseAddress } from '../../protocol/wire/addresses.ts';
 
 /**
  * Whether a gateway process answers at a link endpoint. ZeroMQ greets every new connection, so the

@@ -9,10 +9,10 @@ import {
   type RaftSnapshot,
   type Ready,
 } from '../../../core/raft/index.ts';
-import { JSON_CHUNK_CHARS } from '../../log/chunked-json.ts';
-import type { LogEntry } from '../../log/entries.ts';
-import { parseEntry, parseLargeEntry } from '../../log/entry-codec.ts';
-import type { MemberAddress } from '../../wire/messages.ts';
+import { JSON_CHUNK_CHARS } from '../../protocol/log/chunked-json.ts';
+import type { LogEntry } from '../../protocol/log/entries.ts';
+import { parseEntry, parseLargeEntry } from '../../protocol/log/entry-codec.ts';
+import type { MemberAddress } from '../../protocol/wire/messages.ts';
 import type { ForwardedEntriesReply, StoredUpdate } from '../interfaces.ts';
 import {
   addedMemberAddress,

@@ -6,12 +6,12 @@ import {
   type Payload,
   type RaftSnapshot,
 } from '../../../core/raft/index.ts';
-import { assertSupportedVersion } from '../../files/format-version.ts';
-import { parseInChunks, stringifyInChunks } from '../../log/chunked-json.ts';
-import type { KernelMeta } from '../../log/entries.ts';
-import { isKernelMeta } from '../../log/entry-shapes.ts';
-import { isArrayOf, isCount, isObject, isText } from '../../log/value-checks.ts';
-import type { MemberAddress } from '../../wire/messages.ts';
+import { assertSupportedVersion } from '../../../util/files/format-version.ts';
+import { parseInChunks, stringifyInChunks } from '../../protocol/log/chunked-json.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
+import { isKernelMeta } from '../../protocol/log/entry-shapes.ts';
+import { isArrayOf, isCount, isObject, isText } from '../../protocol/log/value-checks.ts';
+import type { MemberAddress } from '../../protocol/wire/messages.ts';
 import type { LogStore, StoredGroup } from '../interfaces.ts';
 
 /** Format version of group identities, snapshot data and membership changes. */

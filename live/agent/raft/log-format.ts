@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { RaftEntry, RaftSnapshot } from '../../../core/raft/index.ts';
-import { encodedPayload } from '../../wire/raft-frames.ts';
+import { encodedPayload } from '../../protocol/wire/raft-frames.ts';
 
 /**
  * Keys: i/KERNEL identity, h/KERNEL hard state, s/KERNEL snapshot, e/KERNEL/INDEX entries with the

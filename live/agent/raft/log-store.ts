@@ -7,7 +7,7 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { HardState, RaftEntry } from '../../../core/raft/index.ts';
 import { assertReadable } from '../../../core/raft/log/entry.ts';
-import { isDiskFull, withDiskReserve } from '../../files/disk-reserve.ts';
+import { isDiskFull, withDiskReserve } from '../../../util/files/disk-reserve.ts';
 import type { LogStore, StoredGroup, StoredUpdate } from '../interfaces.ts';
 import {
   decodeStoredEntry,

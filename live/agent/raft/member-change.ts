@@ -7,7 +7,7 @@ import {
   PROPOSAL_REFUSALS,
   type RaftNode,
 } from '../../../core/raft/index.ts';
-import type { MemberAddress } from '../../wire/messages.ts';
+import type { MemberAddress } from '../../protocol/wire/messages.ts';
 import { encodeMemberChange } from './identity.ts';
 import {
   isTransientRefusal,

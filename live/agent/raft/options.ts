@@ -1,6 +1,6 @@
 import type { RaftLimits, RoleStatus } from '../../../core/raft/index.ts';
-import { limitDefaultsOf } from '../../limits.ts';
-import type { LogEntry } from '../../log/entries.ts';
+import { limitDefaultsOf } from '../../protocol/limits.ts';
+import type { LogEntry } from '../../protocol/log/entries.ts';
 import type { LogStore, Peers } from '../interfaces.ts';
 
 /** The subset of pino's logger that is needed here. */

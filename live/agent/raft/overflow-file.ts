@@ -1,8 +1,8 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { BallastFile, isDiskFull } from '../../files/disk-reserve.ts';
-import { assertSupportedVersion } from '../../files/format-version.ts';
+import { BallastFile, isDiskFull } from '../../../util/files/disk-reserve.ts';
+import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 
 export type LevelDbOperation =
   | { type: 'put'; key: string; value: Buffer }

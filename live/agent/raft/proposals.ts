@@ -5,10 +5,10 @@ import {
   type ProposalRefusal,
   type RaftNode,
 } from '../../../core/raft/index.ts';
-import { isLargeJson } from '../../log/chunked-json.ts';
-import type { LogEntry } from '../../log/entries.ts';
-import { checkEntry, encodeEntry, encodeLargeEntries } from '../../log/entry-codec.ts';
-import { isEntry } from '../../log/entry-shapes.ts';
+import { isLargeJson } from '../../protocol/log/chunked-json.ts';
+import type { LogEntry } from '../../protocol/log/entries.ts';
+import { checkEntry, encodeEntry, encodeLargeEntries } from '../../protocol/log/entry-codec.ts';
+import { isEntry } from '../../protocol/log/entry-shapes.ts';
 import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';
 import type { GroupLimits } from './options.ts';
 

@@ -1,9 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { configurationOf, LOG_FORMAT } from '../../../core/raft/index.ts';
-import type { AbortEntry, KernelMeta } from '../../log/entries.ts';
-import { parseLargeEntry } from '../../log/entry-codec.ts';
-import { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import type { KernelLogState } from '../../log/log-state.ts';
+import type { AbortEntry, KernelMeta } from '../../protocol/log/entries.ts';
+import { parseLargeEntry } from '../../protocol/log/entry-codec.ts';
+import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import type { KernelLogState } from '../../protocol/log/log-state.ts';
 import type { LogStore, StoredGroup } from '../interfaces.ts';
 import {
   encodeIdentity,

@@ -1,11 +1,11 @@
 import { NbosError } from '../../../core/errors.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import type { Blob, KernelMeta, ShutdownState } from '../../log/entries.ts';
-import { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { NO_PINS } from '../../log/process-pins.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import type { Blob, KernelMeta, ShutdownState } from '../../protocol/log/entries.ts';
+import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import type { LogRestoreParameters, RestoreOrigin } from '../../protocol/wire/messages.ts';
 import type { LatestSnapshot, SavedSnapshot } from '../../stores/kernel-store.ts';
 import type { OwnershipClaims } from '../../stores/ownership-claims.ts';
-import type { LogRestoreParameters, RestoreOrigin } from '../../wire/messages.ts';
 import type { LogStore } from '../interfaces.ts';
 import { createSingleMemberGroup, RECOVERY_INDEX_GAP } from './recover.ts';
 

@@ -1,10 +1,10 @@
 import { basename, format, parse } from 'node:path';
-import { JOB_SESSION } from '../../api/job-types.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import { derivedId } from '../../log/derived-id.ts';
-import type { Blob, KernelMeta } from '../../log/entries.ts';
-import { NO_PINS } from '../../log/process-pins.ts';
-import type { KernelReport } from '../../wire/messages.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import { derivedId } from '../../protocol/log/derived-id.ts';
+import type { Blob, KernelMeta } from '../../protocol/log/entries.ts';
+import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import type { KernelReport } from '../../protocol/wire/messages.ts';
 import type { LogStore } from '../interfaces.ts';
 import { createSingleMemberGroup, replayLocalLog } from './recover.ts';
 

@@ -1,9 +1,14 @@
-import { runInBackground } from '../../async/background.ts';
-import { LAST_OUTPUT_SEPARATOR } from '../../exit-diagnosis.ts';
-import { isIPythonResultName } from '../../log/delta.ts';
-import type { CellTimings, StartEntry } from '../../log/entries.ts';
-import { shortagePins } from '../../log/losses.ts';
-import { knownLosses, pickPinFields, pinReason, unsavedCellsText } from '../../log/process-pins.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { LAST_OUTPUT_SEPARATOR } from '../../protocol/exit-diagnosis.ts';
+import { isIPythonResultName } from '../../protocol/log/delta.ts';
+import type { CellTimings, StartEntry } from '../../protocol/log/entries.ts';
+import { shortagePins } from '../../protocol/log/losses.ts';
+import {
+  knownLosses,
+  pickPinFields,
+  pinReason,
+  unsavedCellsText,
+} from '../../protocol/log/process-pins.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import type { CellRunRequest } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';

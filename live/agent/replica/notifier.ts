@@ -1,4 +1,4 @@
-import type { AgentNotification } from '../../wire/messages.ts';
+import type { AgentNotification } from '../../protocol/wire/messages.ts';
 import type { NotifyGateway, Peers } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
 import type { NewReplicaOptions, ReplicaOpener } from '../agent-options.ts';
 import type { OutputBufferLimits } from '../kernel/limits.ts';
-import { KernelOutputs } from '../kernel/outputs/numbered-outputs.ts';
+import { KernelOutputs } from '../kernel/numbered-outputs.ts';
 import { createGroup, loadGroup } from '../raft/identity.ts';
 import { type GroupLimits, groupLimits } from '../raft/options.ts';
 import { REPLICA_LIMITS, type ReplicaLimits, type ReplicaOptions } from './options.ts';

@@ -1,5 +1,5 @@
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { limitDefaultsOf, limitsToOptions, ZERO_ALLOWED_BOUNDS } from '../../limits.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { limitDefaultsOf, limitsToOptions, ZERO_ALLOWED_BOUNDS } from '../../protocol/limits.ts';
 import type { ReplicaParts } from '../agent-options.ts';
 import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
 import { SUPERVISOR_LIMITS, SUPERVISOR_OPTION_SPECS } from '../supervisor/options.ts';

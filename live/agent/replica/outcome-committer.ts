@@ -1,10 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
-import { cellOrJobNoun } from '../../api/job-types.ts';
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import { type GuestReply, isFromGuestClient } from '../../jupyter/guest.ts';
-import { decodeUtf8, encodeUtf8 } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote, withSenderPrefix } from '../../jupyter/user-notes.ts';
+import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { type GuestReply, isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { decodeUtf8, encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { streamNote, withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
 import type {
   AbortEntry,
   AbortReason,
@@ -12,7 +12,7 @@ import type {
   EndEntry,
   LogEntry,
   StartEntry,
-} from '../../log/entries.ts';
+} from '../../protocol/log/entries.ts';
 import type { Peers } from '../interfaces.ts';
 import { textOnlyCellMessages } from '../kernel/connection/cell-request.ts';
 import type { RaftGroupMember } from '../raft/group.ts';

@@ -1,8 +1,8 @@
-import { runInBackground } from '../../async/background.ts';
-import { readField } from '../../jupyter/fields.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
-import { jupyterMessageToFrames } from '../../wire/codec.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { readField } from '../../protocol/jupyter/fields.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
+import { jupyterMessageToFrames } from '../../protocol/wire/codec.ts';
 import type { NotifyGateway, OutputBackpressure } from '../interfaces.ts';
 import type { Logger } from '../raft/options.ts';
 import type { NumberedKernelOutput, ReplicaOutputs } from './options.ts';

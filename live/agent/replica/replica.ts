@@ -2,36 +2,35 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { NO_MEMBER, type RaftMessage, type RoleStatus } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import { cellOrJobNoun } from '../../api/job-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { readField } from '../../jupyter/fields.ts';
-import { isFromGuestClient } from '../../jupyter/guest.ts';
-import { encodeUtf8 } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { OpenPrompt } from '../../jupyter/open-prompt.ts';
-import { type NoteKind, streamNote } from '../../jupyter/user-notes.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import {
-  type AbortEntry,
-  type Delta,
-  type EndEntry,
-  type KernelMeta,
-  type LogEntry,
-  type StateUnit,
-  UNFINISHED_FORK,
-} from '../../log/entries.ts';
-import type { EntryApplyResult, KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { allUnsavedStateText, unsavedForShortageText } from '../../log/losses.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
+import { readField } from '../../protocol/jupyter/fields.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { OpenPrompt } from '../../protocol/jupyter/open-prompt.ts';
+import { type NoteKind, streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import type {
+  AbortEntry,
+  Delta,
+  EndEntry,
+  KernelMeta,
+  LogEntry,
+  StateUnit,
+} from '../../protocol/log/entries.ts';
+import type { EntryApplyResult, KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { allUnsavedStateText, unsavedForShortageText } from '../../protocol/log/losses.ts';
 import {
   isPinned,
   keepLevelOf,
   pinReason,
   unsavedCellsText,
   unsavedStateText,
-} from '../../log/process-pins.ts';
-import { MAX_LAST_SAVE_MS } from '../../shutdown-timeouts.ts';
-import { jupyterMessageToFrames } from '../../wire/codec.ts';
-import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
+} from '../../protocol/log/process-pins.ts';
+import { MAX_LAST_SAVE_MS } from '../../protocol/shutdown-timeouts.ts';
+import { jupyterMessageToFrames } from '../../protocol/wire/codec.ts';
+import { MAX_VACATE_MS } from '../../protocol/wire/gpu-memory.ts';
 import type {
   AgentFault,
   BorrowedVariables,
@@ -45,12 +44,11 @@ import type {
   SaveAnswer,
   StateReport,
   SuspendAnswer,
-} from '../../wire/messages.ts';
-import { verifyBlobHashes } from '../blobs/hash-cache.ts';
+} from '../../protocol/wire/messages.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from '../interfaces.ts';
-import type { GpuMemoryService } from '../kernel/room/request.ts';
-import type { KernelEvents, KernelRuntime, PortBridge } from '../kernel/runtime.ts';
+import type { GpuMemoryService } from '../kernel/memory-requests/request.ts';
+import type { KernelEvents, PortBridge } from '../kernel/runtime.ts';
 import { RaftGroupMember } from '../raft/group.ts';
 import type { LoadedGroup } from '../raft/identity.ts';
 import type { GroupStateMachine } from '../raft/options.ts';
@@ -62,18 +60,14 @@ import type {
   ProcessEvent,
   SupervisedProcess,
 } from '../supervisor/supervised-process.ts';
-import { waitForFollowingCells } from '../undo/accidental-undo.ts';
-import { keepVerificationWarning, prepareUndo } from '../undo/before-cell.ts';
-import { type CommandDependencies, runUndoCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
-import { importsToPreload } from '../undo/preload-imports.ts';
-import { SuccessorProcess } from '../undo/successor.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './last-copy.ts';
 import { AppliedEntryNotifier } from './notifier.ts';
 import type { ReplicaOptions } from './options.ts';
 import { CellOutcomeCommitter } from './outcome-committer.ts';
 import { OutputForwarder } from './output-forwarder.ts';
+import { ReplicaUndo } from './replica-undo.ts';
 import { ReplicaReporter } from './report.ts';
 import { StoreSaveScheduler } from './saving.ts';
 import { AGENT_STOP_NOTE, noteAfterAgentStop } from './shutdown-interrupt.ts';
@@ -113,7 +107,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly #outputs: OutputForwarder;
   readonly #changes: StateCommitter;
   readonly #verifier: SavedStateVerifier;
-  readonly #successor: SuccessorProcess;
+  readonly #undo: ReplicaUndo;
   readonly #backlog: DeferredSaves;
   readonly #decider: CellOutcomeCommitter;
   readonly #saving: StoreSaveScheduler;
@@ -138,16 +132,6 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   #lastRunIn = 0;
   /** the cell that last started here; a cell starts again after it has asked for GPUs */
   #lastStarted = -1;
-  /** the last cell that got a warning about undo, so that no cell is warned twice */
-  #lastWarned = -1;
-  /** the name that `%keep` gave the current state, until that state is verified */
-  #keptName: string | undefined;
-  /** whether this kernel has used `nbos exec`, undo or fork, and so gets a preloaded process */
-  #wantsPreloading = false;
-  /** true while a committed undo replaces the process */
-  #isUndoing = false;
-  /** another notebook's variables, until the `%restore` in this cell has ended */
-  #borrowed: { cell: number; state: BorrowedVariables } | undefined;
 
   constructor(options: ReplicaOptions, found: LoadedGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
@@ -200,18 +184,20 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       onChange: () => this.#dead || this.#reporter.sendState(),
     });
     this.#verifier = verifier;
-    this.#successor = new SuccessorProcess({
-      ...deps,
-      memory: options.memory,
-      ensure: async (units) => {
-        await supervised.ensure(units);
-        await verifyBlobHashes(blobs.directory(kernel), fileBlobsOf(units));
-      },
-      make: (mayBePreloaded) =>
-        this.#makeAhead(false, mayBePreloaded ? this.#takePreloaded() : undefined),
-      verifyStaying: (stays, describe) => verifier.verifyStaying(stays, describe),
-    });
     this.#backlog = new DeferredSaves({ ...deps, devices, verifier, changes: this.#changes });
+    this.#undo = new ReplicaUndo({
+      ...deps,
+      options,
+      supervisor: this.#supervisor,
+      verifier,
+      backlog: this.#backlog,
+      meta: () => this.latestMeta ?? this.#meta,
+      isSaved: () => this.#isSaved,
+      ensure: (units) => this.#ensure(units),
+      ensureWithHistory: supervised.ensure,
+      withoutGpuRoom: () => this.#gpuRoom(async () => false),
+      warn: (text) => this.#say('variables', text),
+    });
     this.#decider = new CellOutcomeCommitter({
       ...deps,
       peers,
@@ -232,12 +218,8 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   }
 
   #supervisorDependencies(table: ReplicaStateTable): SupervisorDependencies {
-    const { blobs, peers, now, niced, makeRuntime, devices } = this.#options;
-    const ensure = (units: readonly StateUnit[]) =>
-      blobs.ensure(this.kernel, fileBlobsOf(units), this.#group.hosts);
+    const { blobs, peers, now, niced, makeRuntime } = this.#options;
     const isOnly = (): boolean => this.#group.voterHosts.length === 1;
-    const usesGpus = (): boolean =>
-      devices.kept() !== undefined || this.#process.cuda.state === 'on';
     return {
       ...this.#options,
       table,
@@ -246,7 +228,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
         log: () => table.log,
         held: () => this.#backlog.held,
         isSaved: () => this.#isSaved,
-        hasKeptToVerify: () => this.#keptName !== undefined && table.log.runsCountedCell,
+        hasKeptToVerify: () => this.#undo.hasKeptToVerify && table.log.runsCountedCell,
         survivors: () => table.survivors(),
         silentMs: () => isolatedForMs(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
@@ -258,34 +240,18 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       isExecutor: () => this.#isExecutor,
       saving: () => this.#backlog,
       ensure: async (units) => {
-        await ensure(units);
+        await this.#ensure(units);
         await this.#saving.fetchHistory();
       },
-      runCommand: async (command) => {
-        if (command.name === 'undo' || command.name === 'restore') {
-          await waitForFollowingCells(table.log);
-          this.#say('variables', await this.#verifyKept());
-        }
-        const mayLoadAhead = this.#options.preloader && this.#verifier.status !== undefined;
-        const loadSuccessor = mayLoadAhead
-          ? (delta: Delta) => this.#successor.load(delta)
-          : undefined;
-        const parts = { table, saving: this.#backlog, whyOff: table.whyNoHistory };
-        const borrowed =
-          this.#borrowed?.cell === this.#cell?.start.cell ? this.#borrowed : undefined;
-        const select: CommandDependencies['select'] = (names, units) =>
-          this.#process.use((runtime) => runtime.select!(names, units));
-        const lent = borrowed?.state;
-        return runUndoCommand({ ...parts, usesGpus, ensure, loadSuccessor, select, lent }, command);
-      },
-      prepareUndo: () => this.#prepareUndo(),
+      runCommand: (command) => this.#undo.run(command),
+      prepareUndo: () => this.#undo.beforeCell(),
       make: (first, events) =>
         makeRuntime(
           table.log.meta ?? this.#meta,
           niced && !this.#isExecutor,
           first,
           { ...events, ...this.#gpuRoom((request) => this.#supervisor.makeRoom(request)) },
-          { inherited: this.#takeAhead(first) },
+          { inherited: this.#undo.takeProcess(first) },
         ),
       notify: (event) => this.#hear(event),
       conclude: (start, outcome) => {
@@ -335,25 +301,8 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     return !this.#changes.isAhead && unsavedCellsText(this.#log) === '';
   }
 
-  async #prepareUndo(): Promise<void> {
-    const cell = this.#cell;
-    const parts = { table: this.#table, saving: this.#backlog };
-    let warning = await this.#verifyKept();
-    if (cell && isFromGuestClient(cell.submit)) warning += await prepareUndo(parts, this.#isSaved);
-    if (cell === undefined || cell !== this.#cell || cell.start.cell === this.#lastWarned) return;
-    if (warning !== '') this.#lastWarned = cell.start.cell;
-    this.#say('variables', warning);
-  }
-
-  /**
-   * Verifies the state that `%keep` has named, if that is still pending. Returns a warning, or ''.
-   */
-  async #verifyKept(): Promise<string> {
-    const name = this.#keptName;
-    if (name === undefined) return '';
-    await this.#verifier.verify();
-    if (this.#cell !== undefined) this.#keptName = undefined;
-    return keepVerificationWarning(this.#log, name, this.#verifier.problem);
+  #ensure(units: readonly StateUnit[]): Promise<void> {
+    return this.#options.blobs.ensure(this.kernel, fileBlobsOf(units), this.#group.hosts);
   }
 
   /**
@@ -365,40 +314,6 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     const isProven = (): boolean => devices.whyNoRoom() === undefined;
     const { neighbours, neighboursHeldMb } = devices;
     return { gpuRoom: { isProven, make, neighbours, neighboursHeldMb } };
-  }
-
-  /**
-   * Creates a runtime to start in advance. Its messages reach no client until it is handed over.
-   */
-  #makeAhead(niced: boolean, inherited?: KernelRuntime): KernelRuntime {
-    const { makeRuntime } = this.#options;
-    const ignore = (): void => undefined;
-    const events = {
-      message: ignore,
-      saved: ignore,
-      died: ignore,
-      ...this.#gpuRoom(async () => false),
-    };
-    return makeRuntime(this.#log.meta!, niced, false, events, { isAhead: true, inherited });
-  }
-
-  /** Takes the process that was started in advance for the current undo or new fork, if any. */
-  #takeAhead(isFirst: boolean): KernelRuntime | undefined {
-    if (this.#isUndoing) return this.#successor.take() ?? this.#takePreloaded();
-    const isNewFork = isFirst && (this.latestMeta ?? this.#meta).sessionType === UNFINISHED_FORK;
-    return isNewFork ? this.#takePreloaded() : undefined;
-  }
-
-  #takePreloaded(): KernelRuntime | undefined {
-    return this.#options.preloader?.take(this.latestMeta ?? this.#meta);
-  }
-
-  #wishForPreloading(isForFork = false): void {
-    const { preloader, blobs } = this.#options;
-    const { meta } = this.#log;
-    if (!this.#wantsPreloading || !meta || meta.visits || this.#process.generation === 0) return;
-    const wish = importsToPreload(this.#log, blobs.directory(this.kernel), isForFork);
-    if (wish !== undefined) preloader?.want({ ...wish, meta, make: () => this.#makeAhead(true) });
   }
 
   #hear(event: ProcessEvent): void {
@@ -491,7 +406,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
         if (this.#isExecutor && this.#changes.confirmed(entry.n))
           this.#recorded(entry.delta, this.#isCellInProcess, this.#process.rechecks);
         else this.#process.changed(0);
-        if (this.#isExecutor && !this.#isCellInProcess) this.#wishForPreloading();
+        if (this.#isExecutor && !this.#isCellInProcess) this.#undo.wishForPreloading();
         this.#reporter.sendState();
         break;
       case 'saved':
@@ -519,8 +434,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     this.#prompt.withdraw();
     if (executor !== this.member) {
       this.#verifier.forget();
-      this.#keptName = undefined;
-      this.#options.preloader?.forget(this.kernel);
+      this.#undo.forget();
       // The cell runs on another replica. Restart the local process if it has threads, unsaved
       // changes or GPU state from earlier cells, because those are now obsolete.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
@@ -573,31 +487,13 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     const isGuest = isOwn && isFromGuestClient(this.#cell!.submit);
     if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings, isGuest);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
-    const command = isCommitted ? entry.command : undefined;
-    if (command?.is === 'undo' && command.replacesProcesses) this.#replaceForUndo();
-    else if (command?.is === 'undo' && isOwn) this.#process.loadUndo();
-    if (command?.is === 'keep' && isOwn) {
-      this.#keptName = command.name;
-      this.#verifier.request();
-    }
-    this.#successor.discard();
-    if (this.#borrowed?.cell === entry.cell) this.#borrowed = undefined;
-    this.#wantsPreloading ||= isGuest || command?.is === 'undo' || command?.is === 'keep';
-    if (isOwn) this.#wishForPreloading();
+    this.#undo.afterCell(entry.cell, isCommitted ? entry.command : undefined, isOwn, isGuest);
     if (isCommitted) this.#reporter.sendState(entry.timings.captureMs + entry.timings.saveMs);
-  }
-
-  #replaceForUndo(): void {
-    if (this.#successor.isLoaded) this.#verifier.undone();
-    this.#isUndoing = true;
-    this.#supervisor.send({ kind: 'outdated' });
-    this.#isUndoing = false;
   }
 
   #startOver(): void {
     this.#verifier.forget();
-    this.#keptName = undefined;
-    this.#options.preloader?.forget(this.kernel);
+    this.#undo.forget();
     this.#supervisor.send({ kind: 'reset' });
     this.#reporter.sendState(0);
   }
@@ -644,7 +540,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     const { kernel, member } = this;
     this.#options.notify({ t: 'replica-failed', kernel, member, code, message });
     this.#inBackground('a temporary process did not end', this.#verifier.stop());
-    this.#successor.discard();
+    this.#undo.discardSuccessor();
     const why = `The log on this host failed: ${message}.`;
     this.#supervisor.send({ kind: 'cell-failed', message: why });
     this.#inBackground('a kernel process did not end', this.#supervisor.stop(false));
@@ -683,7 +579,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
     this.#changes.tick(maySave && this.#backlog.isSaveDue, () => this.#backlog.saveInPause());
     this.#verifier.tick();
-    this.#successor.tick(!isIdle);
+    this.#undo.tick();
     this.#saving.tick();
   }
 
@@ -860,18 +756,13 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     // Save without verifying: the source kernel keeps its process, so forking can lose nothing.
     await this.#flush(false);
     const state = forkedState(this.#log, source);
-    await this.#options.blobs.ensure(
-      this.kernel,
-      fileBlobsOf(state.delta.units),
-      this.#group.hosts,
-    );
-    this.#wantsPreloading = true;
-    this.#wishForPreloading(source.at === undefined);
+    await this.#ensure(state.delta.units);
+    this.#undo.afterFork(source.at === undefined);
     return state;
   }
 
   borrow(cell: number, state: BorrowedVariables): void {
-    this.#borrowed = { cell, state };
+    this.#undo.borrow(cell, state);
   }
 
   describe(request: FingerprintRequest): Promise<string | undefined> {
@@ -953,7 +844,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       this.#group.stop(),
       this.#supervisor.stop(isClosed && this.#isExecutor),
       this.#verifier.stop(),
-      this.#successor.close(),
+      this.#undo.close(),
     ]);
     await outputs.close();
     if (how === 'leave') return;

@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
+import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type {
   AgentNotification,
   ForkedState,
@@ -12,16 +12,14 @@ import type {
   RequestOf,
   RestoreAnswer,
   StoredKernel,
-} from '../../wire/messages.ts';
+} from '../../protocol/wire/messages.ts';
 import type { AgentOptions, NewReplicaOptions } from '../agent-options.ts';
 import type { PeerBlobs } from '../blobs/blobs.ts';
 import { shareHashCacheWithFork } from '../blobs/hash-cache.ts';
 import type { DeviceGuard } from '../gpu/device-guard.ts';
 import type { NotifyGateway, OutputBackpressure, ReplicaHandle } from '../interfaces.ts';
-import { shieldKernels, unshieldKernels } from '../kernel/users/oom-rank.ts';
+import { restoreKernelOomScores, shieldKernels } from '../kernel/users/oom-rank.ts';
 import type { PeerLinks } from '../links/peers.ts';
-import { availableHostMemory } from '../memory/available-memory.ts';
-import { MemoryBudget } from '../memory/budget.ts';
 import type { PrewarmedProcessPool } from '../prewarm-pool.ts';
 import type { LevelDbLogStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
@@ -33,9 +31,11 @@ import {
   salvageLogAsNewKernel,
 } from '../raft/salvage-log.ts';
 import type { HostSaver } from '../saving/host-saver.ts';
+import { availableHostMemory } from '../supervisor/available-memory.ts';
+import { MemoryBudget } from '../supervisor/memory-budget.ts';
 import { ImportPreloader } from '../undo/preloader.ts';
 import type { UndoStatePruner } from '../undo/undo-state-pruner.ts';
-import { Watchdog } from '../watchdog/watchdog.ts';
+import { Watchdog } from '../watchdog.ts';
 import { HibernationMarkers } from './hibernation-markers.ts';
 
 export interface ReplicasDependencies {
@@ -102,7 +102,7 @@ export class Replicas {
         ),
       shield: (totalMb) =>
         totalMb === undefined
-          ? unshieldKernels(this.#pids())
+          ? restoreKernelOomScores(this.#pids())
           : shieldKernels(this.#pids(), totalMb),
     });
     const now = (): number => performance.now();

@@ -1,7 +1,7 @@
-import { isIPythonResultName, unreplicatedVariables } from '../../log/delta.ts';
-import type { KernelMeta } from '../../log/entries.ts';
-import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../log/process-pins.ts';
-import type { KernelReport, ReplicaHeartbeat, StateReport } from '../../wire/messages.ts';
+import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/delta.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
+import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import type { KernelReport, ReplicaHeartbeat, StateReport } from '../../protocol/wire/messages.ts';
 import type { NotifyGateway } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';

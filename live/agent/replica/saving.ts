@@ -1,8 +1,8 @@
 import { NbosError } from '../../../core/errors.ts';
-import { runInBackground } from '../../async/background.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import type { LogEntry, StateUnit } from '../../log/entries.ts';
-import type { ReplicaHeartbeat, SaveAnswer } from '../../wire/messages.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import type { LogEntry, StateUnit } from '../../protocol/log/entries.ts';
+import type { ReplicaHeartbeat, SaveAnswer } from '../../protocol/wire/messages.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';

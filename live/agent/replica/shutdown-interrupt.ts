@@ -1,11 +1,11 @@
-import type { EndEntry } from '../../log/entries.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { unsavedCellsText } from '../../log/process-pins.ts';
+import type { EndEntry } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import {
   isEndedByServerStop,
   SERVER_STOP_CAUSE,
   SERVER_STOP_ERROR,
-} from '../../log/server-stop.ts';
+} from '../../protocol/log/server-stop.ts';
 
 /**
  * What a user is told when a stopping agent interrupts their cell. The agent does so because ending

@@ -1,10 +1,10 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
-import { JOB_SESSION } from '../../api/job-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { fileBlobsOf, mergeDeltas } from '../../log/delta.ts';
-import type { Delta, StateEntry } from '../../log/entries.ts';
-import { shortagePins } from '../../log/losses.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { fileBlobsOf, mergeDeltas } from '../../protocol/log/delta.ts';
+import type { Delta, StateEntry } from '../../protocol/log/entries.ts';
+import { shortagePins } from '../../protocol/log/losses.ts';
 import {
   isPinned,
   NO_PINS,
@@ -14,7 +14,7 @@ import {
   unsavedCellsPin,
   unsavedCellsText,
   wouldMoveLoseState,
-} from '../../log/process-pins.ts';
+} from '../../protocol/log/process-pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';

@@ -1,16 +1,27 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { JOB_SESSION } from '../../api/job-types.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import { fileBlobsOf, inlineBytes, isVariable, moveInlineBlobsToFiles } from '../../log/delta.ts';
-import type { Blob, Delta, HistoryLimits, StartEntry, StateUnit } from '../../log/entries.ts';
-import { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import {
+  fileBlobsOf,
+  inlineBytes,
+  isVariable,
+  moveInlineBlobsToFiles,
+} from '../../protocol/log/delta.ts';
+import type {
+  Blob,
+  Delta,
+  HistoryLimits,
+  StartEntry,
+  StateUnit,
+} from '../../protocol/log/entries.ts';
+import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import {
   ALL_VARIABLES_LOST_TEXT,
   nameListSentence,
   rollbackPointText,
   unsavedLossSentences,
-} from '../../log/losses.ts';
+} from '../../protocol/log/losses.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 
 export interface StateTableDependencies {

@@ -2,10 +2,10 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import type { Blob } from '../../log/entries.ts';
-import { allUnits } from '../../log/history-format.ts';
-import type { KernelLogState } from '../../log/log-state.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import type { Blob } from '../../protocol/log/entries.ts';
+import type { KernelLogState } from '../../protocol/log/log-state.ts';
+import { allUnits } from '../../protocol/log/undo-history-format.ts';
 import {
   type KernelStore,
   type SavedSnapshot,

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Blob } from '../../log/entries.ts';
+import type { Blob } from '../../protocol/log/entries.ts';
 import { type KernelStore, type StoredBlob, validSnapshots } from '../../stores/kernel-store.ts';
 
 /** What the store must have of a kernel whose log says that everything is saved. */

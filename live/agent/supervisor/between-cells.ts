@@ -1,11 +1,14 @@
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import { buildMessage, encodeUtf8, newHeader } from '../../jupyter/headers.ts';
-import { inboxFullResponse, isInboxFull } from '../../jupyter/inbox.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/user-notes.ts';
-import { pinReason } from '../../log/process-pins.ts';
-import { type BetweenCellGpuReason, isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
-import type { ReplicaHeartbeat } from '../../wire/messages.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../protocol/jupyter/headers.ts';
+import { inboxFullResponse, isInboxFull } from '../../protocol/jupyter/inbox.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { pinReason } from '../../protocol/log/process-pins.ts';
+import {
+  type BetweenCellGpuReason,
+  isBetweenCellGpuRequest,
+} from '../../protocol/wire/between-cell-gpu.ts';
+import type { ReplicaHeartbeat } from '../../protocol/wire/messages.ts';
 import { withoutSubshellId } from '../kernel/connection/subshells.ts';
 import { isWidgetQuery } from '../kernel/connection/widget-queries.ts';
 import type { CudaWaiterKind } from '../kernel/cuda.ts';
@@ -157,7 +160,7 @@ export class BetweenCellGpuDemand {
   async #watch(): Promise<void> {
     this.#watchAt = Number.POSITIVE_INFINITY;
     // The request fails only if the process has ended.
-    this.#waiter = (await this.#process.cards?.waiter().catch(() => undefined)) ?? 'none';
+    this.#waiter = (await this.#process.cudaControl?.waiter().catch(() => undefined)) ?? 'none';
     this.#watchAt = this.#deps.now() + WATCH_MS;
   }
 

@@ -1,6 +1,6 @@
 import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
-import { cellOrJobNoun } from '../../api/job-types.ts';
-import { GRACE_PERIOD } from '../../log/grace-period.ts';
+import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
+import { GRACE_PERIOD } from '../../protocol/log/grace-period.ts';
 import type { SupervisorContext } from './context.ts';
 import type { CellRunOutcome } from './events.ts';
 import { IsolationFence } from './fence.ts';

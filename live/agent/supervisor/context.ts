@@ -1,5 +1,5 @@
 import { assert } from '../../../core/errors.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import type { GpuLedger } from '../gpu/kernel-devices.ts';
 import type { CudaStatus } from '../kernel/cuda.ts';
 import type { SupervisorEffect } from './events.ts';

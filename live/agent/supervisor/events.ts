@@ -1,7 +1,7 @@
 import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
-import type { GuestReply } from '../../jupyter/guest.ts';
-import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
-import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { GuestReply } from '../../protocol/jupyter/guest.ts';
+import type { AbortReason, Delta, HistoryChange } from '../../protocol/log/entries.ts';
+import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { LeaseViolation } from '../gpu/kernel-devices.ts';
 import type { GpuNeed, GpuStateSize, ParkResult } from '../kernel/cuda.ts';
 import type { CellResult } from '../kernel/runtime.ts';

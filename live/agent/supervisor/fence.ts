@@ -1,4 +1,4 @@
-import type { GracePeriod } from '../../log/grace-period.ts';
+import type { GracePeriod } from '../../protocol/log/grace-period.ts';
 import type { Peers } from '../interfaces.ts';
 
 export interface FenceLimits {

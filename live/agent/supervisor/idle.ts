@@ -1,4 +1,4 @@
-import { keepLevelOf, type PinKind, pinReason } from '../../log/process-pins.ts';
+import { keepLevelOf, type PinKind, pinReason } from '../../protocol/log/process-pins.ts';
 import type { LeaseViolation } from '../gpu/kernel-devices.ts';
 import type { GpuReleaseAction } from '../gpu/ledger/release-requests.ts';
 import {

@@ -1,4 +1,8 @@
-import { defaultCellResources, type KernelMeta, type SubmitEntry } from '../../log/entries.ts';
+import {
+  defaultCellResources,
+  type KernelMeta,
+  type SubmitEntry,
+} from '../../protocol/log/entries.ts';
 import type { GpuLeaseResult, GpuRequirements } from '../gpu/ledger/records.ts';
 import { hasProcessStartedCuda, type SupervisorContext } from './context.ts';
 import type { SupervisedCell } from './state.ts';

@@ -1,5 +1,5 @@
-import { diffStateUnits, inLoadingOrder, type StateDifference } from '../../log/delta.ts';
-import type { Delta, StateUnit } from '../../log/entries.ts';
+import { diffStateUnits, inLoadingOrder, type StateDifference } from '../../protocol/log/delta.ts';
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { ApplyResult, UnloadableUnit } from '../kernel/runtime.ts';
 import { IMPORTS_UNIT_ID } from './spare-standby.ts';
 

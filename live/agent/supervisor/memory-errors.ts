@@ -1,6 +1,6 @@
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { mayBeOutOfMemoryError, OUT_OF_MEMORY_PATTERN } from '../../wire/gpu-memory.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { mayBeOutOfMemoryError, OUT_OF_MEMORY_PATTERN } from '../../protocol/wire/gpu-memory.ts';
 
 /** How programs report that a GPU is full. A plain "out of memory" may be about the host's RAM. */
 const PRINTED = [

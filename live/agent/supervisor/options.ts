@@ -1,5 +1,5 @@
-import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
-import { limitDefaultsOf, ZERO_ALLOWED_BOUNDS } from '../../limits.ts';
+import { INBOX_LIMITS } from '../../protocol/jupyter/inbox.ts';
+import { limitDefaultsOf, ZERO_ALLOWED_BOUNDS } from '../../protocol/limits.ts';
 import { ASK_FOR_ROOM_OPTION, GPU_LIMITS } from '../limits.ts';
 
 export const SUPERVISOR_OPTION_SPECS = {

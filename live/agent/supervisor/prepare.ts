@@ -1,11 +1,11 @@
-import { parseObject } from '../../jupyter/fields.ts';
-import { isFromGuestClient } from '../../jupyter/guest.ts';
-import { encodeUtf8 } from '../../jupyter/headers.ts';
+import { parseObject } from '../../protocol/jupyter/fields.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import {
   HISTORY_COMMAND_PRECHECK,
   type HistoryCommand,
   historyCommandOf,
-} from '../../log/history-command.ts';
+} from '../../protocol/log/history-command.ts';
 import { type GpuNeed, UNCHECKED_CODE_GPU_NEED } from '../kernel/cuda.ts';
 import { enterPrepareStage, proposeOutcome, rejectCell, YIELD_OUTCOME } from './cell.ts';
 import {

@@ -1,5 +1,5 @@
 import { backoffMs } from '../../../core/backoff.ts';
-import { unsavedCellsText } from '../../log/process-pins.ts';
+import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import { handleProcessLoss } from './cell.ts';
 import { addUserNote, type SupervisorContext } from './context.ts';
 import { isCellInProcess } from './state.ts';

@@ -1,12 +1,12 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import { runInBackground } from '../../async/background.ts';
-import { KERNEL_DEATH_LOG_MESSAGE } from '../../exit-diagnosis.ts';
-import type { StartEntry } from '../../log/entries.ts';
-import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
-import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../protocol/exit-diagnosis.ts';
+import type { StartEntry } from '../../protocol/log/entries.ts';
+import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
+import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { GpuLedger } from '../gpu/kernel-devices.ts';
-import type { GpuMemoryRequest } from '../kernel/room/request.ts';
+import type { GpuMemoryRequest } from '../kernel/memory-requests/request.ts';
 import type { CellRunRequest, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { BetweenCellGpuDemand } from './between-cells.ts';
 import type { SupervisorContext, SupervisorReplicaView } from './context.ts';

@@ -1,4 +1,4 @@
-import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
+import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
 import { proposeResult } from './cell.ts';
 import { GPU_RETRY_MS, type SupervisorContext, startTask } from './context.ts';
 import type { GpuStateSize, TaskResult } from './events.ts';

@@ -1,13 +1,13 @@
 import { CUDA_CONTEXT_MB } from '../../../core/gpus/booking.ts';
-import { cellOrJobNoun } from '../../api/job-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { finishesWithin } from '../../async/with-timeout.ts';
-import { parseObject } from '../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/user-notes.ts';
-import { unsavedStateText } from '../../log/process-pins.ts';
-import { gbText } from '../../wire/gpu-memory.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
+import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
+import { parseObject } from '../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { unsavedStateText } from '../../protocol/log/process-pins.ts';
+import { gbText } from '../../protocol/wire/gpu-memory.ts';
 import type { MakeRoomResult } from '../gpu/ledger/make-room.ts';
 import { GpuOomDetector, mayHaveLackedMemory } from './memory-errors.ts';
 import type { SupervisedCell } from './state.ts';
@@ -72,7 +72,7 @@ export class SharedGpuRun {
     if (now() < this.#checkAt) return;
     this.#checkAt = now() + CHECK_MS;
     this.#noteNeighbours();
-    const { cards } = this.#process;
+    const { cudaControl: cards } = this.#process;
     // A process that waits for memory holds the lock that setting a limit needs.
     if (cards === undefined || devices.awaitedMb() > 0) return;
     const limitMb = this.#dueLimitMb();

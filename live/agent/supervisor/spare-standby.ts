@@ -1,6 +1,6 @@
-import type { StateUnit } from '../../log/entries.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { loadMbWithCopies } from '../memory/load-size.ts';
+import type { StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { loadMbWithCopies } from './load-size.ts';
 import type { SupervisorLimits } from './options.ts';
 
 /** Id of the unit of saved state in which the Python helper lists the imported modules. */

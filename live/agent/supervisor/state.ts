@@ -1,8 +1,8 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
-import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
-import type { HistoryCommand } from '../../log/history-command.ts';
-import type { SuspendAnswer } from '../../wire/messages.ts';
+import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
+import type { HistoryCommand } from '../../protocol/log/history-command.ts';
+import type { SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { IsolationFence } from './fence.ts';
 

@@ -1,6 +1,6 @@
-import { pinReason } from '../../log/process-pins.ts';
-import { SERVER_STOP_CAUSE } from '../../log/server-stop.ts';
-import { isBetweenCellGpuRequest } from '../../wire/between-cell-gpu.ts';
+import { pinReason } from '../../protocol/log/process-pins.ts';
+import { SERVER_STOP_CAUSE } from '../../protocol/log/server-stop.ts';
+import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
 import { acceptCell, dropCell, proposeOutcome, refuseSuspensionRequest } from './cell.ts';
 import { type SupervisorContext, startTask } from './context.ts';
 import type { SupervisorEvent, TaskResult } from './events.ts';

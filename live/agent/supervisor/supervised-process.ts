@@ -1,21 +1,21 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { inboxFullResponse, isInboxFull } from '../../jupyter/inbox.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { SLOW_BYTES_PER_MS } from '../../limits.ts';
-import { fileBlobsOf } from '../../log/delta.ts';
-import type { Delta, StateUnit } from '../../log/entries.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import type { ReplicaProcessState } from '../../wire/messages.ts';
-import type { HelperProcessFacts } from '../../wire/process-facts.ts';
+import { inboxFullResponse, isInboxFull } from '../../protocol/jupyter/inbox.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { SLOW_BYTES_PER_MS } from '../../protocol/limits.ts';
+import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import type { ReplicaProcessState } from '../../protocol/wire/messages.ts';
+import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import { type CudaControl, type CudaStatus, NO_CUDA } from '../kernel/cuda.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
-import type { MemoryBudget } from '../memory/budget.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisorEvent } from './events.ts';
 import { LoadStallDetector } from './load-stall-detector.ts';
 import { type FailedUnit, LoadedUnitTracker } from './loaded-units.ts';
+import type { MemoryBudget } from './memory-budget.ts';
 import type { SupervisorLimits } from './options.ts';
 import { ProcessEndedError, ProcessWorkQueue } from './process-work-queue.ts';
 import { SpareStandbyPolicy } from './spare-standby.ts';
@@ -183,12 +183,12 @@ export class SupervisedProcess {
     return mb >= MIN_BUDGETED_MB && !memory.fits(table.log.meta!.userId, mb);
   }
 
-  get cards(): CudaControl | undefined {
+  get cudaControl(): CudaControl | undefined {
     return this.#up?.cards;
   }
 
   get cuda(): CudaStatus {
-    return this.cards?.facts ?? NO_CUDA;
+    return this.cudaControl?.facts ?? NO_CUDA;
   }
 
   get rechecks(): readonly string[] {

@@ -1,5 +1,5 @@
-import { finishesWithin } from '../../async/with-timeout.ts';
-import type { HistoryCommand } from '../../log/history-command.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
+import type { HistoryCommand } from '../../protocol/log/history-command.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import {
   type CudaControl,
@@ -67,13 +67,16 @@ export async function performTask(
       };
     }
     case 'watch':
-      return { is: 'watched', isBlocked: (await process.cards?.isBlocked(process.pid)) === true };
+      return {
+        is: 'watched',
+        isBlocked: (await process.cudaControl?.isBlocked(process.pid)) === true,
+      };
     case 'vacate':
       await devices.vacateNow();
       break;
     case 'trim':
       devices.givesCache();
-      await process.cards?.trim();
+      await process.cudaControl?.trim();
       await devices.read();
       break;
     case 'open': {
@@ -125,7 +128,7 @@ export async function performTask(
  * PyTorch, and the driver's, which covers all of the kernel's processes.
  */
 async function measure({
-  process: { cards },
+  process: { cudaControl: cards },
   devices,
 }: TaskDependencies): Promise<GpuStateSize | undefined> {
   if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
@@ -139,7 +142,7 @@ async function measure({
  * granted, in which case the driver was not called.
  */
 async function checkpoint(
-  { process: { cards, pid }, devices, limits }: TaskDependencies,
+  { process: { cudaControl: cards, pid }, devices, limits }: TaskDependencies,
   call: (cuda: CudaControl, limitMs: number) => Promise<ParkResult>,
 ): Promise<ParkResult> {
   if (cards === undefined) return { state: 'refused', reason: NO_HELPER };

@@ -1,8 +1,8 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { parseObject } from '../../jupyter/fields.ts';
-import { newHeader } from '../../jupyter/headers.ts';
-import { type KernelMeta, POOLED_HASH_SEED } from '../../log/entries.ts';
+import { parseObject } from '../../protocol/jupyter/fields.ts';
+import { newHeader } from '../../protocol/jupyter/headers.ts';
+import { type KernelMeta, POOLED_HASH_SEED } from '../../protocol/log/entries.ts';
 import { KERNEL_ARGV } from '../container/names.ts';
 import { helperSource } from '../kernel/helper-injection.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { GpuAccess, GpuConsumer } from '../gpu/access.ts';
 import { toCudaDeviceNumbers } from '../gpu/cuda-numbering.ts';
 import { TRIAL_GPU_MEMORY_MB } from '../gpu/gpu-feature-gate.ts';

@@ -10,7 +10,7 @@ import {
 } from '../gpu/gpu-feature-gate.ts';
 import { minParkingDriver } from '../gpu/nvidia.ts';
 import type { CudaControl } from '../kernel/cuda.ts';
-import { loadLibcudaStandIn } from '../kernel/room/libcuda-stand-in.ts';
+import { loadLibcudaStandIn } from '../kernel/memory-requests/libcuda-stand-in.ts';
 import type { Logger } from '../raft/options.ts';
 import { testLibcudaStandIn } from './stand-in-trial.ts';
 import {

@@ -1,7 +1,7 @@
 import { readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import { parseVersionedJson } from '../../files/format-version.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../../util/files/format-version.ts';
 
 export const VERDICTS_FORMAT = 1;
 const FILE = 'parking-trials.json';

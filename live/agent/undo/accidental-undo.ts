@@ -6,8 +6,8 @@ import {
   requestFlagsOf,
   SENDER_LABELS,
   senderOf,
-} from '../../log/cell-sender.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+} from '../../protocol/log/cell-sender.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { findTarget } from './target.ts';
 
 /** Refuses an undo that would probably not take back what its user has in mind. */

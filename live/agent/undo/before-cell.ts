@@ -1,6 +1,6 @@
-import { HistoryBudget } from '../../log/history-budget.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { pinsOf } from '../../log/process-pins.ts';
+import { HistoryBudget } from '../../protocol/log/history-budget.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { pinsOf } from '../../protocol/log/process-pins.ts';
 import type { CommandDependencies } from './commands.ts';
 import { describeStateGaps, listText, sizeText } from './target.ts';
 

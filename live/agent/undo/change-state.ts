@@ -1,8 +1,8 @@
-import type { Delta, HistoryLimits, StateUnit } from '../../log/entries.ts';
-import { HistoryBudget } from '../../log/history-budget.ts';
-import type { HistoryCommand } from '../../log/history-command.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { unsavedCellsText } from '../../log/process-pins.ts';
+import type { Delta, HistoryLimits, StateUnit } from '../../protocol/log/entries.ts';
+import { HistoryBudget } from '../../protocol/log/history-budget.ts';
+import type { HistoryCommand } from '../../protocol/log/history-command.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import type { VariableSaver } from '../supervisor/tasks.ts';
 import { planUndo, type UndoPlan } from './plan.ts';

@@ -1,9 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { StateUnit } from '../../log/entries.ts';
-import { HistoryBudget } from '../../log/history-budget.ts';
-import { type HistoryCommand, restoreArgumentsOf } from '../../log/history-command.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import type { BorrowedVariables } from '../../wire/messages.ts';
+import type { StateUnit } from '../../protocol/log/entries.ts';
+import { HistoryBudget } from '../../protocol/log/history-budget.ts';
+import { type HistoryCommand, restoreArgumentsOf } from '../../protocol/log/history-command.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import type { BorrowedVariables } from '../../protocol/wire/messages.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import { refuseOtherClientsCell, refuseReplayedUndo } from './accidental-undo.ts';
 import {

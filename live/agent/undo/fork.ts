@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { pinsOf, unsavedCellsText } from '../../log/process-pins.ts';
-import type { ForkedState, ForkSource } from '../../wire/messages.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { pinsOf, unsavedCellsText } from '../../protocol/log/process-pins.ts';
+import type { ForkedState, ForkSource } from '../../protocol/wire/messages.ts';
 import {
   conditionAfterLoad,
   currentTarget,

@@ -1,8 +1,12 @@
-import { IMPORT_FOLDERS_UNIT_ID, isIPythonResultName, isVariable } from '../../log/delta.ts';
-import type { Delta, StateUnit } from '../../log/entries.ts';
-import { changedNames } from '../../log/history.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../log/process-pins.ts';
+import {
+  IMPORT_FOLDERS_UNIT_ID,
+  isIPythonResultName,
+  isVariable,
+} from '../../protocol/log/delta.ts';
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../protocol/log/process-pins.ts';
+import { changedNames } from '../../protocol/log/undo-history.ts';
 import { IMPORTS_UNIT_ID } from '../supervisor/spare-standby.ts';
 import {
   conditionAfterLoad,

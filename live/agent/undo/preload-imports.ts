@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { StateUnit } from '../../log/entries.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import type { StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { IMPORTS_UNIT_ID, importsMb } from '../supervisor/spare-standby.ts';
 import type { PreloadRequest } from './preloader.ts';
 

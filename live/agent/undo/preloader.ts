@@ -1,11 +1,11 @@
 import pLimit from 'p-limit';
-import { runInBackground } from '../../async/background.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { ImportRequest, KernelRuntime } from '../kernel/runtime.ts';
 import { kernelUserOf } from '../kernel/user-folders.ts';
-import type { MemoryBudget } from '../memory/budget.ts';
 import type { Logger } from '../raft/options.ts';
+import type { MemoryBudget } from '../supervisor/memory-budget.ts';
 
 /** A kernel's request for a process with its libraries already imported, for an undo or a fork. */
 export interface PreloadRequest {

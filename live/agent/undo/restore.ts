@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { isVariable } from '../../log/delta.ts';
-import type { StateUnit } from '../../log/entries.ts';
-import { MAX_CHANGED_NAMES } from '../../log/history.ts';
-import type { StateMetadata } from '../../log/history-format.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { NO_PINS, pinsOf, pinsToFields } from '../../log/process-pins.ts';
+import { isVariable } from '../../protocol/log/delta.ts';
+import type { StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
+import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
 import { isSameUnit } from './plan.ts';
 import { currentTarget, listText, type TargetState, unsavedValues } from './target.ts';
 

@@ -1,14 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
-import { runInBackground } from '../../async/background.ts';
-import { withTimeout } from '../../async/with-timeout.ts';
-import { SLOW_BYTES_PER_MS } from '../../limits.ts';
-import { inLoadingOrder } from '../../log/delta.ts';
-import type { Delta, StateUnit } from '../../log/entries.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
+import { SLOW_BYTES_PER_MS } from '../../protocol/limits.ts';
+import { inLoadingOrder } from '../../protocol/log/delta.ts';
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import type { ApplyResult, KernelRuntime } from '../kernel/runtime.ts';
-import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
-import { secondProcessMb } from '../memory/load-size.ts';
 import type { Logger } from '../raft/options.ts';
+import { secondProcessMb } from '../supervisor/load-size.ts';
+import type { MemoryBudget, MemoryGrant } from '../supervisor/memory-budget.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { SuccessorResult } from './change-state.ts';
 

@@ -1,16 +1,16 @@
 import { NbosError } from '../../../core/errors.ts';
-import { isIPythonResultName } from '../../log/delta.ts';
-import type { StateUnit, UnreplicatedVariable } from '../../log/entries.ts';
-import type { PastState } from '../../log/history.ts';
-import type { StateMetadata } from '../../log/history-format.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
+import { isIPythonResultName } from '../../protocol/log/delta.ts';
+import type { StateUnit, UnreplicatedVariable } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import {
   firstUnsavedCell,
   type ProcessPin,
   pinsOf,
   unsavedCellsText,
   variablesWithAutograd,
-} from '../../log/process-pins.ts';
+} from '../../protocol/log/process-pins.ts';
+import type { PastState } from '../../protocol/log/undo-history.ts';
+import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
 
 /** A state of a kernel's variables that an undo restores, or that a fork starts from. */
 export interface TargetState {

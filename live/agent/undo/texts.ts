@@ -1,10 +1,19 @@
-import { textTable } from '../../../traces/files/text-table.ts';
-import { isSameClient, SENDER_KINDS, SENDER_LABELS, senderOf } from '../../log/cell-sender.ts';
-import { formatUtcDay } from '../../log/entries.ts';
-import { MAX_CHANGED_NAMES } from '../../log/history.ts';
-import type { StateMetadata, StateOrigin } from '../../log/history-format.ts';
-import type { KernelLogStateMachine } from '../../log/kernel-log.ts';
-import { pinsOf, unsavedCellsText, variablesWithAutograd } from '../../log/process-pins.ts';
+import { textTable } from '../../../util/text/text-table.ts';
+import {
+  isSameClient,
+  SENDER_KINDS,
+  SENDER_LABELS,
+  senderOf,
+} from '../../protocol/log/cell-sender.ts';
+import { formatUtcDay } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import {
+  pinsOf,
+  unsavedCellsText,
+  variablesWithAutograd,
+} from '../../protocol/log/process-pins.ts';
+import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
+import type { StateMetadata, StateOrigin } from '../../protocol/log/undo-history-format.ts';
 import type { UndoPlan } from './plan.ts';
 import {
   describeStateGaps,

@@ -1,7 +1,7 @@
 import { statfsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
-import { planHistoryTrims, unnamedStatesBudget } from '../../log/history.ts';
+import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-history.ts';
 import { LOG_RESERVE_BYTES } from '../blobs/spare-disk.ts';
 import type { ReplicaHandle } from '../interfaces.ts';
 import type { ProcessLogger } from '../kernel/launcher.ts';

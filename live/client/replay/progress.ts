@@ -3,7 +3,7 @@ import {
   CHART_COLUMNS,
   SESSION_STATE_LETTERS,
   type SessionRow,
-} from '../../api/workload-types.ts';
+} from '../../protocol/api/workload-types.ts';
 import type { WorkloadClock } from './clock.ts';
 import { GpuUsageSeries, mergeAdjacentPairs } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import type { PlayerOrders, PlayerReport, SessionRow } from '../../api/workload-types.ts';
+import type { PlayerOrders, PlayerReport, SessionRow } from '../../protocol/api/workload-types.ts';
 import type { AdminClient } from '../admin-client.ts';
 import type { WorkloadClock } from './clock.ts';
 import type { ReplayProgress } from './progress.ts';

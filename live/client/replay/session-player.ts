@@ -1,9 +1,9 @@
 import { EventEmitter, on } from 'node:events';
 import type { NbosError } from '../../../core/errors.ts';
-import { parseHeader, parseObject } from '../../jupyter/fields.ts';
-import { buildMessage, newHeader } from '../../jupyter/headers.ts';
-import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { displayedNote, noteKindOf } from '../../jupyter/user-notes.ts';
+import { parseHeader, parseObject } from '../../protocol/jupyter/fields.ts';
+import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import type { Channel, JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { displayedNote, noteKindOf } from '../../protocol/jupyter/user-notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
 import { cellCode, NO_MEMORY_REASON_VARIABLE } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';

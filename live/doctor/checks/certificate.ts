@@ -1,7 +1,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
-import { unbracketIpv6 } from '../../wire/addresses.ts';
+import { unbracketIpv6 } from '../../protocol/wire/addresses.ts';
 import { type DoctorCheck, okResult, problemResult, warningResult } from '../finding.ts';
 
 const SOON_MS = 14 * 86_400_000;

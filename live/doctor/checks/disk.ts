@@ -1,6 +1,6 @@
 import { access, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { succeeds } from '../../async/succeeds.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   type DoctorCheck,
   type DoctorResult,

@@ -7,7 +7,7 @@ import {
   ensureIsolatedNetwork,
   whyNoBpftool,
 } from '../../agent/index.ts';
-import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../../grants/network.ts';
+import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../../protocol/grants/network.ts';
 import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
 import {
   type DoctorCheck,

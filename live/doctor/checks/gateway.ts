@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { unwritableError } from '../../../traces/files/output.ts';
-import type { HostSight, HostStatus } from '../../api/admin-types.ts';
+import { unwritableError } from '../../../util/files/output.ts';
 import { AdminClient } from '../../client/admin-client.ts';
+import type { HostSight, HostStatus } from '../../protocol/api/admin-types.ts';
 import {
   type DoctorCheck,
   type DoctorResult,

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { pino } from 'pino';
 import { pluralize } from '../../../core/text.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   cdiDevices,
   cdiNames,
@@ -12,7 +13,6 @@ import {
   type UnusableGpu,
   unusableGpuText,
 } from '../../agent/index.ts';
-import { succeeds } from '../../async/succeeds.ts';
 import { fetchEngineInfo } from '../engine-info.ts';
 import { tryCreateContainer } from '../engine-trial.ts';
 import {

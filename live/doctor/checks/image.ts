@@ -1,4 +1,4 @@
-import { diagnoseExit } from '../../exit-diagnosis.ts';
+import { diagnoseExit } from '../../protocol/exit-diagnosis.ts';
 import { runProbe } from '../container-probe.ts';
 import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
 import { type DoctorCheck, type DoctorResult, okResult, problemResult } from '../finding.ts';

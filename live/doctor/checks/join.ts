@@ -1,8 +1,8 @@
 import { connect } from 'node:net';
 import { Dealer } from 'zeromq';
-import { withTimeout } from '../../async/with-timeout.ts';
-import { type HostKeys, readHostKeys } from '../../keys/host-keys.ts';
-import { endpointOf, needsIpv6, parseAddress } from '../../wire/addresses.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
+import { type HostKeys, readHostKeys } from '../../protocol/keys/host-keys.ts';
+import { endpointOf, needsIpv6, parseAddress } from '../../protocol/wire/addresses.ts';
 import { type DoctorCheck, type DoctorResult, okResult, problemResult } from '../finding.ts';
 
 const REACH_MS = 5_000;

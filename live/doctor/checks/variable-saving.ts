@@ -2,6 +2,7 @@ import { constants } from 'node:fs';
 import { access, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   containerFactory,
   createAccountLauncher,
@@ -10,10 +11,9 @@ import {
   KernelFactory,
   removeTree,
 } from '../../agent/index.ts';
-import { succeeds } from '../../async/succeeds.ts';
 import { containerSettingsOf, ipykernelArgvOf } from '../../gateway/index.ts';
-import type { UnixAccount } from '../../grants/grant.ts';
-import type { EnvironmentSettings } from '../../grants/settings.ts';
+import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { EnvironmentSettings } from '../../protocol/grants/settings.ts';
 import {
   type DoctorCheck,
   type DoctorResult,

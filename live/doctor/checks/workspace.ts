@@ -1,6 +1,6 @@
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
-import { succeeds } from '../../async/succeeds.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import { type DoctorCheck, okResult, problemResult, warningResult } from '../finding.ts';
 import { isWorkspaceLocal } from '../host-under-check.ts';
 

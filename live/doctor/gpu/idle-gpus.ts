@@ -5,7 +5,7 @@ import {
   listGpuProcesses,
   type NvidiaPaths,
 } from '../../agent/index.ts';
-import type { KernelStatus } from '../../api/admin-types.ts';
+import type { KernelStatus } from '../../protocol/api/admin-types.ts';
 import type { TrialRequest } from './trial.ts';
 
 /** Keeps the doctor out of the way of the people who use this machine's GPUs. */

@@ -1,11 +1,11 @@
 import { stripVTControlCharacters } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
-import type { KernelStatus } from '../../api/admin-types.ts';
 import { type AdminClient, findKernelByName } from '../../client/admin-client.ts';
 import { RemoteKernel } from '../../client/remote-kernel.ts';
-import { parseHeader, parseObject } from '../../jupyter/fields.ts';
-import { newHeader } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
+import type { KernelStatus } from '../../protocol/api/admin-types.ts';
+import { parseHeader, parseObject } from '../../protocol/jupyter/fields.ts';
+import { newHeader } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import type { TrialTranscriptEntry } from './evidence.ts';
 
 const MAX_OUTPUT_CHARS = 30_000;

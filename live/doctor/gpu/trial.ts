@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type DiscoveredGpu, helperSource, type NvidiaPaths } from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
-import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../wire/gpu-memory.ts';
+import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/gpu-memory.ts';
 import type { GpuTrialEvidence, StepRecord, TrialTranscriptEntry } from './evidence.ts';
 import { TrialNotebook } from './notebook.ts';
 

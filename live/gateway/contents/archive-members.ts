@@ -1,8 +1,8 @@
 import { constants } from 'node:fs';
 import { access, lstat, readlink } from 'node:fs/promises';
-import { succeeds } from '../../async/succeeds.ts';
-import { withFile } from '../../files/directory-entries.ts';
-import type { OpenFolder } from '../../files/open-folder.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
+import { withFile } from '../../../util/files/directory-entries.ts';
+import type { OpenFolder } from '../../../util/files/open-folder.ts';
 import { HttpError } from '../http/responses.ts';
 import {
   listFolderNames,

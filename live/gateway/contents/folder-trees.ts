@@ -6,9 +6,9 @@ import {
   permissionsOfCopy,
   readChunks,
   withFile,
-} from '../../files/directory-entries.ts';
-import type { OpenFolder } from '../../files/open-folder.ts';
-import { decodeFileName } from '../../files/raw-names.ts';
+} from '../../../util/files/directory-entries.ts';
+import type { OpenFolder } from '../../../util/files/open-folder.ts';
+import { decodeFileName } from '../../../util/files/raw-names.ts';
 import { HttpError } from '../http/responses.ts';
 
 /** Operations on directory trees, through open handles. A kernel may change them at any time. */

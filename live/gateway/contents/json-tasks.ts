@@ -1,13 +1,16 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { fingerprintNotebook, type NotebookFingerprints } from '../../notebook/fingerprints.ts';
+import {
+  fingerprintNotebook,
+  type NotebookFingerprints,
+} from '../../protocol/notebook/fingerprints.ts';
 import {
   checkParsable,
   fitsWhenIndented,
   type JsonSize,
   notebookTooLargeError,
-} from '../../notebook/json-size.ts';
-import { mergeNotebooks } from '../../notebook/merge.ts';
+} from '../../protocol/notebook/json-size.ts';
+import { mergeNotebooks } from '../../protocol/notebook/merge.ts';
 import {
   type ContentsNotebook,
   fillMissingCellFields,
@@ -18,7 +21,7 @@ import {
   objectsIn,
   splitTexts,
   withSortedKeys,
-} from '../../notebook/model.ts';
+} from '../../protocol/notebook/model.ts';
 
 /**
  * The key in a notebook's metadata that identifies one reading of it. Clients send it back with

@@ -1,6 +1,6 @@
 import { posix } from 'node:path';
-import { withTimeout } from '../../async/with-timeout.ts';
-import type { KernelService } from '../kernels/service.ts';
+import { withTimeout } from '../../../util/async/with-timeout.ts';
+import type { KernelService } from '../control/kernels/service.ts';
 import type { User } from '../users/known-users.ts';
 
 /** How long a rename waits for kernels to log their new paths, which a silent host delays. */

@@ -1,9 +1,9 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { succeeds } from '../../async/succeeds.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import type { NotebookFingerprints } from '../../notebook/fingerprints.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import type { NotebookFingerprints } from '../../protocol/notebook/fingerprints.ts';
 
 const VERSION = 1;
 

@@ -1,5 +1,5 @@
 import { subtle } from 'node:crypto';
-import { KeyedQueue } from '../../async/keyed-queue.ts';
+import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { HttpError } from '../http/responses.ts';
 import type { ModelContent, NotebookVersion, SentNotebook, StoredNotebook } from './json-tasks.ts';
 import type { ContentsThread } from './json-thread.ts';

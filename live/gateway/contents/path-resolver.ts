@@ -1,7 +1,7 @@
 import type { Stats } from 'node:fs';
 import { lstat, readlink, stat } from 'node:fs/promises';
 import { basename, dirname, relative, resolve, sep } from 'node:path';
-import { OpenFolder } from '../../files/open-folder.ts';
+import { OpenFolder } from '../../../util/files/open-folder.ts';
 import { HttpError } from '../http/responses.ts';
 import { isInsideFolder } from '../users/folders.ts';
 import type { TrashFolder } from './trash-folders.ts';
@@ -234,7 +234,7 @@ export function isHidden(path: string): boolean {
  * Splits a path.
  * @throws HttpError 404 if it leaves the folder or is malformed
  */
-export function splitWorkspacePath(path: string): string[] {
+export function checkedPathSegments(path: string): string[] {
   const parts = path.split('/').filter((part) => part !== '' && part !== '.');
   const wrong = (part: string): boolean => part === '..' || /[\0\\\p{Cs}]/u.test(part);
   if (path.length > PATH_CHARS || parts.some(wrong)) throw pathNotFoundError(parts);

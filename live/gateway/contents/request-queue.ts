@@ -1,4 +1,4 @@
-import { KeyedQueue } from '../../async/keyed-queue.ts';
+import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError } from '../http/responses.ts';
 

@@ -1,9 +1,9 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
+import type { KernelService } from '../control/kernels/service.ts';
 import { readBody, readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
-import type { KernelService } from '../kernels/service.ts';
 import { downloadFolder } from './archive.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
@@ -19,7 +19,7 @@ import {
 import { moveSessions } from './moved-sessions.ts';
 import { NotebookReaders } from './notebook-readers.ts';
 import { NotebookStore, sha256 } from './notebook-store.ts';
-import { isHidden, splitWorkspacePath } from './path-resolver.ts';
+import { checkedPathSegments, isHidden } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { Uploads } from './uploads.ts';
@@ -315,7 +315,7 @@ async function saveChunk(
   const { context, files, limits, uploads, user } = asked;
   if (type !== 'file')
     throw new HttpError(400, `File type "${type}" is not supported for large file transfer`);
-  const path = splitWorkspacePath(asked.path).join('/');
+  const path = checkedPathSegments(asked.path).join('/');
   const { entry, isNew } = await uploads.take(user, path, { number, bytes: data.length }, (chunk) =>
     files.upload(path, data, chunk, limits.folderEntries, mode),
   );

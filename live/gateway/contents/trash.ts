@@ -1,9 +1,13 @@
 import { rename, rmdir, unlink } from 'node:fs/promises';
 import { z } from 'zod';
-import type { TrashEntry } from '../../api/trash.ts';
-import { succeeds } from '../../async/succeeds.ts';
-import { createFile, type DirectoryEntryRef, withFile } from '../../files/directory-entries.ts';
-import type { OpenFolder } from '../../files/open-folder.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
+import {
+  createFile,
+  type DirectoryEntryRef,
+  withFile,
+} from '../../../util/files/directory-entries.ts';
+import type { OpenFolder } from '../../../util/files/open-folder.ts';
+import type { TrashEntry } from '../../protocol/api/trash.ts';
 import { HttpError } from '../http/responses.ts';
 import { iterateFolderNames, listFolderNames, withOpenFolder } from './folder-trees.ts';
 import { withOwnedFolder } from './trash-folders.ts';

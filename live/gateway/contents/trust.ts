@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { appendFile, readFile } from 'node:fs/promises';
 import pLimit from 'p-limit';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 
 /**
  * Records which notebook versions each user trusts. Clients run HTML and JavaScript only in the

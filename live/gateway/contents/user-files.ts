@@ -1,10 +1,10 @@
 import { basename, join, resolve } from 'node:path';
-import { KeyedQueue } from '../../async/keyed-queue.ts';
-import { supportsFolderHandles } from '../../files/open-folder.ts';
-import type { UnixAccount } from '../../grants/grant.ts';
+import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
+import { supportsFolderHandles } from '../../../util/files/open-folder.ts';
+import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import { createNotebookLocator, type NotebookLocator } from '../control/kernels/notebook.ts';
+import type { KernelSpec, KernelSpecRequester } from '../control/kernels/service.ts';
 import { HttpError } from '../http/responses.ts';
-import { createNotebookLocator, type NotebookLocator } from '../kernels/notebook.ts';
-import type { KernelSpec, KernelSpecRequester } from '../kernels/service.ts';
 import {
   accessibleFoldersOf,
   makeFolders,
@@ -14,7 +14,7 @@ import {
 import type { User } from '../users/known-users.ts';
 import { hasOwnFolder } from './accounts/channel.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
-import { splitWorkspacePath } from './path-resolver.ts';
+import { checkedPathSegments } from './path-resolver.ts';
 import { trashFoldersOf } from './trash-folders.ts';
 import { findUserKernelSpecs } from './user-kernelspecs.ts';
 import { Workspace, type WorkspaceEntry } from './workspace.ts';
@@ -63,7 +63,7 @@ export function entryOrNone(
 }
 
 /** What file access needs if users have Unix accounts. */
-export interface FileAccounts {
+export interface UnixAccountFileAccess {
   /** @throws NbosError account-refused */
   accountOf(user: string): Promise<UnixAccount>;
   processes: Pick<AccountProcesses, 'call'>;
@@ -73,7 +73,7 @@ export interface FileAccounts {
 export class UserFiles {
   readonly #settings: WorkspaceSettings;
   readonly #isUser: (name: string) => boolean;
-  readonly #accounts: FileAccounts | undefined;
+  readonly #accounts: UnixAccountFileAccess | undefined;
   readonly #queue = new KeyedQueue<string>();
   /** By user. Clients list kernelspecs without saying for which notebook. */
   readonly #recentFolders = new Map<string, string[]>();
@@ -81,7 +81,7 @@ export class UserFiles {
   constructor(
     settings: WorkspaceSettings,
     isUser: (name: string) => boolean,
-    accounts?: FileAccounts,
+    accounts?: UnixAccountFileAccess,
   ) {
     this.#settings = settings;
     this.#isUser = isUser;
@@ -133,7 +133,7 @@ export class UserFiles {
       name,
       async (...args: unknown[]) =>
         ON_CONTENT.has(name)
-          ? this.#queue.run(splitWorkspacePath(String(args[0])).join('/'), () => call(name, args))
+          ? this.#queue.run(checkedPathSegments(String(args[0])).join('/'), () => call(name, args))
           : call(name, args),
     ]);
     return { ...(Object.fromEntries(operations) as Operations), home, showsHidden };

@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import { lstat } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { z } from 'zod';
-import { withFile } from '../../files/directory-entries.ts';
-import { OpenFolder } from '../../files/open-folder.ts';
-import { VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
-import { gatewayPathOf } from '../kernels/folders.ts';
-import type { KernelSpec } from '../kernels/service.ts';
+import { withFile } from '../../../util/files/directory-entries.ts';
+import { OpenFolder } from '../../../util/files/open-folder.ts';
+import { VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import { gatewayPathOf } from '../control/kernels/folders.ts';
+import type { KernelSpec } from '../control/kernels/service.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
 import { listFolderNames, withOpenFolder } from './folder-trees.ts';
 

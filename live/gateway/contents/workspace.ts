@@ -2,9 +2,8 @@ import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import { chmod, type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { posix } from 'node:path';
-import type { TrashEntry } from '../../api/trash.ts';
-import { succeeds } from '../../async/succeeds.ts';
-import { randomTemporaryName } from '../../files/atomic-write.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
+import { randomTemporaryName } from '../../../util/files/atomic-write.ts';
 import {
   createFile,
   type DirectoryEntryRef,
@@ -18,9 +17,10 @@ import {
   samePermissionsAs,
   withFile,
   writeContent,
-} from '../../files/directory-entries.ts';
-import type { OpenFolder } from '../../files/open-folder.ts';
-import { backupFileOf, changeInPlace, withIntactFile } from '../../files/write-in-place.ts';
+} from '../../../util/files/directory-entries.ts';
+import type { OpenFolder } from '../../../util/files/open-folder.ts';
+import { backupFileOf, changeInPlace, withIntactFile } from '../../../util/files/write-in-place.ts';
+import type { TrashEntry } from '../../protocol/api/trash.ts';
 import { HttpError } from '../http/responses.ts';
 import { type ArchiveMember, listArchiveMembers, readArchiveMember } from './archive-members.ts';
 import { checkpointTime, makeCheckpointFolder, withCheckpointLocation } from './checkpoints.ts';
@@ -35,11 +35,11 @@ import {
 import {
   accessDeniedError,
   ConfinedPathResolver,
+  checkedPathSegments,
   containsAnyFolder,
   fileIdentityOf,
   type NameInFolder,
   pathNotFoundError,
-  splitWorkspacePath,
   type WorkspaceView,
 } from './path-resolver.ts';
 import {
@@ -105,7 +105,7 @@ export class Workspace {
 
   /** @throws HttpError 403, 404 */
   async entry(path: string): Promise<WorkspaceEntry> {
-    const parts = splitWorkspacePath(path);
+    const parts = checkedPathSegments(path);
     return this.#walk.to(parts, true, (place) => entryOf(parts, place, place.found));
   }
 
@@ -115,7 +115,7 @@ export class Workspace {
    * than `most` entries
    */
   async list(path: string, max: number, isWhole = false): Promise<WorkspaceEntry[]> {
-    const parts = splitWorkspacePath(path);
+    const parts = checkedPathSegments(path);
     return this.#inFolder(path, async (folder, isTop) => {
       const names = (isTop && this.#folders) || (await listFolderNames(folder, path, max));
       const entries: WorkspaceEntry[] = [];
@@ -239,7 +239,7 @@ export class Workspace {
         });
       if (isLast) await this.#putInPlace(path, part, place, mode);
       const now = isLast ? place : part;
-      const entry = await entryOf(splitWorkspacePath(path), now, await lstat(folder.at(now.name)));
+      const entry = await entryOf(checkedPathSegments(path), now, await lstat(folder.at(now.name)));
       return { entry, isNew: found === undefined && offset === 0 };
     });
   }
@@ -281,7 +281,7 @@ export class Workspace {
       );
     const { hasAccount, folders, isOfOthers } = this.#view;
     const keepsLinks =
-      hasAccount || (folders === undefined && !isOfOthers(splitWorkspacePath(path)[0]!));
+      hasAccount || (folders === undefined && !isOfOthers(checkedPathSegments(path)[0]!));
     await changeInPlace(place, { keepsLinks }, async (file, { size }) => {
       if (replaces === undefined || replaces === (await hashOf(file, size))) return content;
       throw new HttpError(412, `${path} has changed since it was read: read it again`);
@@ -384,7 +384,7 @@ export class Workspace {
    * at once.
    */
   async remove(path: string, max: number): Promise<void> {
-    if (splitWorkspacePath(path).length === 0)
+    if (checkedPathSegments(path).length === 0)
       throw new HttpError(400, 'The workspace itself cannot be deleted');
     // Gives 404 for hidden files, and for links that lead outside.
     await this.entry(path);
@@ -396,7 +396,7 @@ export class Workspace {
       if (await containsAnyFolder(found, this.#view.hidden)) throw accessDeniedError(path);
       if (found.isSymbolicLink()) await unlink(folder.at(name));
       else if (!(await succeeds(rmdir(folder.at(name)))))
-        await this.#discard(place, splitWorkspacePath(path));
+        await this.#discard(place, checkedPathSegments(path));
       await this.#expireIn(place.folder, max);
       await succeeds(withCheckpointLocation(place, ({ folder, name }) => unlink(folder.at(name))));
     });
@@ -635,7 +635,7 @@ export class Workspace {
     const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^(\.?[^.]*)(.*)$/s.exec(name)!;
     for (let number = 0; ; number++) {
       const next = number === 0 ? name : `${stem}${insert}${number}${extension}`;
-      const path = [...splitWorkspacePath(folder), next].join('/');
+      const path = [...checkedPathSegments(folder), next].join('/');
       if (!taken.has(next) && !reserved.includes(path)) return path;
     }
   }
@@ -647,7 +647,7 @@ export class Workspace {
     use: (place: NameInFolder) => Promise<T>,
   ): Promise<T> {
     try {
-      return await this.#walk.to(splitWorkspacePath(path), follow, use);
+      return await this.#walk.to(checkedPathSegments(path), follow, use);
     } catch (error) {
       throw error instanceof HttpError ? error : refusalFor(path, error);
     }
@@ -667,7 +667,7 @@ export class Workspace {
 
   #withFile<T>(path: string, use: (file: FileHandle, stats: Stats) => Promise<T>): Promise<T> {
     return this.#at(path, true, (place) => {
-      if (!place.found?.isFile()) throw pathNotFoundError(splitWorkspacePath(path));
+      if (!place.found?.isFile()) throw pathNotFoundError(checkedPathSegments(path));
       return withIntactFile(place, use);
     });
   }
@@ -675,8 +675,8 @@ export class Workspace {
   #inFolder<T>(path: string, use: (folder: OpenFolder, isTop: boolean) => Promise<T>): Promise<T> {
     return this.#at(path, true, async ({ folder, name, found }) => {
       if (name === '') return use(folder, true);
-      if (!found?.isDirectory()) throw pathNotFoundError(splitWorkspacePath(path));
-      const inner = await this.#walk.enter(folder, name, splitWorkspacePath(path));
+      if (!found?.isDirectory()) throw pathNotFoundError(checkedPathSegments(path));
+      const inner = await this.#walk.enter(folder, name, checkedPathSegments(path));
       try {
         return await use(inner, false);
       } finally {

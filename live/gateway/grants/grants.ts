@@ -1,9 +1,18 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Dataset, GrantRequest, KernelGrant, UnixAccount } from '../../grants/grant.ts';
-import type { DatasetSettings, GrantSettings } from '../../grants/settings.ts';
-import type { AgentHello, AgentNotification, GatewayNotification } from '../../wire/messages.ts';
+import type {
+  Dataset,
+  GrantRequest,
+  KernelGrant,
+  UnixAccount,
+} from '../../protocol/grants/grant.ts';
+import type { DatasetSettings, GrantSettings } from '../../protocol/grants/settings.ts';
+import type {
+  AgentHello,
+  AgentNotification,
+  GatewayNotification,
+} from '../../protocol/wire/messages.ts';
+import { containerSettingsOf, environmentsForHosts } from '../control/kernels/environments.ts';
 import { domainAliasOf, type UnixAccounts } from './accounts.ts';
-import { containerSettingsOf, environmentsForHosts } from './environments.ts';
 import type { Secrets } from './secrets.ts';
 
 /** The sources from which `KernelGrantIssuer` takes a kernel's account, container, data sets and secrets. */

@@ -1,14 +1,14 @@
 import { randomBytes } from 'node:crypto';
 import { lstat, rmdir } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { succeeds } from '../../async/succeeds.ts';
+import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   LOGIN_FOLDER,
   LOGIN_LINK_MINUTES,
   type LoginAnswer,
   type LoginRequest,
   proofPath,
-} from '../../grants/login-proof.ts';
+} from '../../protocol/grants/login-proof.ts';
 import { TOKEN_LIMITS } from '../users/limits.ts';
 import { type AuthResult, UNIX_LOGIN, type Users } from '../users/users.ts';
 import type { UnixAccounts } from './accounts.ts';

@@ -1,15 +1,15 @@
 import { lstat, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { UnixAccount } from '../../grants/grant.ts';
-import type { GrantSettings } from '../../grants/settings.ts';
+import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { GrantSettings } from '../../protocol/grants/settings.ts';
 import {
   SYSTEM_DIRECTORY,
   type SystemUser,
   withExpiry,
   withLookupCache,
-} from '../../grants/user-directory.ts';
-import type { KeyPair } from '../../keys/keys.ts';
+} from '../../protocol/grants/user-directory.ts';
+import type { KeyPair } from '../../protocol/keys/keys.ts';
 import type { AccountProcesses } from '../contents/accounts/processes.ts';
 import { UserFiles } from '../contents/user-files.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';

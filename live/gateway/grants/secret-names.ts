@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import type { LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 const NAME = z.object({

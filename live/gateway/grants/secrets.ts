@@ -4,12 +4,12 @@ import { dirname, join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import type { SecretRecord } from '../../api/admin-types.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import { parseVersionedJson } from '../../files/format-version.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
-import type { KeyPair } from '../../keys/keys.ts';
-import { StoreCipher } from '../../stores/encryption.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../../util/files/format-version.ts';
+import type { SecretRecord } from '../../protocol/api/admin-types.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import type { KeyPair } from '../../protocol/keys/keys.ts';
+import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { SecretNames } from './secret-names.ts';
 

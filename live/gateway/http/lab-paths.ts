@@ -1,4 +1,4 @@
-import { pageQuery } from '../../api/page-address.ts';
+import { pageQuery } from '../../protocol/api/page-address.ts';
 import { routingPath } from './secret-path.ts';
 
 /** Matches the path of a JupyterLab page, and captures its mode and its workspace. */

@@ -3,8 +3,8 @@ import {
   limitDefaultsOf,
   limitsToOptions,
   ZERO_ALLOWED_BOUNDS,
-} from '../../limits.ts';
-import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../notebook/json-size.ts';
+} from '../../protocol/limits.ts';
+import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../protocol/notebook/json-size.ts';
 import { TOKEN_OPTION_SPECS } from '../users/limits.ts';
 
 const MIB = 1024 * 1024;

@@ -3,7 +3,7 @@ import type { Context } from 'hono';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
 import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
-import { HostShortageError } from '../../api/host-shortage.ts';
+import { HostShortageError } from '../../protocol/api/host-shortage.ts';
 import type { User } from '../users/known-users.ts';
 import type { AuthResult } from '../users/users.ts';
 import type { InboundByteCounter } from './inbound-limiter.ts';

@@ -1,8 +1,8 @@
 import { NbosError } from '../../../core/errors.ts';
 import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
-import type { ControlPlane } from '../control-plane.ts';
-import { resourcesOfGpus } from '../kernels/execute-request.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import { resourcesOfGpus } from '../control/kernels/execute-request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/known-users.ts';
 import { cpuAndMemoryText, fitsOn, hasGpusFor, machineSpecOf } from './host-capacity.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { isShareable } from '../../../core/state/gpu.ts';
-import type { ControlPlane } from '../control-plane.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
 import type { JobRecord, JobRequest } from './record.ts';
 
 /**

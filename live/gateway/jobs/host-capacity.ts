@@ -1,9 +1,9 @@
 import { isBackedOff } from '../../../core/hosts/start-failures.ts';
 import { hasGpuType } from '../../../core/state/gpu-types.ts';
 import { pluralize } from '../../../core/text.ts';
-import type { ControlPlane } from '../control-plane.ts';
-import { type GpuList, gpuListOf } from '../hosts/host-type.ts';
-import type { LiveHost } from '../hosts/hosts.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import { type GpuList, gpuListOf } from '../control/hosts/host-type.ts';
+import type { LiveHost } from '../control/hosts/hosts.ts';
 import type { JobRecord } from './record.ts';
 import { jobRoleRulesOf, type RoleFields } from './roles.ts';
 import type { JobPlacement, JobState } from './state.ts';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import type { ShellCloseReason } from '../../api/job-types.ts';
+import type { ShellCloseReason } from '../../protocol/api/job-types.ts';
 import type { JobRecord } from './record.ts';
 import { jobRoleRulesOf } from './roles.ts';
 

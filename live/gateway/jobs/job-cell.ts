@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { JOB_SESSION } from '../../api/job-types.ts';
-import { helperFolder } from '../../files/helper-folder.ts';
-import { buildMessage, newHeader } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
+import { helperFolder } from '../../helper/helper-folder.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { parameterSweepKey } from './gpu-sharing.ts';
 import type { JobRecord } from './record.ts';
 import { jobRoleRulesOf } from './roles.ts';

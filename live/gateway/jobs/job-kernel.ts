@@ -1,11 +1,11 @@
-import { JOB_SESSION } from '../../api/job-types.ts';
-import type { AbortReason } from '../../log/entries.ts';
-import { isSuspended } from '../cells/scheduler-view.ts';
-import type { ControlPlane } from '../control-plane.ts';
-import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
-import { cellKey } from '../kernels/cell-queue.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
-import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import type { AbortReason } from '../../protocol/log/entries.ts';
+import { isSuspended } from '../control/cells/scheduler-view.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import { type GatewayCell, isUnstarted } from '../control/kernels/cell.ts';
+import { cellKey } from '../control/kernels/cell-queue.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
+import type { ReplicaRecord } from '../control/kernels/lifecycle-state.ts';
 import { EXIT_REPLY_SCHEMA } from './job-cell.ts';
 import type { JobRecord } from './record.ts';
 import type { JobCellOutcome, JobKernelFacts, SilentJobHost } from './state.ts';
@@ -34,7 +34,7 @@ export function kernelOfJob({ table }: ControlPlane, record: JobRecord): LiveKer
   return kernel?.meta.userId === record.user.id ? kernel : undefined;
 }
 
-function cellIn({ line }: LiveKernel): GatewayCell | undefined {
+function cellIn({ cellQueue: line }: LiveKernel): GatewayCell | undefined {
   return line.known.get(cellKey(JOB_SESSION, JOB_SESSION));
 }
 

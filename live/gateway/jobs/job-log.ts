@@ -10,9 +10,9 @@ import {
 } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { JobLogPage, JobOutput } from '../../api/job-types.ts';
-import { assertSupportedVersion } from '../../files/format-version.ts';
-import { noteContent } from '../../jupyter/user-notes.ts';
+import { assertSupportedVersion } from '../../../util/files/format-version.ts';
+import type { JobLogPage, JobOutput } from '../../protocol/api/job-types.ts';
+import { noteContent } from '../../protocol/jupyter/user-notes.ts';
 
 const FORMAT = 1;
 /**

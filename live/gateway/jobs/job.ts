@@ -3,19 +3,24 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { WHOLE_JOB_CELL } from '../../../core/record/journal.ts';
 import { workOutcomeOf as outcomeOfEnding } from '../../../core/status/outcome.ts';
-import { interventionText } from '../../api/interventions.ts';
-import { jobKernelName } from '../../api/job-name.ts';
-import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { isLoopbackProxy } from '../../grants/shell-variables.ts';
-import { parseObject, readField } from '../../jupyter/fields.ts';
-import { buildMessage, newHeader } from '../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../jupyter/message.ts';
-import { displayedNote, noteContent, noteKindOf } from '../../jupyter/user-notes.ts';
-import { isSuspended } from '../cells/scheduler-view.ts';
-import type { ControlPlane } from '../control-plane.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
-import type { ClientHandle } from '../kernels/service.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { interventionText } from '../../protocol/api/interventions.ts';
+import { jobKernelName } from '../../protocol/api/job-name.ts';
+import {
+  JOB_SESSION,
+  type JobInput,
+  type JobOutput,
+  type JobStatus,
+} from '../../protocol/api/job-types.ts';
+import { isLoopbackProxy } from '../../protocol/grants/shell-variables.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { displayedNote, noteContent, noteKindOf } from '../../protocol/jupyter/user-notes.ts';
+import { isSuspended } from '../control/cells/scheduler-view.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
+import type { ClientHandle } from '../control/kernels/service.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { jobResourcesOn, machineSpecOf } from './host-capacity.ts';
 import { JobIdleTracker, SHELL_ACTIVITY_SCHEMA } from './idle-tracker.ts';

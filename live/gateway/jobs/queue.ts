@@ -1,6 +1,6 @@
 import { mayProvision } from '../../../core/hosts/provisioning.ts';
-import type { ControlPlane } from '../control-plane.ts';
-import { resourcesOfGpus } from '../kernels/execute-request.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import { resourcesOfGpus } from '../control/kernels/execute-request.ts';
 import { areJobsDisabledFor } from './admission.ts';
 import {
   cpuAndMemoryText,

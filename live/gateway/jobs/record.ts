@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { END_CAUSES, JOB_ID_PATTERN, SHELL_CLOSE_REASONS } from '../../api/job-types.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../grants/grant.ts';
-import { GPU_TYPE } from '../kernels/execute-request.ts';
+import { END_CAUSES, JOB_ID_PATTERN, SHELL_CLOSE_REASONS } from '../../protocol/api/job-types.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import { GPU_TYPE } from '../control/kernels/execute-request.ts';
 
 const COMMAND_CHARS = 16_384;
 const MAX_SHELL_ENV_CHARS = 131_072;

@@ -1,4 +1,4 @@
-import type { JobRole } from '../../api/job-types.ts';
+import type { JobRole } from '../../protocol/api/job-types.ts';
 import type { JobRecord } from './record.ts';
 
 /** How the site treats the jobs of one role. */

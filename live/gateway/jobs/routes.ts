@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { type JobLogPage, MAX_JOB_INPUT_BYTES } from '../../api/job-types.ts';
-import { machineId } from '../../files/machine-id.ts';
+import { machineId } from '../../../util/files/machine-id.ts';
+import { type JobLogPage, MAX_JOB_INPUT_BYTES } from '../../protocol/api/job-types.ts';
 import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
-import type { EndCause } from '../../api/job-types.ts';
+import type { EndCause } from '../../protocol/api/job-types.ts';
 import {
   isJobHeld,
   type JobCellOutcome,

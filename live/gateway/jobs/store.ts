@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 import { stateFile } from '../state-file.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { type JobRecord, STORED_JOBS_SCHEMA, type StoredJobs } from './record.ts';

@@ -1,6 +1,6 @@
 import { createHmac } from 'node:crypto';
-import { shellVariables } from '../../grants/shell-variables.ts';
-import { StoreCipher } from '../../stores/encryption.ts';
+import { shellVariables } from '../../protocol/grants/shell-variables.ts';
+import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { JobRecord, JobRequest } from './record.ts';
 
 type Values = Record<string, string>;

@@ -1,4 +1,4 @@
-import type { ShellCloseReason, WaitCause } from '../../api/job-types.ts';
+import type { ShellCloseReason, WaitCause } from '../../protocol/api/job-types.ts';
 import type { JobWait } from './state.ts';
 
 const WAITS: Record<WaitCause, (detail: string) => string> = {

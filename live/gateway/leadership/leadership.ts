@@ -2,9 +2,9 @@ import { randomInt, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import { runInBackground } from '../../async/background.ts';
-import { loadOrCreateKeyPair } from '../../keys/keys.ts';
-import type { AgentLinks } from '../../wire/agent-links.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { loadOrCreateKeyPair } from '../../protocol/keys/keys.ts';
+import type { AgentLinks } from '../../protocol/wire/agent-links.ts';
 import {
   isNewer,
   type LeadershipRequest,
@@ -13,7 +13,7 @@ import {
   type SealedGatewayState,
   STANDBY_HEADER,
   type StateVersion,
-} from '../../wire/leadership.ts';
+} from '../../protocol/wire/leadership.ts';
 import { HttpError, unavailableError } from '../http/responses.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { applySharedFiles, GatewayStateCipher, readSharedFiles } from './shared-state.ts';

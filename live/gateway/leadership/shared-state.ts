@@ -3,11 +3,11 @@ import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import type { KeyPair } from '../../keys/keys.ts';
-import { backedUpFiles, USAGE_FOLDER } from '../../maintenance/backup.ts';
-import { StoreCipher } from '../../stores/encryption.ts';
-import type { SealedGatewayState, StateVersion } from '../../wire/leadership.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import type { KeyPair } from '../../protocol/keys/keys.ts';
+import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
+import type { SealedGatewayState, StateVersion } from '../../protocol/wire/leadership.ts';
+import { backedUpFiles, USAGE_FOLDER } from '../backup.ts';
 
 /**
  * Matches the files that both gateways share: those of a backup, except each gateway's own

@@ -2,9 +2,9 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { whyClaimRejected } from '../../keys/key-proof.ts';
-import { AllowList, type KeyPair } from '../../keys/keys.ts';
-import { AgentLinks } from '../../wire/agent-links.ts';
+import { whyClaimRejected } from '../../protocol/keys/key-proof.ts';
+import { AllowList, type KeyPair } from '../../protocol/keys/keys.ts';
+import { AgentLinks } from '../../protocol/wire/agent-links.ts';
 import { listen } from '../http/listen.ts';
 import type { HttpError } from '../http/responses.ts';
 

@@ -2,8 +2,8 @@ import type { Logger } from 'pino';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { CELL_STEPS, startDelayMs } from '../../../core/state/execution.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
-import type { KernelTable } from '../kernels/table.ts';
+import type { HostRegistry } from '../control/hosts/hosts.ts';
+import type { KernelTable } from '../control/kernels/table.ts';
 
 const RUN = CELL_STEPS.indexOf('run');
 const LOST = CELL_STEPS.indexOf('lost');
@@ -32,7 +32,7 @@ export function createCellLogger(table: KernelTable, hosts: HostRegistry, log: L
       // The scheduler forgets the cells of a silent host, but the gateway may keep them. That is
       // known once the effects have been performed.
       queueMicrotask(() => {
-        const kept = status === 'aborted' ? kernel?.line.cellAt(cell) : undefined;
+        const kept = status === 'aborted' ? kernel?.cellQueue.cellAt(cell) : undefined;
         if (kept === undefined || kept.ending || kept.decision) log.info(about, 'a cell ended');
         else if (kept.state === 'running')
           log.info({ kernel: about.kernel, cell }, 'a cell waits for its host');

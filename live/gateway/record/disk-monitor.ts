@@ -1,8 +1,8 @@
 import { statfs } from 'node:fs/promises';
 import type { Registry } from 'prom-client';
-import type { FullDisk } from '../../api/disks.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import { DiskReserve } from '../../files/disk-reserve.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import { DiskReserve } from '../../../util/files/disk-reserve.ts';
+import type { FullDisk } from '../../protocol/api/disks.ts';
 import { registerLabelledMetric } from './scraped-metrics.ts';
 
 const POLL_MS = 10_000;

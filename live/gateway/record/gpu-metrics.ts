@@ -4,7 +4,7 @@ import type { SchedulerEvent } from '../../../core/events.ts';
 import { sharesGpu } from '../../../core/gpus/gpu-choice.ts';
 import { ParkingChangeDetector } from '../../../core/gpus/parking-watch.ts';
 import { MEMORY_STATES, memoryByState, sumMb } from '../../../core/gpus/usage.ts';
-import { currentGpuUsage } from '../hosts/gpu-usage.ts';
+import { currentGpuUsage } from '../control/hosts/gpu-usage.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 
 export const BYTES_PER_MB = 2 ** 20;

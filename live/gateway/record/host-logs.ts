@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import { MAX_LOG_BYTES } from '../../wire/messages.ts';
-import type { AgentConnections } from '../links.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import { MAX_LOG_BYTES } from '../../protocol/wire/messages.ts';
+import type { AgentConnections } from '../control/links.ts';
 
 const POLL_MS = 5_000;
 /** With `MAX_LOG_BYTES`, limits what one host can write to the gateway's disk in each poll. */

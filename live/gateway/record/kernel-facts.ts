@@ -1,7 +1,7 @@
 import type { JournalKernel } from '../../../core/record/journal.ts';
-import type { KernelStates } from '../cells/states.ts';
-import type { PickDependencies } from '../dependencies.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
+import type { KernelStates } from '../control/cells/states.ts';
+import type { PickDependencies } from '../control/dependencies.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { JournalRecorder } from './journal.ts';
 
 const SAMPLE_MS = 500;

@@ -6,15 +6,15 @@ import { failsToStart } from '../../../core/hosts/start-failures.ts';
 import { taskCompletionMs } from '../../../core/record/cell-row.ts';
 import { startDelayMs } from '../../../core/state/execution.ts';
 import { existingGpuMillis } from '../../../core/state/totals.ts';
-import { SAVING_LABELS } from '../../api/saving-status.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import { loopIterationHistogram } from '../../wire/loop-iterations.ts';
-import type { HostVitals } from '../../wire/messages.ts';
-import type { HostRegistry, LiveHost } from '../hosts/hosts.ts';
-import type { LiveKernel } from '../kernels/kernel.ts';
-import { storeMetrics } from '../kernels/save-status.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { SchedulerLoop } from '../scheduler-loop.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import { SAVING_LABELS } from '../../protocol/api/saving-status.ts';
+import { loopIterationHistogram } from '../../protocol/wire/loop-iterations.ts';
+import type { HostVitals } from '../../protocol/wire/messages.ts';
+import type { HostRegistry, LiveHost } from '../control/hosts/hosts.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
+import { storeMetrics } from '../control/kernels/save-status.ts';
+import type { KernelTable } from '../control/kernels/table.ts';
+import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import { BYTES_PER_MB, gpuMetrics } from './gpu-metrics.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 import { registerUsageMetrics } from './usage-metrics.ts';
@@ -95,7 +95,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
     [
       'nbos_kernels_asleep',
       'Kernels without a process',
-      () => count((each) => each.isAsleep && !each.isRetained),
+      () => count((each) => each.isHibernatedOrArchived && !each.isRetained),
     ],
     [
       'nbos_kernels_without_majority',
@@ -119,7 +119,7 @@ function gauges({ registry, loop, table, hosts, refused }: MetricsOptions): void
   registerLabelledMetric(registry, 'state', saving, () => [
     ...Object.keys(SAVING_LABELS).map((state) => [state, 0] as const),
     ...[...table]
-      .filter(({ isRetained, isAsleep }) => !isRetained && !isAsleep)
+      .filter(({ isRetained, isHibernatedOrArchived: isAsleep }) => !isRetained && !isAsleep)
       .map((kernel) => [kernel.saving.state, 1] as const),
   ]);
 }

@@ -13,10 +13,10 @@ import { CellGpuTracker, GpuSamples } from '../../../core/record/gpu-rows.ts';
 import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { CELL_STEP_INDEX, type Execution, startDelayMs } from '../../../core/state/execution.ts';
-import type { CsvWriter } from '../../../traces/files/csv.ts';
-import type { OutputFile } from '../../../traces/files/output.ts';
 import { RunFolder } from '../../../traces/runs/run-folder.ts';
-import type { SchedulerLoop } from '../scheduler-loop.ts';
+import type { CsvWriter } from '../../../util/files/csv.ts';
+import type { OutputFile } from '../../../util/files/output.ts';
+import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import type { JournalRecorder } from './journal.ts';
 
 export interface RunReportWriterOptions {

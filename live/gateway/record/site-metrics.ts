@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
-import type { ControlPlane } from '../control-plane.ts';
-import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
+import { scalesToZero } from '../control/kernels/lifecycle/scale-to-zero.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 
 const JOB_STATES = ['waiting', 'running', 'suspended'];

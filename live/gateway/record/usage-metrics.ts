@@ -1,7 +1,7 @@
 import type { Registry } from 'prom-client';
-import type { LiveKernel } from '../kernels/kernel.ts';
-import type { KernelTable } from '../kernels/table.ts';
-import type { SchedulerLoop } from '../scheduler-loop.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
+import type { KernelTable } from '../control/kernels/table.ts';
+import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 
 /**

@@ -1,5 +1,5 @@
 import type { Registry } from 'prom-client';
-import type { LiveKernel } from '../kernels/kernel.ts';
+import type { LiveKernel } from '../control/kernels/kernel.ts';
 import { registerLabelledMetric } from './scraped-metrics.ts';
 
 const REASONS = ['earlier-cell', 'no-majority', 'start-failed', 'starting', 'scheduler'] as const;
@@ -20,7 +20,7 @@ export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): 
 function reasonOf(kernel: LiveKernel, at: number): Reason {
   if (at > 0 || kernel.running !== undefined) return 'earlier-cell';
   if (kernel.lostQuorum || kernel.life.awaited !== undefined) return 'no-majority';
-  if (kernel.front() !== undefined) return 'scheduler';
+  if (kernel.servingReplica() !== undefined) return 'scheduler';
   if (kernel.life.refusal !== '' || kernel.startFailure !== '') return 'start-failed';
   // A kernel with a process per cell gets that process only after the scheduler has placed the
   // cell.

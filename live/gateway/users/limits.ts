@@ -1,4 +1,4 @@
-import { BEYOND_TIMER_BOUNDS, limitDefaultsOf } from '../../limits.ts';
+import { BEYOND_TIMER_BOUNDS, limitDefaultsOf } from '../../protocol/limits.ts';
 
 const TOKEN_LIFE = { type: 'integer', max: 36_500 } as const;
 

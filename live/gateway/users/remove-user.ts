@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { QuotaChange } from '../../api/admin-types.ts';
-import { perQuota } from '../../api/quotas.ts';
+import type { QuotaChange } from '../../protocol/api/admin-types.ts';
+import { perQuota } from '../../protocol/api/quotas.ts';
 import type { AdminService } from '../admin.ts';
 import type { User } from './known-users.ts';
 import { noSuchTokenError, type Users } from './users.ts';

@@ -3,9 +3,9 @@ import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import type { TokenRecord } from '../../api/admin-types.ts';
-import { writeFileAtomically } from '../../files/atomic-write.ts';
-import { parseVersionedJson } from '../../files/format-version.ts';
+import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { parseVersionedJson } from '../../../util/files/format-version.ts';
+import type { TokenRecord } from '../../protocol/api/admin-types.ts';
 import { usersExposedError } from '../isolation-errors.ts';
 import {
   KNOWN_USER_SCHEMA,

@@ -1,4 +1,4 @@
-import { limitDefaultsOf, limitsToOptions } from '../../limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
 
 const MIB = 1024 * 1024;
 

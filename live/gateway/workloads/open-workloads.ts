@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { ControlPlane } from '../control-plane.ts';
+import type { ControlPlane } from '../control/control-plane.ts';
 import { NbosCommandRunner } from './command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from './limits.ts';
 import { TraceCatalog } from './traces.ts';

@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { z } from 'zod';
-import { CHART_COLUMNS, type PlayerReport } from '../../api/workload-types.ts';
+import { CHART_COLUMNS, type PlayerReport } from '../../protocol/api/workload-types.ts';
 import { readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
@@ -64,7 +64,7 @@ export const PLAYER_REPORT_BODY: z.ZodType<PlayerReport> = z.object({
     .optional(),
 });
 
-/** /nbos/workloads and /nbos/traces: see live/api/workload-types.ts. */
+/** /nbos/workloads and /nbos/traces: see live/protocol/api/workload-types.ts. */
 export function workloadRoutes(
   workloads: WorkloadControl | undefined,
   limits: HttpLimits,

@@ -5,7 +5,11 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { ReadableStream } from 'node:stream/web';
 import { NbosError } from '../../../core/errors.ts';
-import type { SyntheticTraceRequest, TraceCheck, TraceFile } from '../../api/workload-types.ts';
+import type {
+  SyntheticTraceRequest,
+  TraceCheck,
+  TraceFile,
+} from '../../protocol/api/workload-types.ts';
 import type { NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';
 

@@ -1,9 +1,9 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import { writeWholeFile } from '../../../traces/files/output.ts';
-import type { SessionRow, Workload } from '../../api/workload-types.ts';
-import { assertSupportedVersion } from '../../files/format-version.ts';
+import { assertSupportedVersion } from '../../../util/files/format-version.ts';
+import { writeWholeFile } from '../../../util/files/output.ts';
+import type { SessionRow, Workload } from '../../protocol/api/workload-types.ts';
 
 /** The gateway's state for one workload, which is a replay of a usage trace against this system. */
 export interface WorkloadEntry {

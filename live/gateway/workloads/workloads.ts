@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
+import { runInBackground } from '../../../util/async/background.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import type {
   ChangeWorkloadRequest,
   PlayerOrders,
@@ -11,10 +13,8 @@ import type {
   StartWorkloadRequest,
   Workload,
   WorkloadOutcome,
-} from '../../api/workload-types.ts';
-import { runInBackground } from '../../async/background.ts';
-import { PeriodicTimer } from '../../async/periodic.ts';
-import type { KernelService } from '../kernels/service.ts';
+} from '../../protocol/api/workload-types.ts';
+import type { KernelService } from '../control/kernels/service.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { lastLogLine, type NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';

@@ -20,7 +20,7 @@ def tell_agent(kind, content, metadata=None):
 
 
 def note_parts(kind: str, *texts: str) -> dict:
-    """A `stream` message's content and metadata. For `kind`, see live/jupyter/user-notes.ts."""
+    """A `stream` message's content and metadata. For `kind`, see live/protocol/jupyter/user-notes.ts."""
     text = ''.join(f'NotebookOS: {text}\n' for text in texts)
     return {'content': {'name': 'stderr', 'text': text}, 'metadata': {'nbos_note': kind}}
 

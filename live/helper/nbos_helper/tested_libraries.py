@@ -1,4 +1,4 @@
-"""Top-level import names of the libraries whose state is tested in test/libraries.
+"""Top-level import names of the libraries whose state is tested in test/system/libraries.
 
 Generated from the cases by `npm run docs`. Do not edit.
 """

@@ -14,16 +14,16 @@ import type {
 import type { ReplicaHandle } from '../../../live/agent/interfaces.ts';
 import type { KernelRuntime, RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
 import type { AgentLimits } from '../../../live/agent/limits.ts';
-import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/keys/keys.ts';
-import type { KernelMeta, LogEntry } from '../../../live/log/entries.ts';
-import { AgentLinks } from '../../../live/wire/agent-links.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
+import type { KernelMeta, LogEntry } from '../../../live/protocol/log/entries.ts';
+import { AgentLinks } from '../../../live/protocol/wire/agent-links.ts';
 import type {
   AgentFault,
   AgentHello,
   AgentNotification,
   KernelReport,
-} from '../../../live/wire/messages.ts';
-import { NO_EVENTS } from '../stub-runtime.ts';
+} from '../../../live/protocol/wire/messages.ts';
+import { NO_EVENTS } from './stub-runtime.ts';
 
 const log = pino({ level: process.env['NBOS_LOG'] ?? 'silent' });
 

@@ -5,8 +5,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { ReplicaOpener } from '../../../live/agent/agent-options.ts';
-import type { AgentNotification, GatewayRequest } from '../../../live/wire/messages.ts';
-import { errorOf, eventually } from '../wire/eventually.ts';
+import type { AgentNotification, GatewayRequest } from '../../../live/protocol/wire/messages.ts';
+import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 import { metaOf, type PaperHost, PaperReplica, PaperSystem } from './agent-parts.ts';
 
 const K1 = '0b5f4c1e-0000-4000-8000-000000000001';

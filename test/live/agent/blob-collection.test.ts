@@ -12,8 +12,8 @@ import {
   StoreSaveScheduler,
 } from '../../../live/agent/replica/saving.ts';
 import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
-import type { StateUnit } from '../../../live/log/entries.ts';
-import { beginCell, NO_CHANGE } from '../log/logged-cells.ts';
+import type { StateUnit } from '../../../live/protocol/log/entries.ts';
+import { beginCell, NO_CHANGE } from '../protocol/log/logged-cells.ts';
 
 const HASH = 'a'.repeat(64);
 const root = mkdtempSync(join(tmpdir(), 'nbos-collect-'));

@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { BlobFiles } from '../../../live/agent/blobs/files.ts';
 import { BlobReceiver } from '../../../live/agent/blobs/receiver.ts';
 import type { SendToPeer } from '../../../live/agent/blobs/sender.ts';
-import { sha256Hex } from '../../../live/files/hash-threads.ts';
+import { sha256Hex } from '../../../util/files/hash-threads.ts';
 
 const DATA = Buffer.from('weights');
 const BLOB = { hash: sha256Hex(DATA), bytes: DATA.length };

@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
 import { CHUNK_BYTES, type SendToPeer } from '../../../live/agent/blobs/sender.ts';
-import { eventually } from '../wire/eventually.ts';
+import { eventually } from '../protocol/wire/eventually.ts';
 
 test("a kernel's file is sent while the many files of its neighbour are under way", async () => {
   const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));

@@ -6,8 +6,8 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { moveSpooledBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
 import { markVerifiedBlobs } from '../../../live/agent/kernel/state/state-files.ts';
-import type { Blob } from '../../../live/log/entries.ts';
-import { eventually } from '../wire/eventually.ts';
+import type { Blob } from '../../../live/protocol/log/entries.ts';
+import { eventually } from '../protocol/wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
 
 const KERNEL = '0b5f4c1e-0000-4000-8000-000000000001';

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { UndoStatePruner } from '../../../live/agent/undo/undo-state-pruner.ts';
-import { until } from '../gateway/control-plane-kit.ts';
+import { until } from '../gateway/control/control-plane-kit.ts';
 
 test('UndoStatePruner trims only the largest undo history, before the disk is full', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-room-'));

@@ -9,9 +9,9 @@ import type { HostBlobStore, LogStore, StoredGroup } from '../../../live/agent/i
 import { restoreGroup } from '../../../live/agent/raft/restore.ts';
 import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
 import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
-import { fileBlobsOf } from '../../../live/log/delta.ts';
-import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
-import { StoreCipher } from '../../../live/stores/encryption.ts';
+import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
+import { fileBlobsOf } from '../../../live/protocol/log/delta.ts';
+import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { waitUntilDrained } from '../../../live/agent/drain-wait.ts';
-import type { KernelReport } from '../../../live/wire/messages.ts';
-import { virtualSuite } from '../../virtual-time.ts';
+import type { KernelReport } from '../../../live/protocol/wire/messages.ts';
+import { virtualSuite } from '../../support/virtual-time.ts';
 
 const test = virtualSuite('handing over');
 const LONG_MS = 60_000;

@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { UndoCommandResult } from '../../../live/agent/supervisor/events.ts';
 import type { VariableSaver } from '../../../live/agent/supervisor/tasks.ts';
 import { runUndoCommand } from '../../../live/agent/undo/commands.ts';
-import { KernelLogStateMachine } from '../../../live/log/kernel-log.ts';
+import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
 
 function keep(flush: VariableSaver['flush']): Promise<UndoCommandResult> {
   const parts = {

@@ -7,10 +7,10 @@ import { type BlobLimits, PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
 import type { ForwardedEntriesReply } from '../../../live/agent/interfaces.ts';
 import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { PeerLinks } from '../../../live/agent/links/peers.ts';
-import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/keys/keys.ts';
-import type { LogEntry } from '../../../live/log/entries.ts';
-import type { HostAddress } from '../../../live/wire/messages.ts';
-import { eventually } from '../wire/eventually.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
+import type { LogEntry } from '../../../live/protocol/log/entries.ts';
+import type { HostAddress } from '../../../live/protocol/wire/messages.ts';
+import { eventually } from '../protocol/wire/eventually.ts';
 
 export interface LinkedHost {
   host: string;

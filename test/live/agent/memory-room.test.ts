@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { availableHostMemory } from '../../../live/agent/memory/available-memory.ts';
-import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
-import { spareMb } from '../../../live/wire/memory-reserve.ts';
+import { availableHostMemory } from '../../../live/agent/supervisor/available-memory.ts';
+import { MemoryBudget } from '../../../live/agent/supervisor/memory-budget.ts';
+import { spareMb } from '../../../live/protocol/wire/memory-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
 const MB = 2 ** 20;

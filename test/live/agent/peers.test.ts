@@ -1,11 +1,11 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { configurationOf, type RaftEntry, type RaftMessage } from '../../../core/raft/index.ts';
-import { JSON_CHUNK_CHARS } from '../../../live/log/chunked-json.ts';
-import type { LogEntry } from '../../../live/log/entries.ts';
-import { decodeRaftGroups, encodeRaftGroups } from '../../../live/wire/raft-frames.ts';
-import { longestJsonDuring } from '../log/longest-json.ts';
-import { eventually } from '../wire/eventually.ts';
+import { JSON_CHUNK_CHARS } from '../../../live/protocol/log/chunked-json.ts';
+import type { LogEntry } from '../../../live/protocol/log/entries.ts';
+import { decodeRaftGroups, encodeRaftGroups } from '../../../live/protocol/wire/raft-frames.ts';
+import { longestJsonDuring } from '../protocol/log/longest-json.ts';
+import { eventually } from '../protocol/wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';
 
 let cluster: LinkedHosts;

@@ -8,21 +8,21 @@ import * as assert from 'uvu/assert';
 import type { Agent } from '../../../live/agent/agent-options.ts';
 import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
-import type { KernelMeta } from '../../../live/log/entries.ts';
-import { StoreCipher } from '../../../live/stores/encryption.ts';
-import { FileStore } from '../../../live/stores/file-store.ts';
-import { KernelStore } from '../../../live/stores/kernel-store.ts';
-import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
+import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
 import type {
   AgentNotification,
   GatewayRequest,
   KernelReport,
   RestoreAnswer,
-} from '../../../live/wire/messages.ts';
-import { testWithPart } from '../../skip.ts';
-import { cellOf, isAlive, MISSING_PYTHON, metaOf, quietHost } from '../kernel/kernel-kit.ts';
-import { startOf } from '../replica/world.ts';
+} from '../../../live/protocol/wire/messages.ts';
+import { FileStore } from '../../../live/stores/file-store.ts';
+import { KernelStore } from '../../../live/stores/kernel-store.ts';
+import { RetryingStore } from '../../../live/stores/retrying-store.ts';
+import { testWithPart } from '../../support/skip.ts';
 import { PaperSystem } from './agent-parts.ts';
+import { cellOf, isAlive, MISSING_PYTHON, metaOf, quietHost } from './kernel/kernel-kit.ts';
+import { startOf } from './replica/world.ts';
 
 const test = suite('per-cell kernels');
 /** A prewarmed process starts at the lowest priority, which takes long beside other tests. */

@@ -3,8 +3,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PrewarmedProcessPool } from '../../../live/agent/prewarm-pool.ts';
-import type { AgentNotification } from '../../../live/wire/messages.ts';
-import { StubFactory } from '../stub-runtime.ts';
+import type { AgentNotification } from '../../../live/protocol/wire/messages.ts';
+import { StubFactory } from './stub-runtime.ts';
 
 test('the gateway is reminded of a prewarmed process that nobody has taken', async () => {
   mock.timers.enable({ apis: ['setTimeout'] });

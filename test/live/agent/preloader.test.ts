@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
 import { ImportPreloader } from '../../../live/agent/undo/preloader.ts';
-import type { KernelMeta } from '../../../live/log/entries.ts';
+import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
 
 const MB = 500;
 const HOUR_MS = 3_600_000;

@@ -2,8 +2,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
 import { LoadStallDetector } from '../../../live/agent/supervisor/load-stall-detector.ts';
-import { PendingRequests } from '../../../live/async/pending-requests.ts';
-import { finishesWithin } from '../../../live/async/with-timeout.ts';
+import { PendingRequests } from '../../../util/async/pending-requests.ts';
+import { finishesWithin } from '../../../util/async/with-timeout.ts';
 
 test('PendingRequests does not time out an answer that is read right after a stall', async () => {
   const questions = new PendingRequests<string, void>();

@@ -8,8 +8,8 @@ import * as assert from 'uvu/assert';
 import { configurationOf, type RaftEntry, type RaftSnapshot } from '../../../core/raft/index.ts';
 import type { StoredGroup } from '../../../live/agent/interfaces.ts';
 import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
-import { Dice } from '../../random-run.ts';
-import { FIRST_SEED } from '../../seeds.ts';
+import { Dice } from '../../core/random-run.ts';
+import { FIRST_SEED } from '../../support/seeds.ts';
 
 const log = pino({ level: 'silent' });
 let folder = '';

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as assert from 'uvu/assert';
 import { Ticker } from '../../../live/agent/ticker.ts';
-import { PeriodicTimer } from '../../../live/async/periodic.ts';
-import { virtualSuite } from '../../virtual-time.ts';
+import { PeriodicTimer } from '../../../util/async/periodic.ts';
+import { virtualSuite } from '../../support/virtual-time.ts';
 
 const test = virtualSuite();
 

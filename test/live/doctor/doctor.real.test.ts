@@ -11,13 +11,13 @@ import {
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
 import {
   missingEngines,
   startEngines,
   type TestEngine,
   type TestEngines,
-} from '../container/engines.ts';
+} from '../agent/container/engines.ts';
 import { findingsOf, subjectWith, withEngine } from './subject-kit.ts';
 
 const OF_ENGINE = ['engine', 'cgroups', 'limits', 'storage', 'seccomp', 'image', 'clock'];

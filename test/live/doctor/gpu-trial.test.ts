@@ -5,10 +5,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { DiscoveredGpu } from '../../../live/agent/gpu/discovery.ts';
 import { NVIDIA_PATHS } from '../../../live/agent/gpu/nvidia.ts';
-import type { SystemStatus } from '../../../live/api/admin-types.ts';
 import { measuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
 import { idleGpus, waitUntilGpusNeeded } from '../../../live/doctor/gpu/idle-gpus.ts';
 import { createRedactor } from '../../../live/doctor/gpu/report.ts';
+import type { SystemStatus } from '../../../live/protocol/api/admin-types.ts';
 
 /** A service that gives these answers, one at a time. */
 function serviceWith(answers: { excludedGpus?: number[]; kernel: object }[]) {

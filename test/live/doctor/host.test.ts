@@ -28,20 +28,20 @@ import {
   checkProbe,
   type PythonProbeResult,
 } from '../../../live/doctor/python-probe.ts';
-import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/exit-diagnosis.ts';
-import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../live/grants/settings.ts';
-import { HOST_KEYS_FORMAT } from '../../../live/keys/host-keys.ts';
+import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/protocol/exit-diagnosis.ts';
+import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../live/protocol/grants/settings.ts';
+import { HOST_KEYS_FORMAT } from '../../../live/protocol/keys/host-keys.ts';
 import {
   AllowList,
   allowKey,
   type KeyPair,
   loadOrCreateKeyPair,
   newKeyPair,
-} from '../../../live/keys/keys.ts';
-import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { testWithPart } from '../../skip.ts';
-import { FakeGateway, TOKEN } from '../commands/fake-gateway.ts';
-import { missingKernel } from '../e2e/parts.ts';
+} from '../../../live/protocol/keys/keys.ts';
+import { AgentLinks } from '../../../live/protocol/wire/agent-links.ts';
+import { testWithPart } from '../../support/skip.ts';
+import { missingKernel } from '../../system/e2e/parts.ts';
+import { FakeGateway, TOKEN } from '../client/fake-gateway.ts';
 import { findingsOf, subjectWith } from './subject-kit.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbd-'));

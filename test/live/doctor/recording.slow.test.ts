@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
-import { testWithPart } from '../../skip.ts';
-import { runNbos } from '../commands/run-nbos.ts';
-import { MISSING_PYTHON, PYTHON } from '../kernel/kernel-kit.ts';
+import { runNbos } from '../../cli/live/run-nbos.ts';
+import { testWithPart } from '../../support/skip.ts';
+import { MISSING_PYTHON, PYTHON } from '../agent/kernel/kernel-kit.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbd-'));
 test.after(() => rmSync(folder, { recursive: true, force: true }));

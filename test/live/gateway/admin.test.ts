@@ -4,8 +4,16 @@ import { NbosError } from '../../../core/errors.ts';
 import { describeExternalProcess } from '../../../live/agent/gpu/ledger/external-processes.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
 import { JournalChunkReader } from '../../../live/gateway/record/journal-files.ts';
-import { virtualSuite } from '../../virtual-time.ts';
-import { Client, create, type Kit, startKit, stopKit, USER, until } from './control-plane-kit.ts';
+import { virtualSuite } from '../../support/virtual-time.ts';
+import {
+  Client,
+  create,
+  type Kit,
+  startKit,
+  stopKit,
+  USER,
+  until,
+} from './control/control-plane-kit.ts';
 
 const test = virtualSuite();
 const BOSS = { id: 'boss', admin: true };

@@ -7,17 +7,17 @@ import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { ControlPlane } from '../../../live/gateway/control-plane.ts';
+import { ControlPlane } from '../../../live/gateway/control/control-plane.ts';
 import {
   RestartingGateway,
   type RestartingGatewayOptions,
 } from '../../../live/gateway/restarting-gateway.ts';
-import { keyProof } from '../../../live/keys/key-proof.ts';
-import { allowKey, newKeyPair, publicKeyOf } from '../../../live/keys/keys.ts';
-import { LinkClient } from '../../../live/wire/link-client.ts';
-import { gatewayMessageValidator } from '../../../live/wire/message-fields.ts';
-import { WIRE_FORMAT } from '../../../live/wire/messages.ts';
-import { errorOf, eventually } from '../wire/eventually.ts';
+import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
+import { allowKey, newKeyPair, publicKeyOf } from '../../../live/protocol/keys/keys.ts';
+import { LinkClient } from '../../../live/protocol/wire/link-client.ts';
+import { gatewayMessageValidator } from '../../../live/protocol/wire/message-fields.ts';
+import { WIRE_FORMAT } from '../../../live/protocol/wire/messages.ts';
+import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 
 let data: string;
 test.before.each(async () => {

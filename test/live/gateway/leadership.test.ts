@@ -10,22 +10,22 @@ import { Leadership, type LeadershipGrant } from '../../../live/gateway/leadersh
 import { Voters } from '../../../live/gateway/leadership/voters.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { retryWhilePortTaken } from '../../../live/gateway/restarting-gateway.ts';
-import { keyProof } from '../../../live/keys/key-proof.ts';
+import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
 import {
   AllowList,
   allowKey,
   type KeyPair,
   newKeyPair,
-  storePair,
-} from '../../../live/keys/keys.ts';
-import { AgentLinks } from '../../../live/wire/agent-links.ts';
-import { findFreePort } from '../../../live/wire/free-port.ts';
-import type { LeadershipRequest } from '../../../live/wire/leadership.ts';
-import { LinkClient } from '../../../live/wire/link-client.ts';
-import { gatewayMessageValidator } from '../../../live/wire/message-fields.ts';
-import { answerError, answerOk } from '../../../live/wire/requests.ts';
-import { seeded } from '../jupyter/seeded.ts';
-import { errorOf, eventually } from '../wire/eventually.ts';
+  saveKeyPairIfAbsent,
+} from '../../../live/protocol/keys/keys.ts';
+import { AgentLinks } from '../../../live/protocol/wire/agent-links.ts';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
+import type { LeadershipRequest } from '../../../live/protocol/wire/leadership.ts';
+import { LinkClient } from '../../../live/protocol/wire/link-client.ts';
+import { gatewayMessageValidator } from '../../../live/protocol/wire/message-fields.ts';
+import { answerError, answerOk } from '../../../live/protocol/wire/requests.ts';
+import { seeded } from '../protocol/jupyter/seeded.ts';
+import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 
 const log = pino({ level: 'silent' });
 const IDS = ['h1', 'h2', 'h3'];
@@ -98,7 +98,7 @@ class Parts {
   async gateway(name: string): Promise<TestGateway> {
     const data = join(this.#folder, name);
     const keys = join(data, 'keys');
-    await storePair(await made(keys), 'gateway', this.#pair);
+    await saveKeyPairIfAbsent(await made(keys), 'gateway', this.#pair);
     for (const [id, { publicKey }] of this.#keys) await allowKey(keys, id, publicKey);
     writeFileSync(join(keys, 'tokens.json'), name);
     const leadership = new Leadership({

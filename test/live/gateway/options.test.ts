@@ -5,25 +5,25 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { SIMULATOR_OPTIONS } from '../../../cli/live/options/simulator-options.ts';
-import { openKernelStore } from '../../../cli/live/options/system-options.ts';
 import { OPTIONS } from '../../../core/config/options.ts';
 import { createEngineClient } from '../../../live/agent/container/engine.ts';
 import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
 import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
 import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
-import { QUOTAS } from '../../../live/api/quotas.ts';
 import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
-import { INBOX_OPTIONS } from '../../../live/jupyter/inbox.ts';
 import { LIVE_OPTIONS, reconcileLimits } from '../../../live/options.ts';
-import { StoreCipher } from '../../../live/stores/encryption.ts';
-import { parseSetArguments } from '../../../traces/files/config.ts';
-import { PROJECT_ROOT } from '../../skip.ts';
-import { sources } from '../../source-files.ts';
-import { served } from './http-server.ts';
+import { QUOTAS } from '../../../live/protocol/api/quotas.ts';
+import { INBOX_OPTIONS } from '../../../live/protocol/jupyter/inbox.ts';
+import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
+import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-options.ts';
+import { openKernelStore } from '../../../live/site/system-options.ts';
+import { parseSetArguments } from '../../../util/config/config.ts';
+import { PROJECT_ROOT } from '../../support/skip.ts';
+import { sources } from '../../system/repository/source-files.ts';
+import { served } from './server/http-server.ts';
 
 const PARTS = [
   GATEWAY_OPTIONS,

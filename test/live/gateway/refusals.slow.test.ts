@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { registeredRoutes } from '../../reference/routes.ts';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
+import { missingKernel } from '../../system/e2e/parts.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../../system/e2e/system.ts';
+import { registeredRoutes } from '../../system/reference/routes.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
-import { missingKernel } from '../e2e/parts.ts';
-import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 
 /** Valid bodies by the last word of a route, so that a request gets as far as its object. */
 const BODIES: Readonly<Record<string, object>> = {

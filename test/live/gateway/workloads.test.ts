@@ -13,14 +13,14 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { PlayerReport } from '../../../live/api/workload-types.ts';
 import { NbosCommandRunner } from '../../../live/gateway/workloads/command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from '../../../live/gateway/workloads/limits.ts';
 import { TraceCatalog } from '../../../live/gateway/workloads/traces.ts';
 import { WorkloadControl } from '../../../live/gateway/workloads/workloads.ts';
+import type { PlayerReport } from '../../../live/protocol/api/workload-types.ts';
+import { PROGRAM_WORDS } from '../../cli/live/run-nbos.ts';
 import { TIRESIAS } from '../../cli/nbos.ts';
-import { PROGRAM_WORDS } from '../commands/run-nbos.ts';
-import { FakeKernels, type Served, served } from './http-server.ts';
+import { FakeKernels, type Served, served } from './server/http-server.ts';
 
 const test = suite('workloads');
 const ADMIN = { id: 'admin', admin: true };

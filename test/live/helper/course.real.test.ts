@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { inFolder } from '../../cli/nbos.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache/lab/bin/python');
 const TOOL = join(PROJECT_ROOT, 'live/helper/job/tool.py');

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { runPython } from './python.ts';
 
 const PYTHON = join(PROJECT_ROOT, '.cache', 'training', 'bin', 'python');

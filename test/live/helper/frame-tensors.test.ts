@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { missingPython } from '../e2e/parts.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { missingPython } from '../../system/e2e/parts.ts';
 import { runPython } from './python.ts';
 
 testWithPart(

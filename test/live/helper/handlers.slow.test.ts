@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'handler_cases.py');

@@ -4,8 +4,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { assertScenario } from '../../scenario-files.ts';
-import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
+import { assertScenario } from '../../support/scenario-files.ts';
+import { PROJECT_ROOT, skipAloud, testWithPart } from '../../support/skip.ts';
 import { type Python, pythons, runPython } from './python.ts';
 
 const FOLDER = join(PROJECT_ROOT, 'test', 'live', 'helper');

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { runPython } from './python.ts';
 
 const PARTS = ['jupyter', 'libraries', 'training'];

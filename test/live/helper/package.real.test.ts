@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const TESTS = join(PROJECT_ROOT, 'test', 'live', 'helper');

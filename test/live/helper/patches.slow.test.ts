@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FIRST_SEED, seedCount } from '../../seeds.ts';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { FIRST_SEED, seedCount } from '../../support/seeds.ts';
+import { PROJECT_ROOT } from '../../support/skip.ts';
 import { runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test/live/helper/patch_cases.py');

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FIRST_SEED, seedCount } from '../../seeds.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { FIRST_SEED, seedCount } from '../../support/seeds.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test/live/helper/put_off_cases.py');

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import type { Delta, StateUnit } from '../../../live/log/entries.ts';
+import type { Delta, StateUnit } from '../../../live/protocol/log/entries.ts';
 
 /**
  * A state scenario: cells that run on an executor and checks that run on standbys. Text:

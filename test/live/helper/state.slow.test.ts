@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { parseScenarios, runScenario, type Scenario, Side } from './state-scenario.ts';
 
 const FOLDER = join(PROJECT_ROOT, 'test/live/helper/scenarios');

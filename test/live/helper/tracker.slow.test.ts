@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { FIRST_SEED } from '../../seeds.ts';
-import { PROJECT_ROOT, skipAloud, testWithPart } from '../../skip.ts';
+import { FIRST_SEED } from '../../support/seeds.ts';
+import { PROJECT_ROOT, skipAloud, testWithPart } from '../../support/skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'tracker_cases.py');

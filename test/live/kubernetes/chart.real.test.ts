@@ -3,6 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { MAX_STOP_MS } from '../../../live/protocol/shutdown-timeouts.ts';
+import { hostIdOfKubernetesNode } from '../../../live/site/host-id.ts';
 import {
   AGENT_SETTINGS,
   DOCKER_SETTINGS,
@@ -11,11 +13,9 @@ import {
   type SettingTable,
   SHARED_SETTINGS,
   siteFileKeyOf,
-} from '../../../cli/live/settings/settings.ts';
-import { hostIdOfKubernetesNode } from '../../../cli/live/site/host-id.ts';
-import { MAX_STOP_MS } from '../../../live/shutdown-timeouts.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { works } from '../commands/run-nbos.ts';
+} from '../../../live/site/settings.ts';
+import { works } from '../../cli/live/run-nbos.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import {
   CHART,
   type Container,

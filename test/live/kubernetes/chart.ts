@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { PROJECT_ROOT } from '../../support/skip.ts';
 
 export const CHART = join(PROJECT_ROOT, 'live/kubernetes');
 const TOOLS = join(PROJECT_ROOT, '.cache/kubernetes');

@@ -4,10 +4,10 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
-import { findFreePort } from '../../../live/wire/free-port.ts';
-import { skipAloud } from '../../skip.ts';
-import { NotebookClient } from '../e2e/notebook-client.ts';
+import type { KernelStatus, SystemStatus } from '../../../live/protocol/api/admin-types.ts';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
+import { skipAloud } from '../../support/skip.ts';
+import { NotebookClient } from '../../system/e2e/notebook-client.ts';
 import { CHART, HELM, missingTools } from './chart.ts';
 
 /**

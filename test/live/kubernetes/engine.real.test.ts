@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
 import { CHART } from './chart.ts';
 
 const START = join(CHART, 'engine', 'start');

@@ -5,9 +5,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { GRAFANA_DASHBOARDS } from '../../../live/monitoring/dashboards.ts';
 import { toGrafanaJson } from '../../../live/monitoring/panels.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { missingKernel } from '../../system/e2e/parts.ts';
+import { System } from '../../system/e2e/system.ts';
 import { expressions, filled } from './expressions.ts';
 
 const FOLDER = join(PROJECT_ROOT, 'live/monitoring/dashboards');

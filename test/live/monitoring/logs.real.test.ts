@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { findFreePort } from '../../../live/wire/free-port.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { missingKernel } from '../e2e/parts.ts';
-import { NO_POOL, System } from '../e2e/system.ts';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { missingKernel } from '../../system/e2e/parts.ts';
+import { NO_POOL, System } from '../../system/e2e/system.ts';
 
 const test = suite('logs');
 const PROGRAMS = join(PROJECT_ROOT, '.cache/logs');

@@ -9,10 +9,10 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { findFreePort } from '../../../live/wire/free-port.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { missingKernel } from '../e2e/parts.ts';
-import { System } from '../e2e/system.ts';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { missingKernel } from '../../system/e2e/parts.ts';
+import { System } from '../../system/e2e/system.ts';
 import { expressions, filled } from './expressions.ts';
 
 const test = suite('monitoring');

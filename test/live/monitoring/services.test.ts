@@ -3,8 +3,8 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { missingModule } from '../e2e/parts.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { missingModule } from '../../system/e2e/parts.ts';
 
 /** The files by which monitoring runs beside `nbos up` and beside a Swarm. */
 const test = suite('services');

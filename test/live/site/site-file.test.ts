@@ -4,27 +4,27 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { applyHostsFlag } from '../../../cli/live/install/additional-hosts.ts';
-import { newSiteFile } from '../../../cli/live/install/layout.ts';
-import { writeClusterFile } from '../../../cli/live/options/cluster-file.ts';
-import { buildClusterFile, parseAddressOption } from '../../../cli/live/options/system-options.ts';
+import { hostSettings, settingsToArguments } from '../../../cli/live/setting-flags.ts';
+import { resolveConfig } from '../../../core/config/config.ts';
+import { newSiteFile } from '../../../live/launch/install/layout.ts';
 import {
   endpointAfterInvitation,
   hasLocalProcesses,
   siteFileForHosts,
-} from '../../../cli/live/serve/local-hosts.ts';
-import { hostSettings, settingsToArguments } from '../../../cli/live/settings/flags.ts';
-import { ALL_GATEWAY_SETTINGS, type Settings } from '../../../cli/live/settings/settings.ts';
-import { readSiteFile } from '../../../cli/live/settings/site-file.ts';
-import { storedSettings } from '../../../cli/live/settings/stored-settings.ts';
-import { effectiveSettings } from '../../../cli/live/site/effective-settings.ts';
-import { mergeGatewaySettings } from '../../../cli/live/site/start-settings.ts';
-import { resolveConfig } from '../../../core/config/config.ts';
-import { allowKey, newKeyPair } from '../../../live/keys/keys.ts';
+} from '../../../live/launch/local-hosts.ts';
+import { allowKey, newKeyPair } from '../../../live/protocol/keys/keys.ts';
+import { writeClusterFile } from '../../../live/site/cluster-file.ts';
+import { effectiveSettings } from '../../../live/site/effective-settings.ts';
+import { ALL_GATEWAY_SETTINGS, type Settings } from '../../../live/site/settings.ts';
+import { readSiteFile } from '../../../live/site/site-file.ts';
+import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';
+import { storedSettings } from '../../../live/site/stored-settings.ts';
+import { buildClusterFile, parseAddressOption } from '../../../live/site/system-options.ts';
 import { nbosHere } from '../../cli/here.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
-import { refuses, works } from '../commands/run-here.ts';
+import { refuses, works } from '../../cli/live/run-here.ts';
+import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
+import { NO_OPENSSL, writeCertificate } from '../../system/sites/kit.ts';
 import { findingsOf, subjectWith } from '../doctor/subject-kit.ts';
-import { NO_OPENSSL, writeCertificate } from './kit.ts';
 
 const test = suite('the site file');
 let folder: string;
@@ -219,7 +219,7 @@ test('every setting with a place in cluster.json is remembered there', async () 
   const stored = Object.entries(ALL_GATEWAY_SETTINGS).filter(([, row]) => row.stored !== undefined);
   const usual = stored.map(([name, { kind }]) => [name, byKind[kind] ?? at(name)]);
   const values = { ...Object.fromEntries(usual), ...special };
-  await started({ ...values, voters: 'a,b,c', listen: '127.0.0.1:7400' });
+  await started({ ...values, listen: '127.0.0.1:7400' });
   assert.equal(storedSettings(await started()), values);
 });
 

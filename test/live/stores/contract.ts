@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import {
   contentOf,
   STORE_CHUNK_BYTES,
   withChecksumGuard,
 } from '../../../live/stores/checked-content.ts';
-import { StoreCipher } from '../../../live/stores/encryption.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { OwnershipClaims } from '../../../live/stores/ownership-claims.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import type { ObjectContent, ObjectStore } from '../../../live/stores/store.ts';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
 import type { Line } from './line.ts';
 
 export interface ContractOptions {

@@ -15,7 +15,7 @@ import * as assert from 'uvu/assert';
 import { contentOf } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
 import { rejects } from './contract.ts';
 import {
   missingHdfs,

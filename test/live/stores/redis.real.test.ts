@@ -5,7 +5,7 @@ import { STORE_CHECK } from '../../../live/doctor/checks/store.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
-import { testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../support/skip.ts';
 import { rejects } from './contract.ts';
 import { missingRedis, startRedis } from './servers.ts';
 

@@ -7,7 +7,7 @@ import type { NbosError } from '../../../core/errors.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
 import { openStore, portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { S3Store } from '../../../live/stores/s3-store.ts';
-import { errorOf, eventually } from '../wire/eventually.ts';
+import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 
 type Step = 'part' | 'complete' | 'abort';
 type Answers = Partial<Record<Step, (response: ServerResponse) => void>>;

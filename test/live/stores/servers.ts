@@ -3,11 +3,11 @@ import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
+import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import { contentOf } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
-import { findFreePort } from '../../../live/wire/free-port.ts';
-import { PROJECT_ROOT } from '../../skip.ts';
+import { PROJECT_ROOT } from '../../support/skip.ts';
 
 /** A server that was started for a test, in a folder of its own. */
 export interface Server {

@@ -1,6 +1,6 @@
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { nearestWord } from '../../files/suggest.ts';
+import { nearestWord } from '../../../util/text/suggest.ts';
 import { findColumnIndex, normalizeColumnName } from '../../tables/header.ts';
 
 /** The length in milliseconds of each time unit that a column of a job table may use. */

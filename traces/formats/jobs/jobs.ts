@@ -1,4 +1,4 @@
-import { growableFloat64, growableUint32 } from '../../files/growable-array.ts';
+import { growableFloat64, growableUint32 } from '../../../util/growable-array.ts';
 import type { DictionaryColumn } from '../../native/build.ts';
 import { NameInterner, ResourceInterner } from '../../native/interning.ts';
 

@@ -1,7 +1,7 @@
 import { type Dirent, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { pathKindOf } from '../../files/input.ts';
+import { pathKindOf } from '../../../util/files/input.ts';
 
 const NOTEBOOK_NAME = /\.ipynb(\.gz)?$/i;
 /** Folders that hold other people's example notebooks, or an archiver's own data. */

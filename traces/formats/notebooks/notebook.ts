@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { OnProgress } from '../../files/input.ts';
+import type { OnProgress } from '../../../util/files/input.ts';
 import { type JsonObject, memberAt } from '../../tables/json.ts';
 import { RowError } from '../../tables/row-errors.ts';
 import { readText } from '../../tables/text.ts';

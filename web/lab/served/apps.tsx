@@ -1,5 +1,5 @@
 import { render } from 'preact';
-import { appPath, type OpenPort } from '../../../live/api/apps.ts';
+import { appPath, type OpenPort } from '../../../live/protocol/api/apps.ts';
 import { requestGateway } from '../../gateway-request.ts';
 import { showLabDialog } from '../dialog.ts';
 import type { Application, LabModules, NotebookPanel } from '../jupyterlab.ts';

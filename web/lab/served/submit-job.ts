@@ -1,4 +1,4 @@
-import type { JobStatus } from '../../../live/api/job-types.ts';
+import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { requestGateway } from '../../gateway-request.ts';
 import type { Application, LabModules } from '../jupyterlab.ts';
 

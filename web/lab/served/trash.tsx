@@ -1,6 +1,6 @@
 import { render } from 'preact';
 import { useState } from 'preact/hooks';
-import type { TrashEntry } from '../../../live/api/trash.ts';
+import type { TrashEntry } from '../../../live/protocol/api/trash.ts';
 import { requestGateway } from '../../gateway-request.ts';
 import { showLabDialog } from '../dialog.ts';
 import type { FileBrowser, LabModules } from '../jupyterlab.ts';

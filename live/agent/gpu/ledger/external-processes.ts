@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
-import type { ForeignGpuProcess } from '../../../wire/gpu-memory.ts';
+import type { ForeignGpuProcess } from '../../../protocol/wire/gpu-memory.ts';
 
 const MAX_NAME_LENGTH = 64;
 const MAX_LOOKUP_MS = 10_000;

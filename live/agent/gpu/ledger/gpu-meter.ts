@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { withMarginMb } from '../../../../core/gpus/booking.ts';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
-import type { ForeignGpuProcess } from '../../../wire/gpu-memory.ts';
+import type { ForeignGpuProcess } from '../../../protocol/wire/gpu-memory.ts';
 
 export type { ForeignGpuProcess };
 

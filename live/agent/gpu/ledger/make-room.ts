@@ -6,7 +6,7 @@ import {
   SHORT_CELL_MS,
   UNUSABLE_MB,
 } from '../../../../core/gpus/booking.ts';
-import type { GpuMemoryRequest } from '../../kernel/room/request.ts';
+import type { GpuMemoryRequest } from '../../kernel/memory-requests/request.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
 import { type NeighbourDependencies, sharedGpuOf } from './neighbours.ts';
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { occupiedMb, occupiesGpu } from '../../../../core/gpus/booking.ts';
 import { isShareable } from '../../../../core/state/gpu.ts';
-import type { NeighbourGpuMemory } from '../../kernel/room/request.ts';
+import type { NeighbourGpuMemory } from '../../kernel/memory-requests/request.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
 import type { KernelGpuUsage, NeighbourMemoryView } from './records.ts';

@@ -8,7 +8,7 @@ import {
 import { TrimmedCacheLedger } from '../../../../core/gpus/trimmed-caches.ts';
 import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
-import type { GpuMemoryUse } from '../../../wire/gpu-memory.ts';
+import type { GpuMemoryUse } from '../../../protocol/wire/gpu-memory.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
 import type { GpuLeaseRecord } from './records.ts';

@@ -1,6 +1,6 @@
-import { parseObject } from '../../../jupyter/fields.ts';
-import { buildMessage, encodeUtf8, newHeader } from '../../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../../jupyter/message.ts';
+import { parseObject } from '../../../protocol/jupyter/fields.ts';
+import { buildMessage, encodeUtf8, newHeader } from '../../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { CellRunRequest } from '../runtime.ts';
 
 /** A cell's execute_request, ready to send to the kernel's process. */

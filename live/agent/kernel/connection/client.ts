@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { Context, Dealer, Request, Subscriber } from 'zeromq';
-import { compactMessage } from '../../../jupyter/compact.ts';
-import type { JupyterMessage } from '../../../jupyter/message.ts';
-import { parseZmqFrames, zmqFrames } from '../../../jupyter/zmq-message.ts';
-import { startIterationTimer } from '../../../wire/loop-iterations.ts';
-import { receiveAll } from '../../../wire/receive.ts';
+import { compactMessage } from '../../../protocol/jupyter/compact.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
+import { parseZmqFrames, zmqFrames } from '../../../protocol/jupyter/zmq-message.ts';
+import { startIterationTimer } from '../../../protocol/wire/loop-iterations.ts';
+import { receiveAll } from '../../../protocol/wire/receive.ts';
 import type { ProcessLogger } from '../launcher.ts';
 import type { KernelLimits } from '../limits.ts';
 import type { KernelEndpoints } from './connection-file.ts';

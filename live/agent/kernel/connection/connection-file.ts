@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { chmod, link, lstat, mkdir, symlink, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import { writeFileAtomically } from '../../../files/atomic-write.ts';
+import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
 
 /** Longest path of a Unix socket, excluding the terminating NUL. */
 const MAX_PATH_BYTES = 107;

@@ -1,7 +1,11 @@
-import { readField } from '../../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../../jupyter/headers.ts';
-import { type Channel, type JupyterMessage, messageBytes } from '../../../jupyter/message.ts';
-import { streamNote, withSenderPrefix } from '../../../jupyter/user-notes.ts';
+import { readField } from '../../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import {
+  type Channel,
+  type JupyterMessage,
+  messageBytes,
+} from '../../../protocol/jupyter/message.ts';
+import { streamNote, withSenderPrefix } from '../../../protocol/jupyter/user-notes.ts';
 import type { KernelLimits } from '../limits.ts';
 
 /** Headers are scanned on the agent's event loop, so they must be small. */

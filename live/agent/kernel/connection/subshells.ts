@@ -1,6 +1,6 @@
-import { parseObject, readField } from '../../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../../jupyter/message.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 
 const MAX_IDS = 1_000;
 const MAX_ID_CHARS = 100;

@@ -1,5 +1,5 @@
-import { parseObject, readField } from '../../../jupyter/fields.ts';
-import type { JupyterMessage } from '../../../jupyter/message.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 
 const MAX_QUERY_BYTES = 1_000;
 

@@ -1,6 +1,6 @@
 import { delimiter, join, resolve, sep } from 'node:path';
-import { type Dataset, RESERVED_VARIABLES } from '../../../grants/grant.ts';
-import { isLoopbackProxy, shellVariables } from '../../../grants/shell-variables.ts';
+import { type Dataset, RESERVED_VARIABLES } from '../../../protocol/grants/grant.ts';
+import { isLoopbackProxy, shellVariables } from '../../../protocol/grants/shell-variables.ts';
 import { DEFAULT_KERNEL_USER, type KernelUser } from '../user-folders.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;

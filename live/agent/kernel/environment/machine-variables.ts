@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { VARIABLE_NAME_PATTERN } from '../../../grants/grant.ts';
+import { VARIABLE_NAME_PATTERN } from '../../../protocol/grants/grant.ts';
 
 /** The variables that a login gets from /etc/environment. As in pam_env, nothing is expanded. */
 export async function machineVariables(file = '/etc/environment'): Promise<Record<string, string>> {

@@ -13,7 +13,7 @@ import {
 } from 'node:fs/promises';
 import { basename, dirname, join, sep } from 'node:path';
 import { shellQuote } from '../../../../core/config/shell-quote.ts';
-import { writeFileAtomically } from '../../../files/atomic-write.ts';
+import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
 import type { UserDirectories } from '../user-folders.ts';
 import { inheritedEnvironment, type PackageEnvironment } from './environment.ts';
 import {

@@ -4,10 +4,14 @@ import { closeSync, existsSync, openSync, statSync } from 'node:fs';
 import { open, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import { succeeds } from '../../../async/succeeds.ts';
-import { finishesWithin } from '../../../async/with-timeout.ts';
-import { diagnoseExit, LAST_OUTPUT_SEPARATOR, type ProcessExit } from '../../../exit-diagnosis.ts';
-import { writeFileAtomically } from '../../../files/atomic-write.ts';
+import { succeeds } from '../../../../util/async/succeeds.ts';
+import { finishesWithin } from '../../../../util/async/with-timeout.ts';
+import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
+import {
+  diagnoseExit,
+  LAST_OUTPUT_SEPARATOR,
+  type ProcessExit,
+} from '../../../protocol/exit-diagnosis.ts';
 import { KernelCpuPriority, NICE_VALUES } from '../cpu-share.ts';
 import { helperCacheFolder } from '../helper-injection.ts';
 import {
@@ -18,7 +22,7 @@ import {
   type StateFolders,
 } from '../launcher.ts';
 import type { PortBridge } from '../runtime.ts';
-import { createStateFolders } from '../state/state-folders.ts';
+import { createStateFolders } from '../state/exchange-folders.ts';
 import { OomKillDetector } from '../tree/oom-watch.ts';
 import {
   type ProcessAddress,

@@ -2,15 +2,18 @@ import { closeSync, constants, fstatSync, openSync, read, readSync, rmSync } fro
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { NbosError } from '../../../../core/errors.ts';
-import { hasTooManyValues, parseObject } from '../../../jupyter/fields.ts';
-import { encodeUtf8 } from '../../../jupyter/headers.ts';
-import type { JupyterMessage } from '../../../jupyter/message.ts';
-import { parseInChunks } from '../../../log/chunked-json.ts';
-import type { Blob, Delta } from '../../../log/entries.ts';
-import { isDelta } from '../../../log/entry-shapes.ts';
-import { pickPinFields } from '../../../log/process-pins.ts';
-import { isArrayOf, isCount, isDuration, isText } from '../../../log/value-checks.ts';
-import { type HelperProcessFacts, parseProcessFacts } from '../../../wire/process-facts.ts';
+import { hasTooManyValues, parseObject } from '../../../protocol/jupyter/fields.ts';
+import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
+import { parseInChunks } from '../../../protocol/log/chunked-json.ts';
+import type { Blob, Delta } from '../../../protocol/log/entries.ts';
+import { isDelta } from '../../../protocol/log/entry-shapes.ts';
+import { pickPinFields } from '../../../protocol/log/process-pins.ts';
+import { isArrayOf, isCount, isDuration, isText } from '../../../protocol/log/value-checks.ts';
+import {
+  type HelperProcessFacts,
+  parseProcessFacts,
+} from '../../../protocol/wire/process-facts.ts';
 import { KERNEL_LIMITS } from '../limits.ts';
 import { type BlobFolders, moveSpooledBlobs } from './spooled-blobs.ts';
 

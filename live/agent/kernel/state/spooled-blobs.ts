@@ -4,7 +4,7 @@ import { constants, open, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../../core/errors.ts';
-import type { Blob } from '../../../log/entries.ts';
+import type { Blob } from '../../../protocol/log/entries.ts';
 import { cacheBlobHash } from '../../blobs/hash-cache.ts';
 
 /** The directories through which a kernel's blobs pass. */

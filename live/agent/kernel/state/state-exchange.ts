@@ -1,8 +1,8 @@
 import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import type { Blob, Delta } from '../../../log/entries.ts';
-import { isCount } from '../../../log/value-checks.ts';
+import type { Blob, Delta } from '../../../protocol/log/entries.ts';
+import { isCount } from '../../../protocol/log/value-checks.ts';
 import type { StateFolders } from '../launcher.ts';
 import type { CellRunRequest, StateUpdate } from '../runtime.ts';
 import {

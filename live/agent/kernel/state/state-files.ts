@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { writeFileAtomically } from '../../../files/atomic-write.ts';
-import type { Blob } from '../../../log/entries.ts';
+import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
+import type { Blob } from '../../../protocol/log/entries.ts';
 import { isBlobHashCached } from '../../blobs/hash-cache.ts';
 import type { StateUpdate } from '../runtime.ts';
 

@@ -1,5 +1,5 @@
-import type { Delta } from '../../../log/entries.ts';
-import { shortagePins, unsavedForShortageText } from '../../../log/losses.ts';
+import type { Delta } from '../../../protocol/log/entries.ts';
+import { shortagePins, unsavedForShortageText } from '../../../protocol/log/losses.ts';
 
 /** Warns the user, once for each cause, that variables are not being saved. */
 export class UnsavedVariableWarnings {

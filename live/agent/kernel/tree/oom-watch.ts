@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
-import type { MemoryLimit } from '../../../exit-diagnosis.ts';
+import type { MemoryLimit } from '../../../protocol/exit-diagnosis.ts';
 import { tryOrDefault, USER_CGROUP_PREFIX } from './process-tree.ts';
 
 type Counter = readonly [file: string, value: RegExp];

@@ -3,8 +3,8 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../../core/errors.ts';
-import { finishesWithin } from '../../../async/with-timeout.ts';
-import { helperFolder } from '../../../files/helper-folder.ts';
+import { finishesWithin } from '../../../../util/async/with-timeout.ts';
+import { helperFolder } from '../../../helper/helper-folder.ts';
 import { descendantsOf } from './descendants.ts';
 import {
   KILL_WAIT_MS,

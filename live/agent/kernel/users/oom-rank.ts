@@ -34,7 +34,7 @@ export function shieldKernels(pids: readonly number[], totalMb: number): void {
 }
 
 /** Restores the adjustments of those shielded kernels that are among the living `pids`. */
-export function unshieldKernels(pids: readonly number[]): void {
+export function restoreKernelOomScores(pids: readonly number[]): void {
   for (const [pid, score] of shielded) if (pids.includes(pid)) setScore(pid, score);
   shielded.clear();
 }

@@ -1,5 +1,5 @@
-import type { MemoryPool } from '../../../wire/memory-reserve.ts';
-import type { UserLimits, UserLoad } from '../../../wire/user-load.ts';
+import type { MemoryPool } from '../../../protocol/wire/memory-reserve.ts';
+import type { UserLimits, UserLoad } from '../../../protocol/wire/user-load.ts';
 import type { ProcessTree } from '../tree/process-tree.ts';
 import { residentMb } from '../tree/resident-memory.ts';
 import type { CgroupControllers, CgroupCounters } from './cgroup-controllers.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { PeriodicTimer } from '../../../async/periodic.ts';
-import type { MemoryPool } from '../../../wire/memory-reserve.ts';
-import type { UserLimits, UserLoad } from '../../../wire/user-load.ts';
+import { PeriodicTimer } from '../../../../util/async/periodic.ts';
+import type { MemoryPool } from '../../../protocol/wire/memory-reserve.ts';
+import type { UserLimits, UserLoad } from '../../../protocol/wire/user-load.ts';
 import { USER_CGROUP_PREFIX } from '../tree/process-tree.ts';
 import type { CgroupControllers } from './cgroup-controllers.ts';
 import { UserCgroup } from './user-cgroup.ts';

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
-import { forkSiblingModule } from '../../../grants/as-account.ts';
-import { assertUnprivilegedAccount, type UnixAccount } from '../../../grants/grant.ts';
-import { expiryOf } from '../../../grants/user-directory.ts';
+import { forkSiblingModule } from '../../../protocol/grants/as-account.ts';
+import { assertUnprivilegedAccount, type UnixAccount } from '../../../protocol/grants/grant.ts';
+import { expiryOf } from '../../../protocol/grants/user-directory.ts';
 import type { BrokerSettings } from './channel.ts';
 
 /**

@@ -1,8 +1,8 @@
 import { chmod, chown, cp, lstat, mkdir, readdir, realpath, stat, symlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { succeeds } from '../../../async/succeeds.ts';
-import { OpenFolder } from '../../../files/open-folder.ts';
-import type { UnixAccount } from '../../../grants/grant.ts';
+import { succeeds } from '../../../../util/async/succeeds.ts';
+import { OpenFolder } from '../../../../util/files/open-folder.ts';
+import type { UnixAccount } from '../../../protocol/grants/grant.ts';
 import { isInsideFolder } from '../../users/folders.ts';
 import { withOpenFolder } from '../folder-trees.ts';
 

@@ -1,9 +1,9 @@
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { withTimeout } from '../../../async/with-timeout.ts';
-import { forkSiblingModule } from '../../../grants/as-account.ts';
-import type { UnixAccount } from '../../../grants/grant.ts';
+import { withTimeout } from '../../../../util/async/with-timeout.ts';
+import { forkSiblingModule } from '../../../protocol/grants/as-account.ts';
+import type { UnixAccount } from '../../../protocol/grants/grant.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { HttpError, unavailableError } from '../../http/responses.ts';
 import {

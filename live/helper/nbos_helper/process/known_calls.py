@@ -12,7 +12,7 @@ from ..naming import is_users_module
 from ..tested_libraries import TESTED
 
 # Package → its functions that set only a setting of their library, and open no file. Each one has
-# a case in test/libraries/cases/settings.py or text.py.
+# a case in test/system/libraries/cases/settings.py or text.py.
 REPEATED = {
     'altair': r'(renderers|data_transformers|theme)\.enable disable_max_rows',
     'calendar': 'setfirstweekday',

@@ -15,7 +15,7 @@ from .losses import LOST, Cause, Losses, add, keep_untold
 from .told import Told
 from .unloaded import take_unloaded_notes
 
-# Keep in sync with live/log/stop-on-error.ts.
+# Keep in sync with live/protocol/log/stop-on-error.ts.
 ERROR_NAME = 'StateChanged'
 HEAD = 'This cell did not run, because the kernel is not as you left it:'
 RESET_COUNTS = 'the total_changes of a restored SQLite connection has started at 0 again.'

@@ -1,5 +1,5 @@
-import type { MergedCell, MergedNotebook } from '../../../../live/notebook/merge.ts';
-import type { ContentsCell, ContentsNotebook } from '../../../../live/notebook/model.ts';
+import type { MergedCell, MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
 import type { CellModel, NotebookModel } from './document.ts';
 
 type Change = (step: () => void) => void;

@@ -1,4 +1,4 @@
-import type { ContentsCell, ContentsNotebook } from '../../../../live/notebook/model.ts';
+import type { ContentsCell, ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
 import type { Signal } from '../../jupyterlab.ts';
 
 /** The parts of JupyterLab's document model and contents service that merging uses. */

@@ -1,5 +1,5 @@
-import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/notebook/merge.ts';
-import type { ContentsNotebook } from '../../../../live/notebook/model.ts';
+import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
+import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
 import type { Application, LabModules, NotebookPanel } from '../../jupyterlab.ts';
 import { applyMerge } from './apply-merge.ts';
 import type { Contents, DocumentContext, FileModel } from './document.ts';

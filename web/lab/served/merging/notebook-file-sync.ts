@@ -2,13 +2,13 @@ import pLimit from 'p-limit';
 import {
   fingerprintNotebook,
   type NotebookFingerprints,
-} from '../../../../live/notebook/fingerprints.ts';
-import { type MergedNotebook, mergeNotebooks } from '../../../../live/notebook/merge.ts';
+} from '../../../../live/protocol/notebook/fingerprints.ts';
+import { type MergedNotebook, mergeNotebooks } from '../../../../live/protocol/notebook/merge.ts';
 import {
   type ContentsNotebook,
   fillMissingCellFields,
   notebookSchemaError,
-} from '../../../../live/notebook/model.ts';
+} from '../../../../live/protocol/notebook/model.ts';
 import type { Contents, DocumentContext, FileModel } from './document.ts';
 
 /** How often a save is merged anew, because somebody else has saved meanwhile. */

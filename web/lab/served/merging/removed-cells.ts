@@ -1,6 +1,6 @@
 import { pluralize } from '../../../../core/text.ts';
-import type { MergedNotebook } from '../../../../live/notebook/merge.ts';
-import type { ContentsNotebook } from '../../../../live/notebook/model.ts';
+import type { MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
+import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
 import type { LabModules } from '../../jupyterlab.ts';
 import type { DocumentContext } from './document.ts';
 

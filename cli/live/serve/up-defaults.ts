@@ -1,0 +1,17 @@
+import { toLiveSchedulerConfig as gatewayConfig } from '../../../live/gateway/index.ts';
+import {
+  buildClusterFile,
+  loadLiveConfig,
+  NO_GPU_SETTINGS,
+} from '../../../live/site/system-options.ts';
+import { buildRunConfig, resolvePolicy } from '../../../sim/policy-file.ts';
+
+/** The scheduler's options and the stored limits under `nbos up` without flags, in a new data directory. */
+export async function upCommandDefaults(): Promise<Readonly<Record<string, unknown>>> {
+  const cluster = await buildClusterFile(NO_GPU_SETTINGS, '/nonexistent');
+  const { config } = await loadLiveConfig(cluster, async (name, layers) => {
+    const { policy } = await resolvePolicy(name);
+    return { policy, config: buildRunConfig(policy, ...layers) };
+  });
+  return { ...gatewayConfig(config, config.hosts), ...cluster.limits };
+}

@@ -1,0 +1,193 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { CellRecord } from '../../protocol/api/admin-types.ts';
+import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import type { GuestReply } from '../../protocol/jupyter/guest.ts';
+import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
+import { displayIdOf, type NotebookOutput } from '../../protocol/jupyter/output-collector.ts';
+import { displayedNote } from '../../protocol/jupyter/user-notes.ts';
+import { WidgetProgressBars } from '../../protocol/jupyter/widget-progress-bars.ts';
+import type { AdminClient } from '../admin-client.ts';
+import { RemoteKernel } from '../remote-kernel.ts';
+
+/** How long the gateway may take to list a cell that was sent to it. */
+const MAX_ARRIVAL_MS = 20_000;
+const POLL_MS = 50;
+/** Displays that are updated beyond this number are printed at each update, not once at the end. */
+const MAX_UPDATED = 100;
+const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
+
+/** Gets the outputs of a cell as they arrive, and notes about it. */
+export interface CellOutputSink {
+  /** whether an error was among the outputs */
+  readonly hasError: boolean;
+  add(output: NotebookOutput): void;
+  note(text: string): void;
+}
+
+export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count'> {
+  /** whether `exit()` has ended the cell */
+  hasExited?: boolean;
+  guest?: GuestReply | undefined;
+}
+
+interface CellToSend {
+  code: string;
+  /** the id of the notebook cell that contains this code */
+  cellId: string | undefined;
+  /** whether the code was read from the notebook's file, so that a `%undo` in it is a leftover */
+  isFromFile: boolean;
+}
+
+/** One cell that `nbos exec` runs. Other clients' cells on the same kernel are ignored. */
+export class SentCell {
+  readonly #client: AdminClient;
+  readonly #kernel: string;
+  readonly #id: string;
+  readonly #sink: CellOutputSink;
+  /** the latest content of each display that was updated, by display id */
+  readonly #updated = new Map<string, NotebookOutput>();
+  readonly #bars = new WidgetProgressBars();
+  #noticeLines: string[] = [];
+  #reply: Record<string, unknown> | undefined;
+  #guest: GuestReply | undefined;
+  #isIdle = false;
+  #finish: (outcome: SentCellOutcome) => void = () => undefined;
+
+  constructor(client: AdminClient, kernel: string, id: string, sink: CellOutputSink) {
+    this.#client = client;
+    this.#kernel = kernel;
+    this.#id = id;
+    this.#sink = sink;
+  }
+
+  /**
+   * Runs the code, and waits until the cell ends or `leaving` resolves. In the second case the cell
+   * keeps running.
+   */
+  async run(
+    { code, cellId, isFromFile }: CellToSend,
+    leaving: Promise<unknown>,
+  ): Promise<SentCellOutcome> {
+    let onLost: (error: NbosError) => void = () => undefined;
+    const ended = new Promise<SentCellOutcome>((resolve, reject) => {
+      this.#finish = resolve;
+      onLost = reject;
+    });
+    // A refused connection rejects `attach` too, which reports the error.
+    ended.catch(() => undefined);
+    const kernel = await RemoteKernel.attach(this.#client, this.#kernel, {
+      onMessage: (_channel, message, header) => this.#take(header.msg_type, message),
+      onLost,
+    });
+    try {
+      const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
+      // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
+      const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
+      const metadata = { cellId, nbos: { notices: true, guest: true, isFromFile } };
+      kernel.send('shell', buildMessage({ header, metadata, content }));
+      const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
+      if (outcome !== undefined) return outcome;
+      const cell = await this.#arrived();
+      return cell.state === 'waiting' || cell.state === 'running' ? cell : await ended;
+    } finally {
+      kernel.disconnect();
+      for (const output of this.#updated.values()) this.#sink.add(output);
+    }
+  }
+
+  /** Interrupts this cell, or withdraws it if it waits. Another client's cell continues. */
+  async interrupt(): Promise<void> {
+    await this.#arrived();
+    const path = `/nbos/kernels/${this.#kernel}/cells/${this.#id}/interrupt`;
+    await this.#client.send(path, { method: 'POST' });
+  }
+
+  async #arrived(): Promise<CellRecord> {
+    const deadline = performance.now() + MAX_ARRIVAL_MS;
+    while (performance.now() < deadline) {
+      const cell = (await this.#client.cells(this.#kernel)).find(({ msgId }) => msgId === this.#id);
+      if (cell !== undefined) return cell;
+      // The gateway answers a cell that it refuses without listing it.
+      if (this.#reply !== undefined) return { cell: 0, msgId: this.#id, count: 0, state: 'error' };
+      await sleep(POLL_MS);
+    }
+    throw new NbosError('gateway-unreachable', 'the gateway has not confirmed the cell');
+  }
+
+  #take(type: string, message: JupyterMessage): void {
+    if (readField(message.parent, 'msg_id') !== this.#id) return;
+    const content = parseObject(message.content);
+    const bar = this.#bars.follow(type, message.content);
+    const note = displayedNote(message);
+    if (content === undefined) this.#sink.note('an output was too large to be read.');
+    else if (bar !== undefined) this.#showBar(bar.update, bar.end);
+    else if (type === 'execute_reply') {
+      this.#reply = content;
+      this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReply | undefined;
+    } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
+    else if (note !== undefined) this.#showNotice(note.text);
+    else if (type === 'display_data' && this.#holdsBar(content)) return;
+    else this.#show(type, content);
+    if (this.#reply !== undefined && this.#isIdle) this.#conclude(this.#reply);
+  }
+
+  #show(type: string, content: Record<string, unknown>): void {
+    const isUpdate = type === 'update_display_data';
+    if (!isUpdate && !OUTPUTS.has(type)) return;
+    const output = { ...content, output_type: isUpdate ? 'display_data' : type } as NotebookOutput;
+    const display = displayIdOf(content);
+    const isHeld = isUpdate && (this.#updated.has(display) || this.#updated.size < MAX_UPDATED);
+    if (isHeld) this.#updated.set(display, output);
+    else this.#sink.add(output);
+  }
+
+  /**
+   * Holds back the output if it is a widget progress bar, and returns true if so. Like a text
+   * progress bar, the widget is printed once, in its final state.
+   */
+  #holdsBar(content: Record<string, unknown>): boolean {
+    const display = this.#bars.adopt(content);
+    if (display !== undefined) this.#showBar(display, undefined);
+    return display !== undefined;
+  }
+
+  #showBar(content: Record<string, unknown>, end: 'kept' | 'removed' | undefined): void {
+    const id = displayIdOf(content);
+    const output = { ...content, output_type: 'display_data' } as NotebookOutput;
+    if (end !== undefined) this.#updated.delete(id);
+    if (end === 'kept') this.#sink.add(output);
+    if (end !== undefined) return;
+    this.#updated.set(id, output);
+    if (this.#updated.size <= MAX_UPDATED) return;
+    const [oldestId, oldest] = this.#updated.entries().next().value!;
+    this.#updated.delete(oldestId);
+    this.#sink.add(oldest);
+  }
+
+  /** The gateway rewrites its notice often. A line is not shown again for a new time or detail. */
+  #showNotice(text: string): void {
+    const lines = text.split('\n').filter((line) => line !== '');
+    const wordsOf = (line: string): string => line.replace(/[\d.]+ ?(s|min|h)\b| \(.*\)/g, '');
+    const news = lines.filter((line) => !this.#noticeLines.includes(wordsOf(line)));
+    if (news.length > 0) this.#sink.note(news.join(' '));
+    this.#noticeLines = lines.map(wordsOf);
+  }
+
+  #conclude(reply: Record<string, unknown>): void {
+    const { status, execution_count: count, payload } = reply;
+    const state = status === 'ok' || status === 'error' ? status : 'aborted';
+    if (state === 'error' && !this.#sink.hasError) this.#show('error', reply);
+    // IPython returns the help for `name?` in the reply.
+    for (const { source, data } of Array.isArray(payload) ? payload : [])
+      if (source === 'page') this.#show('display_data', { data });
+    this.#reply = undefined;
+    this.#finish({
+      state,
+      count: typeof count === 'number' ? count : 0,
+      hasExited: reply['nbos_exited'] === true,
+      guest: this.#guest,
+    });
+  }
+}

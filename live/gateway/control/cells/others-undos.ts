@@ -1,0 +1,34 @@
+import { parseObject } from '../../../protocol/jupyter/fields.ts';
+import type { GuestReply } from '../../../protocol/jupyter/guest.ts';
+import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { isSameClient, SENDER_LABELS, senderOf } from '../../../protocol/log/cell-sender.ts';
+import type { GatewayCell } from '../kernels/cell.ts';
+import { hasExecutionCount } from '../kernels/execute-request.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+
+/** What a `%undo` or `%restore` has taken back. Undefined for other cells, and after a refusal. */
+export function undoResultOf({ decision }: GatewayCell): GuestReply | undefined {
+  const metadata = decision?.type === 'end' ? decision.reply.metadata : '';
+  if (!/"(undoneTo|restored)"/.test(metadata)) return undefined;
+  return parseObject(encodeUtf8(metadata))?.['nbos'] as GuestReply | undefined;
+}
+
+/** A note for a new cell, if another client has undone its client's previous cell since. */
+export function othersUndoNotes({ cellQueue: line }: LiveKernel, cell: GatewayCell): string[] {
+  const decided = [...line.decided.values()];
+  const undo = decided.findLast((each) => undoResultOf(each)?.undoneTo !== undefined);
+  // A host's report does not say who sent a cell.
+  if (undo === undefined || undo.isInherited || !hasExecutionCount(cell.submit)) return [];
+  const sender = senderOf(cell.submit);
+  const previous = [...decided, ...line.cells.values()].findLast(
+    (each) =>
+      each !== cell &&
+      hasExecutionCount(each.submit) &&
+      isSameClient(senderOf(each.submit), sender),
+  );
+  const to = undoResultOf(undo)!.undoneTo!;
+  if (previous === undefined || previous.cell >= undo.cell || previous.count <= to) return [];
+  return [
+    `${SENDER_LABELS[senderOf(undo.submit).kind]} has undone your cells after [${to}], with a %undo in [${undo.count}]. Run again those whose variables you need.`,
+  ];
+}

@@ -1,0 +1,56 @@
+import { clusterUsage, sumMb } from '../../../../core/gpus/usage.ts';
+import type { NotebookState } from '../../../../core/status/notebook-state.ts';
+import {
+  addNamesToUsage,
+  type NamedGpu,
+  type NamedGpuHolder,
+  type NamedGpuUsage,
+} from '../../../protocol/api/gpu-usage.ts';
+import type { GpuReport } from '../../../protocol/wire/gpu-memory.ts';
+import type { User } from '../../users/known-users.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { HostRegistry } from './hosts.ts';
+
+/** Who is on the GPUs now. Only administrators get the names of other users' work and programs. */
+export function currentGpuUsage(
+  { loop, table, hosts }: PickDependencies<'loop' | 'table'> & { hosts: HostRegistry },
+  viewer: User,
+  states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
+): NamedGpuUsage {
+  const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
+  const usage = addNamesToUsage(
+    clusterUsage(loop.core.state, loop.now()),
+    {
+      host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
+      session: (session) => {
+        const kernel = table.bySession(session);
+        if (kernel === undefined || !(viewer.admin || kernel.meta.userId === viewer.id))
+          return undefined;
+        return { kernel: kernel.id, user: kernel.meta.userId, name: kernel.meta.path };
+      },
+    },
+    bySession,
+  );
+  const gpus = usage.gpus.map((gpu) => withReport(gpu, hosts.get(gpu.host)?.gpuReport, viewer));
+  return { ...usage, gpus };
+}
+
+/**
+ * Adds what only the host knows. The scheduler has no names of outside programs, rounds their
+ * memory, and under some policies tracks no memory at all.
+ */
+function withReport(gpu: NamedGpu, report: GpuReport | undefined, viewer: User): NamedGpu {
+  const use = report?.gpus[gpu.gpu];
+  if (report === undefined || report.isStale || use === undefined) return gpu;
+  const kernels = gpu.holders.filter(({ state }) => state !== 'outside');
+  if (kernels.length === 1 && kernels[0]!.memoryMb === 0)
+    kernels[0] = { ...kernels[0]!, memoryMb: use.runningMb + use.idleMb };
+  const listed = (viewer.admin && report.outsiders?.[gpu.gpu]) || [];
+  const outside = listed.map(
+    ({ mb, ...names }): NamedGpuHolder => ({ ...names, state: 'outside', memoryMb: mb }),
+  );
+  const restMb = use.outsideMb - sumMb(outside);
+  if (restMb > 0) outside.push({ state: 'outside', memoryMb: restMb });
+  return { ...gpu, totalMb: use.totalMb, holders: [...kernels, ...outside] };
+}

@@ -1,0 +1,328 @@
+import { z } from 'zod';
+import { NbosError } from '../../../../core/errors.ts';
+import { countOwnStuckGpus } from '../../../../core/gpus/stuck-gpus.ts';
+import { processInContainer } from '../../../../core/state/gpu.ts';
+import type { NotebookState } from '../../../../core/status/notebook-state.ts';
+import { runInBackground } from '../../../../util/async/background.ts';
+import {
+  CELL_OUTPUTS,
+  NOTEBOOK_REPLY,
+  type NotebookReply,
+  type NotebookStatus,
+} from '../../../protocol/api/notebook-status.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
+import { defaultCellResources, shutdownStateName } from '../../../protocol/log/entries.ts';
+import { caveatsOf, unsavedCellsText, withoutCaveats } from '../../../protocol/log/process-pins.ts';
+import { jupyterMessageToFrames } from '../../../protocol/wire/codec.ts';
+import type { ForkAnswer, ForkRequest } from '../../../protocol/wire/fork.ts';
+import type { User } from '../../users/known-users.ts';
+import type { GpuRequestLimits } from '../cells/gpu-request-limits.ts';
+import { isSuspended, schedulerExecutionOf } from '../cells/scheduler-view.ts';
+import type { KernelStates } from '../cells/states.ts';
+import type { AdminInterventions } from '../delivery/admin-interventions.ts';
+import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
+import { cellOutputs, followersAfterReattach, reattachCells } from '../delivery/reattach.ts';
+import type { PickDependencies } from '../dependencies.ts';
+import { currentCellResources } from '../kernels/cell.ts';
+import { GPU_TYPE, resourcesOfGpus } from '../kernels/execute-request.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/status.ts';
+import { shutdownStateOf } from '../kernels/retained-kernels.ts';
+import type { AttachedClient } from '../kernels/service.ts';
+import type { Quotas } from '../quotas.ts';
+
+export interface NotebookRequestsOptions
+  extends PickDependencies<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
+  allowance: GpuRequestLimits;
+  quotas: Quotas;
+  states: KernelStates;
+  interventions: AdminInterventions;
+  hibernate: (kernel: LiveKernel, force: boolean, by: User) => Promise<void>;
+  fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
+  /** Called when a page has saved its notebook, with the outputs of some cells. */
+  onSaved: (kernel: LiveKernel) => void;
+}
+
+export const FORK_REQUEST_SCHEMA = z.strictObject({
+  name: z.string().regex(/^[^/\0]{1,249}\.ipynb$/, 'expected a file name that ends in .ipynb'),
+  at: z.string().min(1).max(64).exactOptional(),
+  force: z.boolean().exactOptional(),
+});
+
+const REQUEST = z.object({
+  gpus: z.number().min(0).max(1024).optional(),
+  gpuType: GPU_TYPE.optional(),
+  hibernate: z.literal([true, 'force']).optional(),
+  wholeGpus: z.boolean().optional(),
+  keepsRunning: z.boolean().optional(),
+  cells: z.literal(true).optional(),
+  outputs: z.string().optional(),
+  saved: z.number().optional(),
+  fork: FORK_REQUEST_SCHEMA.optional(),
+});
+type Request = z.infer<typeof REQUEST>;
+/** Least interval between status replies to a kernel, which may call `nbos.status()` in a loop. */
+const ANSWER_MS = 10;
+const UNSAVED_NAMED = 20;
+const CAVEATS_NAMED = 3;
+const COARSE_STATES: Readonly<Record<NotebookState['is'], NotebookStatus['state']>> = {
+  running: 'running',
+  suspended: 'suspended',
+  waiting: 'waiting',
+  starting: 'starting',
+  unknown: 'starting',
+  idle: 'idle',
+  parked: 'idle',
+  saving: 'hibernated',
+  hibernated: 'hibernated',
+  closed: 'hibernated',
+};
+
+/**
+ * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
+ * own state, so a busy kernel causes no delay and a hibernated one is not woken.
+ */
+export class NotebookRequests {
+  readonly #options: NotebookRequestsOptions;
+  /** by kernel: the message header of the latest unanswered `nbos.status()` call */
+  readonly #asked = new Map<LiveKernel, Uint8Array>();
+  readonly #hibernating = new Set<LiveKernel>();
+
+  constructor(options: NotebookRequestsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Answers a request from the notebook's toolbar. Sends no busy or idle status on iopub, because
+   * Jupyter servers would count that as kernel activity.
+   */
+  fromClient(
+    kernel: LiveKernel,
+    link: AttachedClient,
+    channel: 'shell' | 'control',
+    { header, content }: JupyterMessage,
+  ): void {
+    const { client } = link;
+    const answered = this.#perform(kernel, content, client.user)
+      .then(
+        async (request): Promise<NotebookReply> => ({
+          status: 'ok',
+          ...(request.fork && {
+            fork: await this.#options.fork(kernel, client.user, request.fork),
+          }),
+          ...this.#status(kernel, client.page ?? ''),
+          ...reattach(kernel, link, header, request, this.#options),
+        }),
+      )
+      .catch(
+        ({ code, message }: NbosError): NotebookReply => ({
+          status: 'error',
+          ename: code,
+          evalue: message,
+          traceback: [],
+        }),
+      )
+      .then((reply) =>
+        client.send(
+          channel,
+          buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply)),
+        ),
+      );
+    runInBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
+  }
+
+  /**
+   * Schedules the answer to `nbos.status()`. The running cell waits for the answer on the stdin
+   * channel, as it does for `input()`.
+   */
+  fromProcess(kernel: LiveKernel, { header }: JupyterMessage): void {
+    if (!this.#asked.has(kernel)) setTimeout(() => this.#answerProcess(kernel), ANSWER_MS).unref();
+    this.#asked.set(kernel, header);
+  }
+
+  #answerProcess(kernel: LiveKernel): void {
+    const header = this.#asked.get(kernel)!;
+    this.#asked.delete(kernel);
+    const executor = kernel.members.get(kernel.executor);
+    // Send nothing while the cell waits at `input()`. The status request is then a stale, resent
+    // one, and its answer would be mistaken for the user's input.
+    if (
+      kernel.isDeletedOrHandedOver ||
+      executor === undefined ||
+      kernel.routing.pendingInput !== undefined
+    )
+      return;
+    const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
+    const { host, member } = executor;
+    this.#options.links.notify(
+      host,
+      { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
+      jupyterMessageToFrames(buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, reply)),
+    );
+  }
+
+  async #perform(kernel: LiveKernel, content: Uint8Array, user: User): Promise<Request> {
+    const { allowance, notifyLifecycle, hibernate } = this.#options;
+    const request = REQUEST.safeParse(parseObject(content)).data;
+    if (request === undefined)
+      throw new NbosError(
+        'request-invalid',
+        'expected {}, {"gpus": NUMBER}, {"gpuType": TEXT}, {"wholeGpus": BOOLEAN}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
+      );
+    const { keepsRunning, wholeGpus } = request;
+    if (wholeGpus !== undefined)
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { wholeGpus } });
+    if (keepsRunning !== undefined)
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { keepsRunning } });
+    const { gpus, gpuType: cellGpuType } = request;
+    if (gpus !== undefined || cellGpuType !== undefined) {
+      const cellNeed = gpus === undefined ? undefined : resourcesOfGpus(gpus);
+      const why = allowance.allowsGpusPerCell
+        ? allowance.whyNot(kernel, cellNeed?.gpuMillis ?? 0) ||
+          allowance.whyNotChosen(kernel, cellNeed?.gpuMillis, cellGpuType)
+        : 'this kernel keeps the GPUs that it was started with';
+      if (why !== '') throw new NbosError('request-refused', why);
+      const fields = {
+        ...(cellNeed && { cellNeed }),
+        ...(cellGpuType !== undefined && { cellGpuType }),
+      };
+      notifyLifecycle(kernel, { kind: 'annotated', fields });
+    }
+    if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
+    this.#hibernating.add(kernel);
+    try {
+      await hibernate(kernel, request.hibernate === 'force', user);
+    } finally {
+      this.#hibernating.delete(kernel);
+    }
+    return request;
+  }
+
+  #status(kernel: LiveKernel, page: string): NotebookStatus {
+    const { quotas, states, interventions } = this.#options;
+    const notebookState = states.of(kernel);
+    const awaited = notebookState.is === 'waiting' ? notebookState.for : undefined;
+    const state = awaited === 'memory' ? 'suspended' : COARSE_STATES[notebookState.is];
+    const intervention = interventions.untold(kernel);
+    const { gpuHours, memoryMb } = quotas.usageOf(kernel.meta.userId);
+    const { used, most } = gpuHours;
+    const mb = kernel.servingReplica()?.position?.memoryMb;
+    const shutdownState = shutdownStateOf(kernel);
+    return {
+      notebookState,
+      state,
+      reason: states.why(kernel, notebookState, 'owner'),
+      ...(intervention && { intervention }),
+      ...(state === 'hibernated' && kernel.life.slept && { slept: kernel.life.slept }),
+      ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
+      ...(awaited === 'memory' && { waitsForMemory: true }),
+      host: kernel.servingReplica()?.host ?? '',
+      gpus: this.#gpus(kernel),
+      gpuMemory: gpuMemoryOf(kernel),
+      ...(mb !== undefined && { memory: { mb, userMb: memoryMb.used, mostMb: memoryMb.most } }),
+      variables: variablesOf(kernel),
+      hours: { used, left: most === 0 ? null : Math.max(0, most - used) },
+      noHibernation: whyNotHibernate(kernel),
+      page,
+      keepsRunning: kernel.meta.keepsRunning === true,
+      ...(shutdownState && { shutdownState: shutdownStateName(shutdownState) }),
+      ...(kernel.meta.loss && { loss: kernel.meta.loss }),
+      finished: Math.min(kernel.cellQueue.nextCell, ...kernel.cells.keys()),
+      ...pendingInput(kernel),
+    };
+  }
+
+  #gpus(kernel: LiveKernel): NotebookStatus['gpus'] {
+    const { allowance, loop } = this.#options;
+    const { state } = loop.core;
+    const { meta, running } = kernel;
+    const canChange = allowance.allowsGpusPerCell;
+    const each = (canChange ? defaultCellResources(meta) : meta.need).gpuMillis / 1000;
+    const first = running ?? kernel.waiting()[0];
+    const asked =
+      first === undefined ? 0 : canChange ? currentCellResources(first).gpuMillis / 1000 : each;
+    const session = state.sessions[kernel.session];
+    const stuck = session === undefined ? 0 : countOwnStuckGpus(state, session);
+    const reserved = state.reserves && kernel.servingReplica() !== undefined ? each : 0;
+    const held = Math.max(
+      running === undefined || isSuspended(loop, running) ? 0 : asked,
+      stuck,
+      reserved,
+    );
+    const onDemand = each > 0 && allowance.isOnDemand(kernel) ? { isOnDemand: true as const } : {};
+    const whole = state.sharesGpus && { isWhole: meta.wholeGpus === true };
+    const execution = running && schedulerExecutionOf(loop, running);
+    const host = execution && state.hosts[execution.host];
+    const shared = host &&
+      processInContainer(host, execution.container)?.claim && { isShared: true as const };
+    const most = allowance.max(kernel);
+    const types = allowance.gpuChoices();
+    const choice = (types.length > 0 || meta.cellGpuType) && {
+      type: meta.cellGpuType ?? '',
+      types,
+    };
+    return { each, asked, held, most, canChange, ...choice, ...onDemand, ...whole, ...shared };
+  }
+}
+
+/** Handles the parts of a request by which a reloaded page gets its cells back. */
+function reattach(
+  kernel: LiveKernel,
+  { client }: AttachedClient,
+  header: Uint8Array,
+  request: Request,
+  { notifyLifecycle, onSaved }: NotebookRequestsOptions,
+) {
+  for (const cell of kernel.cellQueue.decided.values())
+    if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
+  if (request.saved !== undefined) onSaved(kernel);
+  if (request.outputs !== undefined) {
+    const outputs = cellOutputs(kernel, request.outputs);
+    if (outputs === undefined)
+      throw new NbosError('request-refused', 'the outputs of this cell are no longer kept');
+    const content = JSON.stringify({ msgId: request.outputs, ...outputs });
+    client.send('iopub', buildResponseMessage(CELL_OUTPUTS, kernel.id, header, content));
+  }
+  if (!request.cells) return {};
+  const session = readField(header, 'session');
+  const followers = followersAfterReattach(kernel, session);
+  if (followers !== undefined)
+    notifyLifecycle(kernel, { kind: 'annotated', fields: { followers } });
+  return { cells: reattachCells(kernel, session) };
+}
+
+function pendingInput({ running, routing }: LiveKernel): Pick<NotebookStatus, 'input'> {
+  const asked = routing.pendingInput;
+  if (asked === undefined || running === undefined) return {};
+  const { msgId } = running.submit;
+  return {
+    input: { msgId, header: parseObject(asked.header), content: parseObject(asked.content) },
+  };
+}
+
+function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {
+  const { gpuMemory: live, kept } = kernel.servingReplica()?.position ?? {};
+  if (live !== undefined) return { mb: live.usedMb, ofMb: live.totalMb, parked: false };
+  return kept === undefined
+    ? null
+    : { mb: kept.keptMb, ofMb: null, parked: kept.state === 'parked' };
+}
+
+function variablesOf(kernel: LiveKernel): NotebookStatus['variables'] {
+  const names = withoutCaveats(kernel.report).unreplicated.filter(({ isGone }) => !isGone);
+  const unsaved = names.slice(0, UNSAVED_NAMED).map(({ name, reason }) => `${name}: ${reason}`);
+  if (names.length > UNSAVED_NAMED) unsaved.push(`and ${names.length - UNSAVED_NAMED} more`);
+  const lag = unsavedCellsText(kernel.report);
+  const all = caveatsOf(kernel.currentReport);
+  const caveats = all.slice(0, CAVEATS_NAMED);
+  if (all.length > CAVEATS_NAMED) caveats.push(`and ${all.length - CAVEATS_NAMED} more`);
+  return {
+    replicated: kernel.meta.language === 'python',
+    bytes: kernel.report.stateBytes,
+    unsaved: lag === '' ? unsaved : [`the changes of ${lag}`, ...unsaved],
+    pin: kernel.unsavedStateText,
+    ...(caveats.length > 0 && { caveats }),
+    saving: kernel.saving,
+  };
+}

@@ -1,0 +1,38 @@
+import {
+  annotationOf,
+  type KernelMeta,
+  type MutableKernelMeta,
+} from '../../../../protocol/log/entries.ts';
+import type { LifecycleContext } from './context.ts';
+import { isListedAsArchived } from './status.ts';
+
+/** Changes the kernel's metadata. `settle` then proposes the change to the log. */
+export function updateMetadata(
+  { kernel, effects, dateMs }: LifecycleContext,
+  fields: MutableKernelMeta,
+): void {
+  const { life } = kernel;
+  const annotatedAt = Math.max(dateMs, (kernel.meta.annotatedAt ?? 0) + 1);
+  kernel.life.meta = { ...kernel.meta, ...fields, annotatedAt };
+  life.isAnnotatedHere = true;
+  life.annotation = life.annotation.startsWith('proposed') ? 'proposed-and-due' : 'due';
+  if (isListedAsArchived(kernel)) effects.push({ kind: 'update-list' });
+}
+
+/**
+ * Takes the log's metadata, or corrects the log if the gateway's is newer. An earlier gateway's
+ * change may commit late, or never.
+ */
+export function reconcileLoggedMetadata(
+  { kernel: { life } }: LifecycleContext,
+  logged: KernelMeta,
+): void {
+  if (life.annotation !== 'logged') return;
+  const isOlder = (logged.annotatedAt ?? 0) < (life.meta.annotatedAt ?? 0);
+  if (!life.isAnnotatedHere && !isOlder) life.meta = { ...logged, userId: life.meta.userId };
+  else if (namesOf(logged) !== namesOf(life.meta)) life.annotation = 'due';
+}
+
+function namesOf(meta: KernelMeta): string {
+  return JSON.stringify(annotationOf(meta));
+}

@@ -1,4 +1,0 @@
-import type { AgentLinks } from '../wire/agent-links.ts';
-
-/** The gateway's connections to its agents. */
-export type AgentConnections = Pick<AgentLinks, 'request' | 'notify'>;

@@ -1,0 +1,128 @@
+import { z } from 'zod';
+import type { UserFiles } from '../../contents/user-files.ts';
+import type { UnixAccounts } from '../../grants/accounts.ts';
+import type { RequestAuthenticator } from '../../http/authenticator.ts';
+import { readJsonBody } from '../../http/bodies.ts';
+import type { HttpLimits } from '../../http/limits.ts';
+import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
+import {
+  type RemoveUserDependencies,
+  refuseUncleanedName,
+  releaseUserName,
+  removeUser,
+} from '../../users/remove-user.ts';
+import { isExternallyAuthenticated } from '../../users/users.ts';
+import { classListRoute } from './class-list-route.ts';
+
+const TOKEN = z.strictObject({
+  name: z.string(),
+  label: z.string().max(64).default(''),
+  admin: z.boolean().default(false),
+});
+export const RELEASE_NAME_BODY = z.strictObject({ keepFiles: z.boolean().default(false) });
+
+/** The body of a request for a new token. */
+export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
+  return TOKEN.extend({
+    days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
+  });
+}
+
+/** The body of a request to extend a token. */
+export function renewRequest(limits: Parameters<typeof tokenRequest>[0]) {
+  return tokenRequest(limits).pick({ label: true, days: true });
+}
+
+interface TokenParts extends Omit<RemoveUserDependencies, 'whenKernelsKnown'> {
+  files: UserFiles;
+  accounts?: UnixAccounts | undefined;
+  limits: HttpLimits;
+  admission: RequestAuthenticator;
+  /** Ends the connections that a user's browsers have opened with a cookie. */
+  dropBrowsers: (user: string) => void;
+}
+
+/** @throws HttpError 503, which says that the kernels of a user without access may still run */
+function refuseHalfRemoved(name: string, { message, headers }: HttpError): never {
+  const done = `${name} has no access any more: tokens, logins and secrets are deleted`;
+  throw new HttpError(503, `${done}. The user's kernels and processes may still run: ${message}`, {
+    reason: 'Run this command again when nbos hosts shows the hosts as up.',
+    headers,
+  });
+}
+
+/** /nbos/tokens and /nbos/sign-out: adding and removing users and tokens. */
+export function tokenRoutes(given: TokenParts): Route[] {
+  const whenKernelsKnown = (name: string): Promise<void> =>
+    given.whenReady().catch((refusal) => refuseHalfRemoved(name, refusal));
+  const parts = { ...given, whenKernelsKnown };
+  const { users, limits, files, accounts, admission, dropUser } = parts;
+  const schema = tokenRequest(limits);
+  const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
+  return [
+    classListRoute(limits),
+    {
+      method: 'GET',
+      path: '/nbos/tokens',
+      admin: true,
+      handle: (context) => context.json(users.list()),
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens',
+      admin: true,
+      handle: async (context) => {
+        const { name, admin, days, label } = await readJsonBody(context, schema, limits.bodyBytes);
+        await accounts?.of(users.nameFor(name));
+        await refuseUncleanedName(parts, users.nameFor(name));
+        const record = await users.add(name, admin, days, label);
+        const folders = await files.welcome({ id: record.name, admin });
+        return context.json({ ...record, ...folders }, 201);
+      },
+    },
+    {
+      method: 'DELETE',
+      path: '/nbos/tokens/:name',
+      admin: true,
+      handle: async (context) => {
+        const { label, keepKernels } = context.req.query();
+        const name = userIn(context);
+        if (label === undefined)
+          await removeUser(parts, name, keepKernels !== undefined, context.get('user'));
+        else await users.remove(name, label).then(() => dropUser(name));
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens/:name/renew',
+      admin: true,
+      handle: async (context) => {
+        const { label, days } = await readJsonBody(context, renewRequest(limits), limits.bodyBytes);
+        return context.json(await users.renew(userIn(context), label, days));
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/tokens/:name/release',
+      admin: true,
+      handle: async (context) => {
+        const { keepFiles } = await readJsonBody(context, RELEASE_NAME_BODY, limits.bodyBytes);
+        await releaseUserName(parts, userIn(context), keepFiles);
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/sign-out',
+      handle: async (context) => {
+        const [{ id }, label] = [context.get('user'), context.get('label')];
+        if (isExternallyAuthenticated({ label }))
+          await users.signOut(id, label).then(() => dropUser(id));
+        context.header('set-cookie', admission.signOut(context.env.incoming));
+        parts.dropBrowsers(id);
+        return context.redirect('/', 303);
+      },
+    },
+  ];
+}

@@ -1,0 +1,90 @@
+import { z } from 'zod';
+import { NbosError } from '../../../../core/errors.ts';
+import { perQuota } from '../../../protocol/api/quotas.ts';
+import type { AdminService } from '../../admin.ts';
+import { readJsonBody } from '../../http/bodies.ts';
+import type { HttpLimits } from '../../http/limits.ts';
+import type { Route } from '../../http/responses.ts';
+import type { Users } from '../../users/users.ts';
+
+const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
+export const CHANGE_QUOTA_BODY = z.strictObject({
+  ...perQuota(() => MAX),
+  weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
+  priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
+});
+
+const DATE = /^\d{4}(-\d\d){0,2}$/;
+
+/** @throws NbosError request-invalid unless `text` is a valid year, month or day */
+function checkedDate(name: string, text: string): string {
+  if (DATE.test(text) && new Date(text).toJSON()?.startsWith(text)) return text;
+  throw new NbosError(
+    'request-invalid',
+    `${name}: expected a date such as 2026-11-23, 2026-11 or 2026, found "${text.slice(0, 40)}"`,
+  );
+}
+
+/** /nbos/users, /nbos/closed and /nbos/usage: quotas, current usage and usage history. */
+export function usageRoutes(parts: {
+  admin: AdminService;
+  users: Users;
+  limits: HttpLimits;
+}): Route[] {
+  const { admin, users, limits } = parts;
+  return [
+    {
+      method: 'GET',
+      path: '/nbos/users',
+      handle: (context) => {
+        const asker = context.get('user');
+        const all = asker.admin ? users.list().map(({ name }) => name) : [asker.id];
+        // A removed user is listed as long as variables remain.
+        all.push(...admin.closedNotebooks(asker).map(({ user }) => user));
+        return context.json([...new Set(all)].map((name) => admin.usageOf(name)));
+      },
+    },
+    {
+      method: 'GET',
+      path: '/nbos/interventions',
+      handle: (context) => context.json(admin.interventions(context.get('user'))),
+    },
+    {
+      method: 'GET',
+      path: '/nbos/closed',
+      handle: (context) => context.json(admin.closedNotebooks(context.get('user'))),
+    },
+    {
+      method: 'DELETE',
+      path: '/nbos/closed/:id',
+      handle: (context) => {
+        admin.deleteClosed(context.req.param('id') ?? '', context.get('user'));
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'GET',
+      path: '/nbos/usage',
+      handle: (context) => {
+        const from = checkedDate('from', context.req.query('from') ?? '1970');
+        const to = checkedDate('to', context.req.query('to') ?? '9999');
+        if (from.slice(0, to.length) > to)
+          throw new NbosError('request-invalid', `from (${from}) is after to (${to})`);
+        const asker = context.get('user');
+        const rows = admin.usageBetween(from, to);
+        return context.json(rows.filter(({ user }) => asker.admin || user === asker.id));
+      },
+    },
+    {
+      method: 'PUT',
+      path: '/nbos/users/:name',
+      admin: true,
+      handle: async (context) => {
+        const change = await readJsonBody(context, CHANGE_QUOTA_BODY, limits.bodyBytes);
+        const name = users.nameFor(context.req.param('name') ?? '');
+        if (users.has(name)) return context.json(admin.setQuota(name, change));
+        throw new NbosError('user-unknown', `${name} has no token`, 'nbos users lists all users.');
+      },
+    },
+  ];
+}

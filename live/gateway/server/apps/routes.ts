@@ -1,0 +1,57 @@
+import { jobIdOf } from '../../../protocol/api/job-name.ts';
+import { withoutVsCodeIds } from '../../../protocol/api/session-path.ts';
+import { isBrowserNavigation } from '../../http/authenticator.ts';
+import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
+import { splitSecretPath } from '../../http/secret-path.ts';
+import type { JobControl } from '../../jobs/jobs.ts';
+import type { AppServer } from './app-server.ts';
+import { SIGN_IN_BEGIN_PATH, SIGN_IN_FINISH_PATH, SIGN_IN_TICKET_PATH } from './app-sign-in.ts';
+import { parseProxyTarget } from './proxy-target.ts';
+
+/** Linux assigns ports from here on. Kernels, debuggers and PyTorch listen on such ports. */
+const FIRST_ASSIGNED_PORT = 32_768;
+
+/** The gateway's part in web apps. It only redirects to their origin, and never serves one. */
+export function appRoutes(apps: AppServer, jobs?: Pick<JobControl, 'list'>): Route[] {
+  const originFor = async (context: ApiContext, path: string): Promise<string> => {
+    if (parseProxyTarget(path) === undefined)
+      throw new HttpError(404, 'The address of an app is /proxy/PORT/');
+    context.header('cache-control', 'no-store');
+    return (await apps.addressesFor(context.env.incoming)).origin;
+  };
+  const open = async (context: ApiContext): Promise<Response> => {
+    const { pathname, search, searchParams } = new URL(context.req.url);
+    const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
+    const query = kept.length === searchParams.size ? search : `?${new URLSearchParams(kept)}`;
+    const path = splitSecretPath(pathname).path + query;
+    // A browser always gets a new visit, because its last one may be another user's.
+    const first = isBrowserNavigation(context.env.incoming)
+      ? `${SIGN_IN_BEGIN_PATH}?${new URLSearchParams({ path })}`
+      : path;
+    return context.redirect((await originFor(context, path)) + first, 307);
+  };
+  const issue = async (context: ApiContext): Promise<Response> => {
+    const { state = '', path = '' } = context.req.query();
+    if (!/^[\da-f]{64}$/.test(state)) throw new HttpError(400, 'state: expected a SHA-256 digest');
+    const origin = await originFor(context, path);
+    const ticket = apps.visits.issue(context.get('pass'), state, path);
+    return context.redirect(`${origin}${SIGN_IN_FINISH_PATH}?ticket=${ticket}`, 303);
+  };
+  const list = async (context: ApiContext): Promise<Response> => {
+    await apps.addressesFor(context.env.incoming);
+    const all = await apps.ports.list(context.get('user').id);
+    const own = jobs?.list({ ...context.get('user'), admin: false }) ?? [];
+    const titleOf = (owner: string): string => {
+      const terminal = own.find(({ record }) => record.id === jobIdOf(owner))?.record;
+      if (terminal?.labName === undefined) return withoutVsCodeIds(owner) || 'an unnamed notebook';
+      return `Terminal ${terminal.labName}${terminal.isHungUp ? ' (closed)' : ''}`;
+    };
+    const shown = all.filter(({ port }) => port < FIRST_ASSIGNED_PORT);
+    return context.json(shown.map((each) => ({ ...each, title: titleOf(each.owner) })));
+  };
+  return [
+    { method: 'GET', path: '/proxy/:path{.+}', handle: open },
+    { method: 'GET', path: SIGN_IN_TICKET_PATH, handle: issue },
+    { method: 'GET', path: '/nbos/apps', handle: list },
+  ];
+}

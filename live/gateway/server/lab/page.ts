@@ -1,0 +1,106 @@
+import { html, raw } from 'hono/html';
+import { NbosError } from '../../../../core/errors.ts';
+import type { UserFiles } from '../../contents/user-files.ts';
+import { isBrowserNavigation } from '../../http/authenticator.ts';
+import { LAB_PAGE, LAB_PAGE_ROUTES } from '../../http/lab-paths.ts';
+import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
+import { FIRST_USER } from '../../users/users.ts';
+import { errorPage, signOutPage } from '../openid/pages.ts';
+import type { ServedJupyterLab } from './lab.ts';
+import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
+
+/** JupyterLab plugins to disable: they need services of Jupyter Server or JupyterHub. */
+const CANNOT_WORK = [
+  '@jupyter-notebook/lab-extension',
+  '@jupyterlab/apputils-extension:announcements',
+  '@jupyterlab/extensionmanager-extension',
+  '@jupyterlab/apputils-extension:licenses-plugin',
+  '@jupyterlab/hub-extension',
+  '@jupyterlab/pluginmanager-extension',
+  '@jupyterlab/translation-extension:plugin',
+];
+
+export interface LabPageDependencies {
+  lab: ServedJupyterLab;
+  files: UserFiles;
+  /** present if users have Unix accounts */
+  accounts?: object | undefined;
+}
+
+/** JupyterLab's page, at each address that JupyterLab writes into links. */
+export function labPageRoutes(parts: LabPageDependencies): Route[] {
+  const handle = (context: ApiContext) =>
+    labPage(context, parts).catch((error) => {
+      if (error instanceof NbosError)
+        return errorPage(
+          context,
+          'JupyterLab did not open',
+          new HttpError(503, `${error.message}. ${error.hint}`),
+        );
+      throw error;
+    });
+  return [
+    ...LAB_PAGE_ROUTES.map((path): Route => ({ method: 'GET', path, handle })),
+    { method: 'GET', path: '/logout', handle: (context) => signOutPage(context) },
+  ];
+}
+
+async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDependencies) {
+  const { version, main, extensions, pageConfig } = await lab.installation();
+  const [user, base] = [context.get('user'), context.get('basePath')];
+  // The guards between users need the Sec-Fetch headers, which browsers send only to secure sites.
+  if (!isBrowserNavigation(context.env.incoming))
+    throw new HttpError(400, 'Open JupyterLab in a browser, over HTTPS or on localhost');
+  if (accounts !== undefined && user.id === FIRST_USER)
+    throw new NbosError(
+      'account-refused',
+      `The kernels of "${FIRST_USER}" run as the gateway, and could read its keys`,
+      'Sign in under the name of your Unix account: sudo nbos token add NAME --admin',
+    );
+  const [, mode, workspace = 'default'] = LAB_PAGE.exec(context.req.path) ?? [];
+  const { home, showsHidden } = await files.of(user);
+  const config = {
+    ...pageConfig,
+    appName: 'JupyterLab',
+    appNamespace: 'lab',
+    appVersion: version,
+    appUrl: '/lab',
+    baseUrl: `${base}/`,
+    wsUrl: '',
+    fullAppUrl: `${base}/lab`,
+    fullStaticUrl: `${base}/lab/static`,
+    fullLabextensionsUrl: `${base}/lab/extensions`,
+    themesUrl: '/lab/api/themes',
+    treeUrl: '/lab/tree',
+    mode: mode === 'doc' ? 'single-document' : 'multiple-document',
+    workspace,
+    treePath: context.req.param('path') ?? '',
+    // Older servers cannot take a file in chunks, so JupyterLab asks for the version.
+    notebookVersion: '[2, 21, 0]',
+    terminalsAvailable: true,
+    buildAvailable: false,
+    quitButton: false,
+    delete_to_trash: true,
+    federated_extensions: [...extensions, { name: EXTENSION_NAME, ...loadNbosExtension().build }],
+    disabledExtensions: [...pageConfig.disabledExtensions, ...CANNOT_WORK],
+    nbosUser: user.id,
+    nbosHome: home,
+    allow_hidden_files: showsHidden,
+  };
+  context.header('content-security-policy', "frame-ancestors 'none'");
+  context.header('cache-control', 'no-store');
+  return context.html(
+    html`<!doctype html>
+      <html lang="en">
+        <meta charset="utf-8" />
+        <meta name="viewport" content="width=device-width,initial-scale=1" />
+        <title>JupyterLab</title>
+        <link rel="icon" href="data:," />
+        <script id="jupyter-config-data" type="application/json">
+          ${raw(JSON.stringify(config).replaceAll('<', '\\u003c'))}
+        </script>
+        <script defer src="${config.fullStaticUrl}/${main}"></script>
+        <body class="jp-ThemedContainer"></body>
+      </html>`,
+  );
+}

@@ -1,0 +1,7 @@
+import { test } from 'uvu';
+import { testScenarios } from '../support/scenario-files.ts';
+import { runScenario } from './scenario.ts';
+
+testScenarios(test, 'core/scenarios', runScenario);
+
+test.run();

@@ -1,0 +1,338 @@
+import * as assert from 'uvu/assert';
+import { sharedPolicy } from '../../../../core/policies/shared.ts';
+import {
+  eventLine,
+  JOURNAL_VERSION,
+  type JournalLine,
+  type JournalStart,
+} from '../../../../core/record/journal.ts';
+import { historyOfJournalPart } from '../../../../core/record/journal-history.ts';
+import { notebookStateText, outcomeText } from '../../../../core/status/state-labels.ts';
+import { Admin } from '../../../../live/gateway/admin.ts';
+import { JournalChunkReader } from '../../../../live/gateway/record/journal-files.ts';
+import { KernelFactsRecorder } from '../../../../live/gateway/record/kernel-facts.ts';
+import {
+  NOTEBOOK_REPLY,
+  NOTEBOOK_REQUEST,
+  type NotebookStatus,
+} from '../../../../live/protocol/api/notebook-status.ts';
+import { activityLinesOf } from '../../../../web/activity-log.ts';
+import { cellWaitAndOutcomeText } from '../../../../web/display-text.ts';
+import { statusButtonSegments, statusDotKind } from '../../../../web/lab/status-text.ts';
+import { recordedJournalPart, replayedJournalPart } from '../../../../web/model/journal-part.ts';
+import type { DashboardView } from '../../../../web/model/view.ts';
+import { notebookRows } from '../../../../web/rows.ts';
+import { virtualSuite } from '../../../support/virtual-time.ts';
+import {
+  Client,
+  controlPlaneOver,
+  fileInMemory,
+  type Kit,
+  type KitOptions,
+  pause,
+  startKit,
+  stopKit,
+  USER,
+  until,
+} from './control-plane-kit.ts';
+
+const test = virtualSuite('one state for every display');
+const BOSS = { id: 'boss', admin: true };
+const ONE_GPU: KitOptions = {
+  hosts: 1,
+  policy: sharedPolicy,
+  config: { gpusPerHost: 1, replicas: 1 },
+};
+let kit: Kit;
+let lines: JournalLine[];
+
+/** Starts a gateway whose journal is `lines`. */
+function start(options: KitOptions = ONE_GPU): void {
+  lines = [];
+  const user = USER.id;
+  const witness: KitOptions['witness'] = ({ loop, table, states }) => {
+    const kernel = (known: object) =>
+      void lines.push({ t: 'kernel', user, ...known } as JournalLine);
+    const recorder = new KernelFactsRecorder({ loop, table, states, journal: { kernel } });
+    return {
+      observers: [(event, effects) => void lines.push(structuredClone(eventLine(event, effects)))],
+      named: (named) => {
+        const { id, session, meta } = named;
+        lines.push({ t: 'session', session, kernel: id, user, path: meta.path, name: meta.name });
+        recorder.record(named);
+      },
+      tick: () => recorder.tick(),
+      ended: (session, cell, outcome) =>
+        void lines.push({ t: 'outcome', user, session, cell, at: loop.now(), outcome }),
+    };
+  };
+  kit = startKit({ ...options, witness });
+}
+
+test.after.each(() => {
+  stopKit(kit);
+});
+
+function firstLine(v = JOURNAL_VERSION): JournalStart {
+  const { core, epochMs } = kit.controlPlane.loop;
+  const { config, policy } = core.state;
+  return { t: 'start', v, policy: policy.name, config, epochMs, hasDecisions: true };
+}
+
+/** The present moment as the dashboard will later show it. */
+function replayed(chosen = '', v = JOURNAL_VERSION): DashboardView {
+  const part = replayedJournalPart(firstLine(v));
+  for (const line of lines) if (v === JOURNAL_VERSION || !('at' in line)) part.take(line);
+  return part.view({ at: kit.controlPlane.loop.now(), isPast: true, chosen });
+}
+
+function activity(view = replayed()): string[] {
+  return activityLinesOf(view.happenings)
+    .map(({ name, text }) => `${name} ${text}`)
+    .reverse();
+}
+
+function admin(): Admin {
+  const { controlPlane, agents } = kit;
+  return new Admin({
+    controlPlane,
+    links: agents.links,
+    policyName: '',
+    version: '',
+    url: () => '',
+    limits: controlPlane.limits,
+    revokeKey: async () => undefined,
+    journal: async function* () {},
+    parts: new JournalChunkReader(''),
+  });
+}
+
+async function open(path: string): Promise<{ id: string; client: Client }> {
+  const session = { path, name: path, type: 'notebook', id: path };
+  const { id } = await kit.controlPlane.kernels.create({
+    spec: 'python3',
+    user: USER,
+    env: {},
+    ...session,
+  });
+  return { id, client: new Client(id).attach(kit.controlPlane, id) };
+}
+
+async function toolbar(client: Client): Promise<NotebookStatus> {
+  const asked = client.ask(NOTEBOOK_REQUEST, {}, {}, 'control');
+  return (await client.reply(asked, NOTEBOOK_REPLY)) as unknown as NotebookStatus;
+}
+
+/** The states of all rows, once the present and the past agree on them. */
+async function shown(): Promise<string[]> {
+  await pause(2_000);
+  const status = admin().status(BOSS);
+  const [present, past] = [notebookRows(undefined, status), notebookRows(replayed(), status)].map(
+    (rows) => rows.map(({ name, state }) => `${name} ${notebookStateText(state)}`),
+  );
+  assert.equal(past, present);
+  assert.is(
+    Object.values(status.states!).reduce((sum, count) => sum + count, 0),
+    present!.length,
+  );
+  return present!;
+}
+
+test('a cell whose code has not begun on its GPU waits, in the toolbar and in the past', async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  const deliver = kit.controlPlane.notice.bind(kit.controlPlane);
+  const held: Parameters<typeof deliver>[] = [];
+  kit.controlPlane.notice = (...said) =>
+    said[1].t === 'output' ? void held.push(said) : deliver(...said);
+  client.run('%%gpus 1\nhang');
+  assert.equal(await shown(), ['a.ipynb waiting for its GPU']);
+  const status = await toolbar(client);
+  assert.equal(
+    [statusDotKind(status), statusButtonSegments(status)[0]],
+    ['waits', 'Waiting for its GPU'],
+  );
+  assert.is(admin().status(BOSS).gpuUsage!.heldUp![0]!.kernel, id);
+  assert.match(
+    cellWaitAndOutcomeText(replayed(id).cells[0]!),
+    /^It has waited for 2.*preparing the GPU/,
+  );
+  kit.controlPlane.notice = deliver;
+  for (const said of held) deliver(...said);
+  assert.equal(await shown(), ['a.ipynb running']);
+  assert.match(cellWaitAndOutcomeText(replayed(id).cells[0]!), /^It started on .* after 2/);
+  assert.match(
+    activity().slice(-3).join('; '),
+    /opened; a.ipynb had to wait for its GPU; a.ipynb started a cell/,
+  );
+});
+
+test('a wait for a quota is listed, and speaks of "your cells" only to their owner', async () => {
+  start({ ...ONE_GPU, config: { gpusPerHost: 2, replicas: 1 } });
+  kit.controlPlane.quotas.set(USER.id, { gpus: 1 });
+  const [first, second] = [await open('a.ipynb'), await open('b.ipynb')];
+  first.client.run('# reaches 1 cards\nhang');
+  await pause(1_000);
+  second.client.run('# reaches 1 cards\nhang');
+  assert.equal(await shown(), ['a.ipynb running', 'b.ipynb waiting for GPU quota']);
+  assert.match(admin().status(USER).kernels[1]!.why!, 'your cells may hold 1 GPU');
+  assert.not.match(JSON.stringify(admin().status(BOSS).kernels[1]), /your/i);
+  assert.equal(
+    admin()
+      .status(BOSS)
+      .gpuUsage!.heldUp!.map(({ name }) => name),
+    ['b.ipynb'],
+  );
+  const ofSecond = activity().filter((line) => line.startsWith('b.ipynb'));
+  assert.match(
+    ofSecond.join('; '),
+    /^b.ipynb was opened; b.ipynb had to wait: its user's other cells[^;]*$/,
+  );
+});
+
+test('a notebook that is shut down leaves the rows, and does not count as hibernated', async () => {
+  start();
+  const [first, second] = [await open('a.ipynb'), await open('b.ipynb')];
+  for (const { client } of [first, second]) await client.reply(client.run('set x'));
+  await pause(1_000);
+  await admin().sleep(first.id, {}, USER);
+  await pause(1_000);
+  await kit.controlPlane.kernels.remove(second.id);
+  assert.equal(await shown(), ['a.ipynb hibernated']);
+  assert.equal(activity().slice(-3), [
+    'a.ipynb hibernated',
+    'b.ipynb began shutting down, saving its variables',
+    'b.ipynb was shut down',
+  ]);
+  const old = notebookRows(replayed('', 2), undefined).map(({ state }) => state.is);
+  assert.equal(old, ['unknown', 'unknown']);
+});
+
+test('a notebook that is shut down keeps its row while its process saves', async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  await client.reply(client.run('set x'));
+  const { links } = kit.agents;
+  const request = links.request.bind(links);
+  let release = (): void => undefined;
+  const saved = new Promise<void>((resolve) => (release = resolve));
+  links.request = (async (...asked: Parameters<typeof request>) => {
+    if (asked[1].t === 'rest-replica') await saved;
+    return request(...asked);
+  }) as typeof request;
+  await pause(1_000);
+  await kit.controlPlane.kernels.remove(id);
+  assert.equal(await shown(), ['a.ipynb shutting down, saving its variables']);
+  release();
+  assert.equal(await shown(), []);
+  assert.is(activity().at(-1), 'a.ipynb was shut down');
+});
+
+test('the record keeps how each cell has ended, and an older record says "unknown"', async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  await client.reply(client.run('print 1'));
+  await client.reply(client.run('fail'));
+  client.run('hang');
+  await pause(1_000);
+  await kit.controlPlane.kernels.restart(id);
+  await pause(1_000);
+  const outcomes = ({ cells }: DashboardView) =>
+    cells.map(({ outcome }) => outcomeText(outcome!)).reverse();
+  const expected = ['succeeded', 'failed with fail', 'stopped by a restart of its kernel'];
+  assert.equal(
+    admin()
+      .cellsOf(id)
+      .map(({ outcome }) => outcomeText(outcome!)),
+    expected,
+  );
+  assert.equal(outcomes(replayed(id)), expected);
+  const history = historyOfJournalPart(firstLine(), lines);
+  const wanted = { at: history.untilMs, isPast: true, chosen: id };
+  assert.equal(
+    outcomes(recordedJournalPart({ t: 'record', note: '', history }).view(wanted)),
+    expected,
+  );
+  assert.equal(outcomes(replayed(id, 2)), ['unknown', 'unknown', 'stopped']);
+  const bad = activityLinesOf(replayed().happenings).filter(({ isBad }) => isBad);
+  assert.is(bad.at(-1)!.text, 'had a cell that failed with fail');
+});
+
+test('a drain has a line for the notebook that moves, whose row names its new host', async () => {
+  start({ ...ONE_GPU, hosts: 2 });
+  const { client } = await open('a.ipynb');
+  await client.reply(client.run('set x'));
+  const hostOf = () => notebookRows(undefined, admin().status(BOSS))[0]!.host;
+  const from = hostOf();
+  await pause(1_000);
+  admin().drainHost(from);
+  await until(() => !['', from].includes(hostOf()), 'it has moved');
+  await pause(5_000);
+  assert.ok(
+    activity().includes(`a.ipynb left ${from}, and is now on ${hostOf()}`),
+    `${activity()}`,
+  );
+});
+
+test("an administrator's interrupt is noted under the cell, and the owner's own is not", async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  for (const by of [USER, BOSS]) {
+    const cell = client.run('hang');
+    await pause(1_000);
+    await kit.controlPlane.kernels.interrupt(id, false, by);
+    await client.reply(cell);
+    const isTold = /boss \(an administrator\) interrupted/.test(
+      JSON.stringify(client.of(cell, 'display_data')),
+    );
+    assert.is(isTold, by === BOSS);
+  }
+  assert.equal(
+    admin()
+      .interventions(USER)
+      .map(({ by, action }) => [by, action]),
+    [['boss', 'interrupt']],
+  );
+  assert.equal(admin().interventions({ id: 'bob', admin: false }), []);
+});
+
+test("an administrator's restart keeps the variables, and the owner is told once, after the gateway's restart too", async () => {
+  const options = { ...ONE_GPU, files: { interventions: fileInMemory<never>() } };
+  start(options);
+  const { id, client } = await open('a.ipynb');
+  await client.reply(client.run('set x'));
+  client.attachment!.detach();
+  await kit.controlPlane.kernels.restart(id, BOSS);
+  assert.equal(
+    kit.agents.groups.get(id)!.log.history.named.map(({ label }) => label.name),
+    ['shutdown-1'],
+  );
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, options);
+  kit.agents.connect(kit.controlPlane);
+  await kit.controlPlane.recovery.done;
+  const back = new Client('back').attach(kit.controlPlane, id);
+  assert.ok(statusButtonSegments(await toolbar(back)).includes('Restarted by boss'));
+  const cells = [back.run('print 0', { cellId: 'a' }), back.run('print 0', { cellId: 'b' })];
+  await back.reply(cells[1]!);
+  assert.match(
+    back.text(cells[0]!),
+    /boss \(an administrator\) restarted this kernel on .* UTC\. .*"%undo shutdown-1"/,
+  );
+  assert.is(back.text(cells[1]!), '');
+  assert.is((await toolbar(back)).intervention, undefined);
+});
+
+test("an administrator's shutdown is told in the notebook's next kernel", async () => {
+  start();
+  const { id, client } = await open('a.ipynb');
+  await kit.controlPlane.kernels.leave(id, 'shutdown', BOSS);
+  assert.equal(client.noteKinds, ['administrator']);
+  const again = await open('a.ipynb');
+  assert.is.not(again.id, id);
+  const cell = again.client.run('print 0', { cellId: 'a' });
+  await again.client.reply(cell);
+  assert.match(again.client.text(cell), 'boss (an administrator) shut down this kernel');
+});
+
+test.run();

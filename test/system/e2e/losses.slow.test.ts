@@ -1,0 +1,154 @@
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { ownCache } from '../../support/own-cache.ts';
+import { testWithPart } from '../../support/skip.ts';
+import { missingKernel } from './parts.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
+
+const PID = 'import os; print(os.getpid())';
+const SPLITS = `import functools, random
+@functools.cache
+def test_ids():
+    return frozenset(random.sample(range(1000), 200))
+`;
+
+ownCache();
+const test = suite('losses');
+
+type Body = (system: System, workspace: string) => Promise<void>;
+
+function withSystem(what: string, hosts: number, body: Body): void {
+  testWithPart(test, missingKernel, what, async () => {
+    const workspace = mkdtempSync(join(tmpdir(), 'nbos-losses-'));
+    const words = ['--hosts', String(hosts), '--workspace', workspace];
+    const system = await System.up([...NO_POOL, ...words, ...LONG_HOST_TIMEOUT]);
+    let left: unknown[] = [];
+    try {
+      await body(system, workspace);
+    } finally {
+      left = await system.stop();
+      rmSync(workspace, { recursive: true, force: true });
+    }
+    assert.equal(left, [], 'left behind');
+  });
+}
+
+/** Kills the kernel's idle process, and waits until another has taken its place. */
+async function crash(system: System, id: string): Promise<void> {
+  const pidOf = async (): Promise<number> => {
+    const { replicas, executor } = await system.kernel(id);
+    const replica = replicas.find((each) => each.id === executor);
+    return replica?.process === 'ready' ? replica.pid : 0;
+  };
+  const pid = await system.until('it has a process', async () => (await pidOf()) || undefined);
+  system.kill(pid);
+  await system.until('it has a new process', async () => ![0, pid].includes(await pidOf()));
+}
+
+withSystem('a kernel moves until a move would lose something', 3, async (system, workspace) => {
+  writeFileSync(join(workspace, 'splits.py'), SPLITS);
+  writeFileSync(join(workspace, 'config.py'), 'def rate(): return 1\n');
+  const { id, client } = await system.notebook();
+  await system.until('all replicas are ready', async () => {
+    const { replicas } = await system.kernel(id);
+    return replicas.filter(({ process }) => process === 'ready').length === 3;
+  });
+  await system.fault({ fault: 'move-every-cell', on: true });
+  const pid = async (): Promise<string> => (await client.run(PID)).text;
+  await client.run('import config, importlib, splits');
+  assert.is.not(await pid(), await pid());
+
+  for (const [ties, releases] of [
+    ['splits.test_ids();', 'splits.test_ids.cache_clear()'],
+    ['layers = [[1], [2]]; frozen = {id(layers[0])}', 'del frozen'],
+  ] as const) {
+    await client.run(ties);
+    assert.is(await pid(), await pid(), ties);
+    await client.run(releases);
+    assert.is.not(await pid(), await pid(), releases);
+  }
+
+  // No cell follows the edit, so only the check at the moment of the move can find it.
+  const before = await pid();
+  await system.until(
+    'it is saved',
+    async () => (await system.kernel(id)).saving?.state === 'saved',
+  );
+  writeFileSync(join(workspace, 'config.py'), 'def rate(): return 22\n');
+  assert.is((await client.run(`${PID}; print(config.rate())`)).text, `${before}1\n`);
+  assert.match((await system.nbos(['sleep', id])).stderr, 'config changed on disk');
+});
+
+withSystem('a loss stops one cell, and those queued behind it', 1, async (system, workspace) => {
+  const edit = (rate: number): void =>
+    writeFileSync(join(workspace, 'config.py'), `def rate(): return ${rate}\n`);
+  edit(1);
+  const { id, client } = await system.notebook();
+  const saves = 'open("checkpoint", "w").close(); print(config.rate())';
+  const tie = 'batches = (n for n in range(9))';
+  await client.run(`import config, os\n${tie}`);
+  await crash(system, id);
+  await system.until('the new process has no pin', async () => {
+    return (await system.kernel(id)).pinned.length === 0;
+  });
+  assert.is((await client.run('1', { silent: true })).reply['status'], 'ok');
+  assert.is((await client.run('')).reply['status'], 'ok');
+  const queued = [saves, saves].map((code) => client.execute(code, { stopOnError: false }).done);
+  const [first, second] = await Promise.all(queued);
+  assert.equal([first!['ename'], second!['status']], ['StateChanged', 'aborted']);
+  assert.match(
+    String(first!['evalue']),
+    /batches: generator.*the cause: .*SIGKILL/s,
+    String(first!['evalue']),
+  );
+  assert.not.ok(existsSync(join(workspace, 'checkpoint')));
+  assert.is((await client.run(saves)).text, '1\n');
+
+  // The error of a cell that dies with its process has already named the loss.
+  await client.run(`${tie}\nimport atexit; atexit.register(int);`);
+  const died = await client.run('os._exit(1)');
+  assert.match(String(died.reply['evalue']), /batches.*atexit\.register/);
+  assert.is((await client.run(saves)).reply['status'], 'ok');
+
+  // The user has asked for this loss.
+  await client.run(tie);
+  assert.is((await system.nbos(['sleep', '--force', id])).stderr, '');
+  assert.is((await client.run(saves)).reply['status'], 'ok');
+
+  // Nothing could show an edit that comes while the kernel hibernates.
+  assert.is((await system.nbos(['sleep', id])).stderr, '');
+  edit(22);
+  assert.match(String((await client.run(saves)).reply['evalue']), 'the module config was edited');
+  assert.is((await client.run(saves)).text, '22\n');
+
+  await client.run(tie);
+  await system.restart();
+  const later = await system.client(id);
+  assert.match(String((await later.run(saves)).reply['evalue']), 'batches: generator');
+  assert.is((await later.run(saves)).text, '22\n');
+});
+
+withSystem('exit handlers run only when the user ends the kernel', 3, async (system, workspace) => {
+  const scratch = `import atexit, os
+def mark(name): open(f'{name}-{os.getpid()}', 'w').close()
+class Folder:
+    def __del__(self, mark=mark): mark('finalizer')
+folder = Folder()
+atexit.register(mark, 'handler')`;
+  const { id, client } = await system.notebook();
+  const hasRun = (pid: string): boolean =>
+    ['handler', 'finalizer'].some((name) => existsSync(join(workspace, `${name}-${pid.trim()}`)));
+  const first = (await client.run(`${scratch}\n${PID}`)).text;
+  assert.is((await system.nbos(['sleep', '--force', id])).stderr, '');
+  assert.not.ok(hasRun(first));
+
+  await client.run(scratch);
+  const second = (await client.run(PID)).text;
+  await system.fetch(`/api/kernels/${id}`, { method: 'DELETE' });
+  await system.until('the handler has run', async () => hasRun(second));
+});
+
+test.run();

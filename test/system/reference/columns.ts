@@ -1,0 +1,44 @@
+import { DELAY_REASONS, HOST_REFUSALS } from '../../../core/reasons.ts';
+import { REPORTS, type ReportName, unitOf } from '../../../core/record/columns.ts';
+import { code, joinEqualRows, page, table } from './markdown.ts';
+
+export function columnsPage(): string {
+  return page('CSV columns', [
+    'Simulated and live runs write the same reports. Times count from the start of the trace, ' +
+      'GPUs may be fractional, and shares range from 0 to 1. A name ends in its unit, unless ' +
+      'the unit is given in parentheses.',
+    ...(Object.keys(REPORTS) as ReportName[]).flatMap((report) => [
+      `## ${report}`,
+      table(['Column', 'Meaning'], joinEqualRows(rowsOf(report))),
+    ]),
+    '## Reason codes',
+    'Why a cell started when it did, or never ran.',
+    codeTable(DELAY_REASONS),
+    '## Refusal codes',
+    'Why a host did not take a cell, as `nbos explain` and `events.csv` report it.',
+    codeTable(HOST_REFUSALS),
+  ]);
+}
+
+function rowsOf(report: ReportName): string[][] {
+  return REPORTS[report].map(({ name, meaning }) => {
+    const unit = unitOf(name);
+    const isInName = unit !== '$' && (unit !== 'share' || name.endsWith('share'));
+    return [code(name), isInName ? sharedMeaning(meaning) : `${meaning} (${unit})`];
+  });
+}
+
+/** Words a family of columns alike, so that they share a row. Their names tell them apart. */
+function sharedMeaning(meaning: string): string {
+  if (meaning.endsWith(': mean over completed cells'))
+    return 'means over completed cells of the columns of [cells.csv](#cellscsv) that have these names without `_mean`';
+  return meaning.replace(
+    /^(interactivity delay|task completion time), \d\dth percentile$/,
+    '$1, percentiles',
+  );
+}
+
+function codeTable(meanings: Readonly<Record<string, string>>): string {
+  const rows = Object.entries(meanings).map(([name, meaning]) => [code(name), meaning]);
+  return table(['Code', 'Meaning'], rows);
+}

@@ -1,0 +1,444 @@
+import { z } from 'zod';
+import * as contents from '../../../live/gateway/contents/routes.ts';
+import { FORK_REQUEST_SCHEMA } from '../../../live/gateway/control/kernel-actions/notebook-requests.ts';
+import { LAB_PAGE_ROUTES } from '../../../live/gateway/http/lab-paths.ts';
+import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
+import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/record.ts';
+import { JOB_INPUT_BODY } from '../../../live/gateway/jobs/routes.ts';
+import * as admin from '../../../live/gateway/server/api/admin-routes.ts';
+import { CLASS_LIST_BODY } from '../../../live/gateway/server/api/class-list-route.ts';
+import * as kernels from '../../../live/gateway/server/api/kernel-routes.ts';
+import { SET_SECRET_BODY } from '../../../live/gateway/server/api/secret-routes.ts';
+import * as sessions from '../../../live/gateway/server/api/sessions.ts';
+import {
+  RELEASE_NAME_BODY,
+  renewRequest,
+  tokenRequest,
+} from '../../../live/gateway/server/api/token-routes.ts';
+import * as usage from '../../../live/gateway/server/api/usage-routes.ts';
+import { LAB_WORKSPACE_SCHEMA } from '../../../live/gateway/server/lab/preferences.ts';
+import { SAVE_SETTING_BODY } from '../../../live/gateway/server/lab/routes.ts';
+import { NEW_TERMINAL_BODY } from '../../../live/gateway/server/lab/terminals.ts';
+import * as workloads from '../../../live/gateway/workloads/routes.ts';
+import { LOGIN_REQUEST_SCHEMA } from '../../../live/protocol/grants/login-proof.ts';
+import { JOIN_REQUEST_SCHEMA } from '../../../live/protocol/keys/invitation.ts';
+
+export interface RouteDescription {
+  readonly summary: string;
+  /** The usual status. Default: 200. */
+  readonly status?: number;
+  /** The TypeScript type of a JSON response. */
+  readonly returns?: string;
+  /** The schema with which the route checks its JSON body, or the media type of another body. */
+  readonly body?: z.ZodType | string;
+  readonly query?: readonly string[];
+}
+
+type Descriptions = Readonly<Record<string, RouteDescription>>;
+
+const READ_QUERY = ['type', 'format', 'content', 'hash', 'merge'];
+const COURSE_QUERY = ['repo', 'branch', 'urlpath', 'subpath', 'targetpath'];
+const NOT_FOR_ROOT = 'Refused for the root';
+
+const JUPYTER: Descriptions = {
+  'GET /api': { summary: 'API and gateway versions' },
+  'GET /api/status': { summary: 'Activity of your kernels' },
+  'GET /api/me': { summary: 'Your identity', query: ['permissions'] },
+  'POST /api/security/csp-report': { summary: "Take a browser's report, and drop it", status: 204 },
+  'GET /api/kernelspecs': {
+    summary: 'List kernelspecs, with your own in and above the directory `near`',
+    query: ['near'],
+  },
+  'GET /api/kernelspecs/{name}': { summary: 'One kernelspec' },
+  'GET /kernelspecs/{name}/{file}': { summary: "A kernelspec's resource, such as its logo" },
+  'GET /api/kernels': { summary: 'List kernels' },
+  'POST /api/kernels': {
+    summary: "Start a kernel, or reclaim the notebook's",
+    status: 201,
+    body: kernels.CREATE_KERNEL_BODY,
+  },
+  'GET /api/kernels/{id}': { summary: 'One kernel' },
+  'DELETE /api/kernels/{id}': {
+    summary:
+      'Shut down; the state is retained unless `final` is given. Detached cells continue unless `stop` is given; with `gone` all cells of a notebook do. A kernel created with the same `successor` inherits `%gpus`',
+    status: 204,
+    query: ['final', 'stop', 'gone', 'successor'],
+  },
+  'POST /api/kernels/{id}/interrupt': {
+    summary: 'Interrupt; with `may_shut_down`, detached cells are spared if a shutdown follows',
+    status: 204,
+    query: ['may_shut_down'],
+  },
+  'POST /nbos/kernels/{id}/forward': {
+    summary: 'One step of a connection to a port of your own kernel',
+    body: admin.PORT_FORWARD_BODY,
+  },
+  'POST /nbos/kernels/join': {
+    summary:
+      "The notebook's kernel, even if another client uses it; reopened or started if need be",
+    status: 201,
+    body: kernels.CREATE_KERNEL_BODY,
+  },
+  'POST /nbos/kernels/{id}/cells/{message}/interrupt': {
+    summary: 'Interrupt this cell, or withdraw it if it waits behind another',
+    status: 204,
+  },
+  'POST /nbos/kernels/{id}/rename': {
+    summary: "Set the path of the kernel's notebook",
+    status: 204,
+    body: kernels.RENAME_NOTEBOOK_BODY,
+  },
+  'POST /api/kernels/{id}/restart': {
+    summary: 'Restart without variables; the state `restarting` means that it is still pending',
+  },
+  'GET /api/kernels/{id}/channels': {
+    summary:
+      'WebSocket, with or without the subprotocol `v1.kernel.websocket.jupyter.org`. ' +
+      'With `reconnect`, a restarted gateway sends the outputs that its predecessor did not deliver',
+    status: 101,
+    query: ['session_id', 'reconnect'],
+  },
+  'GET /api/sessions': { summary: 'List your sessions' },
+  'POST /api/sessions': {
+    summary: 'Open a session',
+    status: 201,
+    body: sessions.CREATE_SESSION_BODY,
+  },
+  'GET /api/sessions/{session}': { summary: 'One session' },
+  'PATCH /api/sessions/{session}': {
+    summary: 'Change path or kernel',
+    body: sessions.PATCH_SESSION_BODY,
+  },
+  'DELETE /api/sessions/{session}': { summary: 'Close, and shut the kernel down', status: 204 },
+  'GET /api/contents': { summary: "List the workspace's root", query: READ_QUERY },
+  'POST /api/contents': {
+    summary: 'Create or copy into the root',
+    status: 201,
+    body: contents.NEW_FILE_BODY,
+  },
+  'PUT /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
+  'PATCH /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
+  'DELETE /api/contents': { summary: NOT_FOR_ROOT, status: 400 },
+  'GET /api/contents/{path}': {
+    summary:
+      'Read a file, list a directory, or list `FILE/checkpoints`; `whole=1` adds hidden files and modes',
+    query: [...READ_QUERY, 'whole'],
+  },
+  'POST /api/contents/{path}': {
+    summary: 'Create or copy into a directory; `FILE/checkpoints[/ID]`, `FILE/trust`',
+    status: 201,
+    body: contents.NEW_FILE_BODY,
+  },
+  'PUT /api/contents/{path}': {
+    summary: 'Save, whole or in chunks; 201 if new',
+    query: ['whole'],
+    body: contents.SAVE_FILE_BODY.extend({ content: z.unknown().optional() }),
+  },
+  'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME_FILE_BODY },
+  'DELETE /api/contents/{path}': {
+    summary: 'Delete a file, a directory or `FILE/checkpoints/ID`',
+    status: 204,
+  },
+  'GET /files/{path}': {
+    summary: 'A file of any size, or a `Range` of it; a browser shows pages in a sandbox',
+    query: ['download', 'whole'],
+  },
+  'GET /nbos/archives/{path}': { summary: 'Download a directory as .tar.gz' },
+};
+
+const SYSTEM: Descriptions = {
+  'GET /healthz': { summary: 'Health check; 503 while starting, draining or on standby' },
+  'GET /metrics': { summary: 'Prometheus metrics' },
+  'GET /nbos/settings': {
+    summary: 'The settings in force, their origins, and warnings',
+    returns: 'EffectiveSettings',
+  },
+  'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
+  'POST /nbos/join': {
+    summary: 'Keys and site file for an invited host',
+    body: JOIN_REQUEST_SCHEMA,
+  },
+  'POST /nbos/hosts/{id}/drain': {
+    summary: 'Take out of service; kernels that a move would harm stay',
+    returns: 'HostStatus',
+  },
+  'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },
+  'POST /nbos/hosts/{id}/revoke': { summary: "Revoke the host's key", returns: 'HostStatus' },
+  'POST /nbos/faults': {
+    summary: 'Inject a fault; needs `--enable-faults`',
+    status: 204,
+    body: admin.INJECT_FAULT_BODY,
+  },
+  'POST /nbos/workspace': {
+    summary: 'Ask which hosts see a marker file',
+    returns: 'HostSight[]',
+    body: admin.WORKSPACE_MARKER_BODY,
+  },
+  'POST /nbos/hosts/{id}/remove': {
+    summary: 'Revoke a host that no kernel needs, and take it off the list',
+    returns: 'HostStatus',
+  },
+  'POST /nbos/compare-hosts': {
+    summary: "Compare the hosts' accounts and packages now",
+    returns: 'HostStatus[]',
+  },
+  'POST /nbos/resume-renting': { summary: 'Rent machines again after repeated failures' },
+  'POST /nbos/drain': { summary: 'Refuse new kernels and wait for running cells' },
+  'GET /nbos/journal': { summary: 'The whole journal, as NDJSON' },
+  'GET /nbos/stream': {
+    summary: "The journal as server-sent events, without other users' names",
+    query: ['from'],
+  },
+  'GET /nbos/parts': { summary: "List the journal's parts, oldest first" },
+  'GET /nbos/parts/{part}': { summary: 'One part, as NDJSON' },
+};
+
+const KERNELS: Descriptions = {
+  'GET /nbos/kernels': { summary: 'Ids of all kernels, including retained ones' },
+  'GET /nbos/kernels/{id}/cells': { summary: 'Recent cells', returns: 'CellRecord[]' },
+  'GET /nbos/kernels/{id}/cells/{message}': {
+    summary: "A cell's nbformat outputs, by message id or `last`",
+  },
+  'GET /nbos/kernels/{id}/log': { summary: 'Recent outputs as text' },
+  'POST /nbos/kernels/{id}/migrate': {
+    summary: 'Move a replica; 409 if refused',
+    returns: 'MigrateAnswer',
+    body: admin.MIGRATE_BODY,
+  },
+  'POST /nbos/kernels/{id}/fork': {
+    summary: 'Give a copy of the notebook a kernel with the same variables',
+    status: 201,
+    body: FORK_REQUEST_SCHEMA,
+  },
+  'POST /nbos/kernels/{id}/sleep': {
+    summary: 'Hibernate; 409 if refused',
+    status: 204,
+    body: admin.HIBERNATE_BODY,
+  },
+  'POST /nbos/kernels/{id}/stop-waiting': {
+    summary: 'Continue a kernel that waits for its host from the older copy in the store',
+    returns: 'RecoverAnswer',
+  },
+  'POST /nbos/kernels/{id}/recover': {
+    summary: 'Recover from a replica or from `store`',
+    returns: 'RecoverAnswer',
+    body: admin.RECOVER_BODY,
+  },
+};
+
+const USERS: Descriptions = {
+  'POST /nbos/class-list': {
+    summary: 'Read the user names of a class list, without adding them',
+    body: CLASS_LIST_BODY,
+  },
+  'GET /nbos/tokens': { summary: 'List tokens', returns: 'TokenRecord[]' },
+  'POST /nbos/tokens': {
+    summary: 'Create a token',
+    status: 201,
+    returns: 'TokenRecord',
+    body: tokenRequest(HTTP_LIMITS),
+  },
+  'DELETE /nbos/tokens/{name}': {
+    summary: 'Revoke one token, or remove a user',
+    status: 204,
+    query: ['label', 'keepKernels'],
+  },
+  'GET /nbos/interventions': {
+    summary: "What administrators have done to users' notebooks and jobs",
+  },
+  'GET /nbos/closed': { summary: 'Closed notebooks whose variables are retained' },
+  'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
+  'POST /nbos/tokens/{name}/renew': {
+    summary: 'Extend a token',
+    body: renewRequest(HTTP_LIMITS),
+  },
+  'POST /nbos/tokens/{name}/release': {
+    summary: 'Remove a user and free the name',
+    status: 204,
+    body: RELEASE_NAME_BODY,
+  },
+  'POST /': {
+    summary: 'Log a browser in with the field `token`',
+    body: 'application/x-www-form-urlencoded',
+    status: 303,
+  },
+  'POST /nbos/sign-out': { summary: 'End your login, and delete the cookie', status: 303 },
+  'GET /nbos/usage': {
+    summary: "Your GPU-hours by month; everyone's for admins",
+    returns: 'MonthlyUsage[]',
+    query: ['from', 'to'],
+  },
+  'GET /nbos/users': { summary: "Your usage; everyone's for admins", returns: 'UserUsage[]' },
+  'PUT /nbos/users/{name}': {
+    summary: 'Set quotas; null restores the default',
+    returns: 'UserUsage',
+    body: usage.CHANGE_QUOTA_BODY,
+  },
+  'GET /nbos/machine': {
+    summary: "An `id` of the gateway's machine, by which `nbos run` knows that it runs there",
+  },
+  'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
+  'POST /nbos/jobs': {
+    summary:
+      'Submit a job; `folder` is the inode and birth time of `cwd` on the client, for a note if the hosts have another',
+    query: ['folder'],
+    status: 201,
+    returns: 'JobStatus',
+    body: JOB_REQUEST_SCHEMA,
+  },
+  'GET /nbos/jobs/{id}': { summary: 'One job', returns: 'JobStatus' },
+  'GET /nbos/jobs/{id}/log': {
+    summary:
+      "A page of a job's output; `wait` waits up to 3 s for more, and `last` gives the log's last bytes",
+    returns: 'JobLogPage',
+    query: ['from', 'wait', 'last'],
+  },
+  'POST /nbos/jobs/{id}/interrupt': { summary: 'Send SIGINT to a job', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/cancel': { summary: 'Cancel a job', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/release': { summary: 'Let a job from a backup run', returns: 'JobStatus' },
+  'POST /nbos/jobs/{id}/input': {
+    summary: 'Send input to your job; repeat it until the answer has `taken: true`',
+    body: JOB_INPUT_BODY,
+  },
+  'GET /nbos/secrets': { summary: 'Names of your secrets', returns: 'SecretRecord[]' },
+  'PUT /nbos/secrets/{name}': {
+    summary: 'Set a secret',
+    returns: 'SecretRecord',
+    body: SET_SECRET_BODY,
+  },
+  'DELETE /nbos/secrets/{name}': { summary: 'Remove a secret', status: 204 },
+  'GET /nbos/sign-in': { summary: 'Start an OpenID login', status: 303 },
+  'POST /nbos/login': {
+    summary: 'A sign-in link for a proved Unix account',
+    body: LOGIN_REQUEST_SCHEMA,
+  },
+  'GET /nbos/sign-in/callback': { summary: 'Finish an OpenID login', status: 303 },
+  'GET /nbos/account': { summary: 'Token form for OpenID users' },
+  'POST /nbos/account': { summary: 'Submit that form', body: 'application/x-www-form-urlencoded' },
+};
+
+const REPLAYS: Descriptions = {
+  'GET /nbos/workloads': { summary: 'List replays', returns: 'Workload[]' },
+  'POST /nbos/workloads': {
+    summary: 'Start a replay',
+    status: 201,
+    returns: 'Workload',
+    body: workloads.START_WORKLOAD_BODY,
+  },
+  'GET /nbos/workloads/{name}': { summary: 'One replay, with its rows', returns: 'Workload' },
+  'GET /nbos/workloads/{name}/files/{file}': {
+    summary: "Download a finished replay's report or one of its CSV files",
+  },
+  'PATCH /nbos/workloads/{name}': {
+    summary: 'Pause, stop or change speed',
+    returns: 'Workload',
+    body: workloads.CHANGE_WORKLOAD_BODY,
+  },
+  'DELETE /nbos/workloads/{name}': { summary: 'Delete a finished replay', status: 204 },
+  'POST /nbos/workloads/{name}/report': {
+    summary: 'Progress report of the replaying process',
+    returns: 'PlayerOrders',
+    body: workloads.PLAYER_REPORT_BODY,
+  },
+  'GET /nbos/traces': { summary: 'List traces', returns: 'TraceFile[]' },
+  'GET /nbos/traces/{name}/check': { summary: 'Check a trace', returns: 'TraceCheck' },
+  'PUT /nbos/traces/{name}': {
+    query: ['columns'],
+    summary: 'Upload a trace; 422 if unusable',
+    status: 201,
+    returns: 'TraceCheck',
+    body: 'application/octet-stream',
+  },
+  'POST /nbos/traces/{name}': {
+    summary: 'Synthesise a trace',
+    status: 201,
+    returns: 'TraceCheck',
+    body: workloads.SYNTHETIC_TRACE_BODY,
+  },
+};
+
+const DASHBOARD: Descriptions = {
+  'GET /': { summary: 'The dashboard; instructions for other clients' },
+  'GET /favicon.ico': { summary: 'No icon', status: 204 },
+  'GET /web/page.js': { summary: 'Script' },
+  'GET /web/worker.js': { summary: 'Web worker' },
+  'GET /web/page.css': { summary: 'Style sheet' },
+  'GET /web/policy.js': { summary: "The operator's own policy, if any" },
+};
+
+const LAB: Descriptions = {
+  ...Object.fromEntries(
+    LAB_PAGE_ROUTES.map((path) => path.replaceAll(/:(\w+)(\{.*\})?/g, '{$1}')).map((path) => [
+      `GET ${path}`,
+      { summary: 'The page' },
+    ]),
+  ),
+  'GET /logout': { summary: 'A page with a button that signs out' },
+  'GET /lab/static/{file}': { summary: "JupyterLab's files" },
+  'GET /lab/extensions/{file}': { summary: "The files of the operator's extensions" },
+  'GET /lab/api/themes/{file}': { summary: 'The files of themes' },
+  'GET /lab/api/settings': { summary: 'All schemas, with your settings', query: ['ids_only'] },
+  'GET /lab/api/settings/{id}': { summary: 'The same for one plugin' },
+  'PUT /lab/api/settings/{id}': {
+    summary: 'Save your settings',
+    status: 204,
+    body: SAVE_SETTING_BODY,
+  },
+  'GET /lab/api/workspaces': { summary: 'Your workspaces' },
+  'GET /lab/api/workspaces/{id}': { summary: 'One workspace' },
+  'PUT /lab/api/workspaces/{id}': { summary: 'Save it', status: 204, body: LAB_WORKSPACE_SCHEMA },
+  'DELETE /lab/api/workspaces/{id}': { summary: 'Delete it', status: 204 },
+  'GET /lab/api/translations': { summary: 'Only English' },
+  'GET /lab/api/translations/{locale}': { summary: 'Empty' },
+  'GET /api/config/{section}': { summary: 'Empty' },
+  'GET /api/nbconvert': { summary: 'The formats for exports' },
+  'GET /nbconvert/{format}/{path}': {
+    summary: 'Export a notebook',
+    query: ['download', 'sanitize_html'],
+  },
+  'GET /git-pull': { summary: 'Ask to confirm an nbgitpuller link', query: COURSE_QUERY },
+  'POST /git-pull': { summary: 'Fetch or update its repository', query: COURSE_QUERY, status: 303 },
+  'GET /hub/user-redirect/git-pull': { summary: 'As `/git-pull`', query: COURSE_QUERY },
+  'POST /hub/user-redirect/git-pull': {
+    summary: 'As `/git-pull`',
+    query: COURSE_QUERY,
+    status: 303,
+  },
+  'GET /nbos/apps': { summary: 'The ports on which your processes listen' },
+  'GET /proxy/{path}': {
+    summary: "Redirect `/proxy/PORT/…` to your web app, in the apps' origin",
+    status: 307,
+  },
+  'GET /nbos/apps/ticket': {
+    summary: "Carry a browser's login over to that origin",
+    query: ['state', 'path'],
+    status: 303,
+  },
+  'GET /lsp/status': { summary: 'No language servers' },
+  'GET /api/terminals': { summary: 'Your terminals' },
+  'POST /api/terminals': {
+    summary: 'Open a terminal; connect to `/terminals/websocket/NAME`',
+    body: NEW_TERMINAL_BODY,
+  },
+  'GET /api/terminals/{name}': { summary: 'One terminal' },
+  'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
+  'GET /nbos/trash': { summary: 'Your deleted files and directories' },
+  'POST /nbos/trust': {
+    summary: 'Trust the notebook with the SHA-256 `to`, unless `from` names an untrusted version',
+    body: contents.TRUST_NOTEBOOK_BODY,
+    status: 204,
+  },
+  'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME_FILE_BODY },
+  'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
+};
+
+/** Every route by section. The generator fails unless these are the routes of the gateway. */
+export const ROUTE_SECTIONS: Readonly<Record<string, Descriptions>> = {
+  'Jupyter API': JUPYTER,
+  'System and hosts': SYSTEM,
+  Kernels: KERNELS,
+  'Users and login': USERS,
+  'Trace replays': REPLAYS,
+  Dashboard: DASHBOARD,
+  JupyterLab: LAB,
+};

@@ -1,0 +1,184 @@
+import { type Source, sources } from '../repository/source-files.ts';
+import { assertAllDescribed, page, table } from './markdown.ts';
+
+/** What is stored and what it holds, by the source file that declares its version. */
+type Formats = Readonly<Record<string, readonly [stored: string, content: string]>>;
+
+const SECTIONS: Readonly<Record<string, Formats>> = {
+  'Traces and results': {
+    'traces/native/header.ts': [
+      '`trace.json`',
+      'header of a [trace](trace-formats.md#the-native-format)',
+    ],
+    'traces/native/columns.ts': ['`columns.bin`', 'binary copy of a trace'],
+    'traces/formats/recorded-cells.ts': [
+      '`~/.nbos-cells/*.jsonl`',
+      'logs of [the recorder](trace-formats.md#the-recorder)',
+    ],
+    'live/client/exec/cell-journal.ts': [
+      '`~/.local/state/nbos/cells/*.json`',
+      'the cells that `nbos exec` has appended to a notebook',
+    ],
+    'traces/runs/run-folder.ts': [
+      '`run.json`',
+      'options, seed and trace of a run and its [CSV files](columns.md); written last',
+    ],
+    'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
+    'experiments/store/store.ts': ['`result.json`', 'the measures of one run of an experiment'],
+    'experiments/store/manifest.ts': [
+      '`experiment.json`',
+      'the experiment last begun in a directory',
+    ],
+    'experiments/report/report-index.ts': ['`report.json`', 'index of tables and figures'],
+    'experiments/report/comparison-index.ts': [
+      '`compare.json`',
+      'index of a comparison up to 0.8.0; only read',
+    ],
+    'core/record/journal.ts': [
+      'journal',
+      "the scheduler's events and decisions, kernels' states and cells' outcomes, as NDJSON",
+    ],
+    'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
+  },
+  Gateway: {
+    'live/site/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
+    'live/doctor/gpu/costs.ts': [
+      '`gpu-costs.json`',
+      'times and speeds that the doctor has measured',
+    ],
+    'live/gateway/users/users.ts': [
+      '`keys/tokens.json`',
+      'hashed tokens, provider account ids, removed users',
+    ],
+    'live/protocol/keys/invitation-list.ts': [
+      '`keys/invitations/ID`',
+      'the times of an invitation',
+    ],
+    'live/protocol/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
+    'live/protocol/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
+    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next six'],
+    'live/gateway/control/kernel-actions/last-known-hosts.ts': [
+      '`gateway/kernel-hosts.json`',
+      'the hosts of each kernel that has variables',
+    ],
+    'live/gateway/control/hosts/rental-list.ts': [
+      '`gateway/rented-hosts.json`',
+      'rented machines, and whether renting has stopped',
+    ],
+    'live/gateway/control/hosts/drains.ts': [
+      '`gateway/drained-hosts.json`',
+      'hosts out of service',
+    ],
+    'live/gateway/control/kernel-actions/archived-kernels.ts': [
+      '`gateway/stored-kernels.json`',
+      'archived kernels',
+    ],
+    'live/gateway/control/delivery/admin-interventions.ts': [
+      '`gateway/interventions.json`',
+      "the last 1,000 actions of administrators on other users' work",
+    ],
+    'live/gateway/control/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
+    'live/gateway/control/usage-history.ts': [
+      '`gateway/usage/YEAR.json`',
+      'GPU-seconds by user and day',
+    ],
+    'live/gateway/grants/secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
+    'live/gateway/grants/secret-names.ts': [
+      '`gateway/secret-names.json`',
+      'names of present and former secrets',
+    ],
+    'live/gateway/jobs/record.ts': ['`gateway/jobs.json`', 'commands, states and results of jobs'],
+    'live/gateway/contents/notebook-readers.ts': [
+      '`gateway/notebook-readers/`',
+      'fingerprints of the cells that each client has read',
+    ],
+    'live/gateway/server/lab/preferences.ts': [
+      '`gateway/lab/`',
+      "users' settings and workspaces in JupyterLab",
+    ],
+    'live/gateway/control/delivery/stored-cells.ts': [
+      '`gateway/unseen-outputs/`',
+      'cells whose outputs no notebook may have yet',
+    ],
+    'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
+    'live/gateway/control/kernels/deleted-kernels.ts': [
+      '`gateway/removed-kernels`',
+      'ids of deleted kernels',
+    ],
+    'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],
+    'live/gateway/backup.ts': ['backup', 'a header line with length and SHA-256, then JSON'],
+    'live/client/login.ts': ['`login.json`', 'the server and token of `nbos login`'],
+    'live/client/running-systems.ts': ['`PID.json`', 'how commands find a local system'],
+  },
+  'Hosts and store': {
+    'live/agent/host-files.ts': ['`agent.json`', 'addresses of this host and its peers'],
+    'live/agent/trial/verdicts.ts': ['`parking-trials.json`', 'whether parking works on this host'],
+    'cli/live/serve/joined-host.ts': [
+      '`joined/joined.json`',
+      'id, gateway and flags of an invited host',
+    ],
+    'live/agent/links/gateway-voter.ts': [
+      '`gateway-state.json`',
+      "a voter's copy of gateway state",
+    ],
+    'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
+    'live/agent/raft/overflow-file.ts': ['`log/overflow`', 'writes that found the disk full'],
+    'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
+    'live/protocol/log/entries.ts': ['kernel log entry', 'cells and state changes'],
+    'live/protocol/log/undo-history-format.ts': [
+      'undo history',
+      'earlier states, inside the kernel state',
+    ],
+    'live/protocol/log/log-state.ts': [
+      'kernel state',
+      'the table of variables, in snapshots and the store',
+    ],
+    'live/agent/kernel/state/change-reports.ts': [
+      'helper record',
+      "[one cell's changes](helper-protocol.md)",
+    ],
+    'live/protocol/keys/store-encryption.ts': [
+      '`kernels/ID/tables/`',
+      'encrypted kernel state in the store',
+    ],
+    'live/stores/redis-store.ts': ['Redis object', 'the head of an object stored in chunks'],
+    'live/protocol/wire/messages.ts': [
+      'wire protocol',
+      'messages between gateway and agents; not stored',
+    ],
+  },
+};
+
+/** The ways in which sources declare a version: a constant, a schema or a member of a type. */
+const DECLARATIONS = [
+  /^(?:export )?const \w*(?:FORMAT|VERSION) = (\d+);/m,
+  /^(?:export )?const \w*FORMAT\b[^=]*= \{\s*format: '[^']+',\s*version: (\d+)/m,
+  /\bv: z\.literal\((\d+)\)/,
+  /^ {2}v: (\d+);/m,
+];
+
+/** Throws when a source declares a version and has no description here. */
+export function formatsPage(all: readonly Source[] = sources()): string {
+  const versions = new Map<string, string>();
+  for (const { path, text } of all) {
+    const version = DECLARATIONS.map((form) => form.exec(text)?.[1]).find(Boolean);
+    if (version !== undefined && !path.startsWith('test/')) versions.set(path, version);
+  }
+  const described = Object.values(SECTIONS).flatMap((formats) => Object.keys(formats));
+  assertAllDescribed('stored-formats.ts', described, [...versions.keys()]);
+  return page('Stored formats', [
+    'This release writes the versions below. It reads what earlier releases wrote, and refuses ' +
+      'newer versions. Each version links to the source that defines the format.',
+    ...Object.entries(SECTIONS).flatMap(([heading, formats]) => [
+      `## ${heading}`,
+      table(
+        ['Stored', 'Version', 'Content'],
+        Object.entries(formats).map(([path, [stored, content]]) => [
+          stored,
+          `[${versions.get(path)}](../../${path})`,
+          content,
+        ]),
+      ),
+    ]),
+  ]);
+}
