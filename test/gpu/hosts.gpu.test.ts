@@ -80,11 +80,11 @@ test('a cell sees only its leased GPUs, and none without a lease', async () => {
     devices.some(({ index }) => index === Number.parseInt(seen, 10)),
     seen,
   );
-  assert.is(
-    await printed(client, 'x = torch.ones(1000, device="cuda"); print(x.device)'),
-    'cuda:0',
-  );
-  assert.is(await printed(client, probeCode), seen, 'the same card again');
+  // A process is bound to its GPU only from its first tensor on.
+  const first = `x = torch.ones(1000, device="cuda"); print(x.device)\n${probeCode}`;
+  const [device, bound] = (await printed(client, first)).split('\n');
+  assert.is(device, 'cuda:0');
+  assert.is(await printed(client, probeCode), bound, 'the same card again');
 });
 
 const MISUSE = 'a kernel that uses a card without a lease is ended, and its user told';

@@ -149,17 +149,14 @@ onPretend(
     const bytes = async (): Promise<number> =>
       Number(await notebook.printed(`print(${DRIVER}.pretend_bytes_to_host())`));
     const before = await bytes();
-    const copiedMb = async (): Promise<number> => {
-      const b = await bytes();
-      console.log(b - before);
-      return (b - before) >> 20;
-    };
+    const copiedMb = async (): Promise<number> => ((await bytes()) - before) / 2 ** 20;
     await notebook.printed('model = torch.nn.Embedding(4096, 2048).cuda()\nmodel');
     assert.is(await copiedMb(), 32);
     for (const code of ['y = 1', '5', '6', '%time y = 2', '!true']) await notebook.printed(code);
     assert.is(await copiedMb(), 32);
     await notebook.printed('model.weight.data[0].copy_(torch.full([2048], 7.));');
-    assert.is(await copiedMb(), 64);
+    // The comparison with the saved copy stops at the first MB, which differs.
+    assert.is(await copiedMb(), 32 + 1 + 32);
   },
 );
 
