@@ -106,7 +106,7 @@ function cannotChange(m: RaftMemberState, change: ConfigChange): ProposalRefusal
   if (m.configPending) return 'change-pending';
   if (m.log.term(m.log.committed) !== m.term) return 'not-ready';
   const progress = m.progress.get(change.member);
-  if (change.type !== 'promote' || progress === undefined) return undefined;
+  if (change.kind !== 'promote' || progress === undefined) return undefined;
   return progress.match + m.limits.promoteLag < m.log.last ? 'learner-behind' : undefined;
 }
 

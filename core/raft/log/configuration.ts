@@ -21,10 +21,10 @@ export const NO_CONFIGURATION: Configuration = { voters: [], learners: [] };
  * new majorities always overlap (thesis, section 4.1).
  */
 export type ConfigChange =
-  | { readonly type: 'add-learner'; readonly member: MemberId }
-  | { readonly type: 'promote'; readonly member: MemberId }
-  | { readonly type: 'demote'; readonly member: MemberId }
-  | { readonly type: 'remove'; readonly member: MemberId };
+  | { readonly kind: 'add-learner'; readonly member: MemberId }
+  | { readonly kind: 'promote'; readonly member: MemberId }
+  | { readonly kind: 'demote'; readonly member: MemberId }
+  | { readonly kind: 'remove'; readonly member: MemberId };
 
 export type ConfigChangeError =
   | 'already-member'
@@ -64,7 +64,7 @@ export function applyConfigChange(
   const voter = isVoter(config, member);
   const learner = config.learners.includes(member);
   const without = (members: readonly MemberId[]): MemberId[] => members.filter((m) => m !== member);
-  switch (change.type) {
+  switch (change.kind) {
     case 'add-learner':
       if (voter || learner) return 'already-member';
       if (allMemberIds(config).length >= maxMembers) return 'too-many-members';

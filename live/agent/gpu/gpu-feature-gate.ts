@@ -16,8 +16,8 @@ export type TrialFeature = 'stand-in' | 'parking';
  * `failed` trial is repeated after a while, and an `impossible` trial is not.
  */
 export type TrialVerdict =
-  | { readonly is: 'passed'; readonly whyNoExportable?: string }
-  | { readonly is: 'untried' | 'failed' | 'impossible'; readonly reason: string };
+  | { readonly kind: 'passed'; readonly whyNoExportable?: string }
+  | { readonly kind: 'untried' | 'failed' | 'impossible'; readonly reason: string };
 
 /**
  * Tests whether parking and waiting for memory work with a host's driver, and stores the results.
@@ -68,7 +68,7 @@ const MAX_RETRY_MS = 24 * 3_600_000;
  * so one that is cut short may leave parking off until the cell ends.
  */
 const MAX_FIRST_TRIAL_MS = 60_000;
-const WAITING: TrialVerdict = { is: 'untried', reason: '' };
+const WAITING: TrialVerdict = { kind: 'untried', reason: '' };
 
 interface Running {
   readonly subject: TrialFeature;
@@ -136,14 +136,14 @@ export class GpuFeatureGate {
       const { whyNoExportable } = this;
       return { state: 'on', ...(whyNoExportable && { whyNoExportable }) };
     }
-    if (this.#running && verdict.is === 'untried') return { state: 'trying' };
+    if (this.#running && verdict.kind === 'untried') return { state: 'trying' };
     return verdict === WAITING ? { state: 'waiting' } : { state: 'off', reason: verdict.reason };
   }
 
   /** Why this host does not park processes with exportable GPU memory; undefined if it does. */
   get whyNoExportable(): string | undefined {
     for (const { verdict } of this.#models.parking.values())
-      if (verdict.is === 'passed' && verdict.whyNoExportable) return verdict.whyNoExportable;
+      if (verdict.kind === 'passed' && verdict.whyNoExportable) return verdict.whyNoExportable;
     return undefined;
   }
 
@@ -157,9 +157,9 @@ export class GpuFeatureGate {
   }
 
   /** The verdict of the first GPU model that has not passed the trial, if any. */
-  #firstOpen(subject: TrialFeature): Exclude<TrialVerdict, { is: 'passed' }> | undefined {
+  #firstOpen(subject: TrialFeature): Exclude<TrialVerdict, { kind: 'passed' }> | undefined {
     for (const { verdict } of this.#models[subject].values())
-      if (verdict.is !== 'passed') return verdict;
+      if (verdict.kind !== 'passed') return verdict;
     return undefined;
   }
 
@@ -235,7 +235,7 @@ export class GpuFeatureGate {
   failed(kernel: string, what: 'parked' | 'restored'): void {
     const { limits, log, trials } = this.#parts;
     for (const [name, model] of this.#models.parking) {
-      if (what !== 'restored' || model.verdict.is !== 'passed') continue;
+      if (what !== 'restored' || model.verdict.kind !== 'passed') continue;
       this.#models.parking.set(name, { verdict: WAITING, retryAt: 0, retries: 0 });
       void trials!.forget(name);
     }
@@ -294,16 +294,16 @@ export class GpuFeatureGate {
     const { limits, log } = this.#parts;
     const models = this.#models[subject];
     const { verdict: before, retries: earlier } = models.get(name)!;
-    const retries = before.is === verdict.is ? earlier : 0;
+    const retries = before.kind === verdict.kind ? earlier : 0;
     const firstMs = {
       untried: RETRY_MS,
       failed: limits.parkingOffMs,
       passed: undefined,
       impossible: undefined,
-    }[verdict.is];
+    }[verdict.kind];
     const waitMs = firstMs === undefined ? Infinity : backoffMs(firstMs, retries, MAX_RETRY_MS);
     models.set(name, { verdict, retries: retries + 1, retryAt: performance.now() + waitMs });
-    if (verdict.is === 'passed') return;
+    if (verdict.kind === 'passed') return;
     const feature = subject === 'parking' ? 'parking' : 'asking for room';
     log.warn({ model: name, reason: verdict.reason }, `${feature} is off`);
   }

@@ -40,11 +40,11 @@ export class MemberChange {
     const { node } = this.#deps;
     if (add !== undefined) {
       const { member } = add;
-      if (!isMember(node.config, member)) await this.#step({ type: 'add-learner', member }, add);
-      if (!isVoter(node.config, member)) await this.#step({ type: 'promote', member }, add);
+      if (!isMember(node.config, member)) await this.#step({ kind: 'add-learner', member }, add);
+      if (!isVoter(node.config, member)) await this.#step({ kind: 'promote', member }, add);
     }
     if (remove !== undefined && isMember(node.config, remove))
-      await this.#step({ type: 'remove', member: remove }, undefined);
+      await this.#step({ kind: 'remove', member: remove }, undefined);
     await this.#committed();
   }
 
@@ -94,19 +94,19 @@ export class MemberChange {
     );
   }
 
-  #refused({ type, member }: ConfigChange, why: string): NbosError {
+  #refused({ kind, member }: ConfigChange, why: string): NbosError {
     const { kernel } = this.#deps;
     return new NbosError(
       'change-refused',
-      `kernel ${kernel}: ${type} of member ${member}: ${why}`,
+      `kernel ${kernel}: ${kind} of member ${member}: ${why}`,
       'Check with `nbos status` whether all members of the kernel are up, and try again.',
     );
   }
 }
 
-function isDone({ config, configPending }: RaftNode, { type, member }: ConfigChange): boolean {
+function isDone({ config, configPending }: RaftNode, { kind, member }: ConfigChange): boolean {
   if (configPending) return false;
-  switch (type) {
+  switch (kind) {
     case 'add-learner':
       return isMember(config, member);
     case 'promote':

@@ -319,7 +319,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   #hear(event: ProcessEvent): void {
     const { kernel, member } = this;
     const { notify } = this.#options;
-    switch (event.type) {
+    switch (event.kind) {
       case 'message':
         this.#fromKernel(event.channel, event.message);
         break;
@@ -735,7 +735,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   async flush(): Promise<StateReport> {
     // Wait until this replica has applied the cell's end: the gateway may have heard of the end
     // from a faster replica.
-    while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
+    while (this.#cell?.phase.kind === 'over') await this.#ticks.wait(0);
     await this.#flush(true);
     return this.#reporter.state();
   }
@@ -752,7 +752,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   }
 
   async fork(source: ForkSource): Promise<ForkedState> {
-    while (this.#cell?.phase.is === 'over') await this.#ticks.wait(0);
+    while (this.#cell?.phase.kind === 'over') await this.#ticks.wait(0);
     // Save without verifying: the source kernel keeps its process, so forking can lose nothing.
     await this.#flush(false);
     const state = forkedState(this.#log, source);
@@ -813,14 +813,14 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     const now = this.#options.now();
     const { phase, suspendedAt = now, suspendedMs, lateGpus, start } = this.#cell;
     const awaitedMb = this.#options.devices.awaitedMb();
-    const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
+    const isSuspended = phase.kind === 'over' ? phase.wasSuspended : phase.kind === 'suspended';
     return {
       ...(kept && { kept }),
       ...((start.claim || this.#options.devices.isShared()) && { hasClaim: true }),
       ...(this.#supervisor.sharedRun?.isExhausted && { exhaustedCell: start.cell }),
       ...(awaitedMb > 0 && { awaitedMb }),
       ...(this.#supervisor.awaitsRoom && { awaitsRoom: true }),
-      ...(lateGpus && phase.is !== 'over' && { lateGpus }),
+      ...(lateGpus && phase.kind !== 'over' && { lateGpus }),
       ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),
     };

@@ -58,11 +58,11 @@ interface Originals {
   lacksMemory?: boolean;
 }
 
-type State = { readonly is: 'idle' | 'stopped' } | Run;
+type State = { readonly kind: 'idle' | 'stopped' } | Run;
 
 /** One attempt to verify that all recently changed variables can be loaded in another process. */
 interface Run {
-  readonly is: 'running';
+  readonly kind: 'running';
   readonly originals: Originals;
   /** True if a caller is waiting for the result, as before the kernel's process is ended. */
   isUrgent: boolean;
@@ -105,7 +105,7 @@ const temporarySlots = pLimit(2);
  */
 export class SavedStateVerifier {
   readonly #deps: VerifierDependencies;
-  #state: State = { is: 'idle' };
+  #state: State = { kind: 'idle' };
   /** Of the last process that changed variables, which may have ended. */
   #latest: Originals | undefined;
   /** Ids of the units (groups of variables) whose latest version could not be verified. */
@@ -209,17 +209,17 @@ export class SavedStateVerifier {
   }
 
   get isBusy(): boolean {
-    return this.#state.is === 'running';
+    return this.#state.kind === 'running';
   }
 
   tick(): void {
     const { now, process, cellPhase, kernel, log } = this.#deps;
     const [state, work] = [this.#state, this.#work];
-    if (state.is === 'running') {
+    if (state.kind === 'running') {
       state.temporary?.tick();
       if (this.#isObsolete(state) || now() > state.deadline) state.abort.abort();
       else if (state.grant?.renew(state.isUrgent) === false) this.#yieldMemory(state);
-    } else if (state.is === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
+    } else if (state.kind === 'idle' && work && now() >= work.dueAt && cellPhase() === 'none') {
       // Do not verify while background work runs or cells are not saved: the live variables would
       // differ from the saved ones.
       if (process.state !== 'ready' || this.#isPinnedBy('lag')) return;
@@ -233,12 +233,12 @@ export class SavedStateVerifier {
    */
   async verify(): Promise<void> {
     const [state, work] = [this.#state, this.#work];
-    if (state.is === 'running') {
+    if (state.kind === 'running') {
       state.isUrgent = true;
       state.temporary?.process.prioritize();
       await state.done;
       if (this.problem === '') await this.verify();
-    } else if (state.is === 'idle' && work && this.#deps.cellPhase() !== 'running')
+    } else if (state.kind === 'idle' && work && this.#deps.cellPhase() !== 'running')
       await this.#start(work, true);
   }
 
@@ -252,7 +252,7 @@ export class SavedStateVerifier {
     describe: (ids: readonly string[]) => Promise<string | undefined>,
   ): Promise<boolean> {
     const { process, changes } = this.#deps;
-    if (this.#state.is === 'running') await this.#state.done;
+    if (this.#state.kind === 'running') await this.#state.done;
     const left = new Set([...(this.#work?.pending ?? [])].filter(stays));
     const hasWork = left.size > 0;
     while (left.size > 0) {
@@ -288,7 +288,7 @@ export class SavedStateVerifier {
     const { process, table, group, ticks, now } = this.#deps;
     const until = now() + CATCH_UP_MS;
     // A stopped replica gets no more ticks, and must still answer.
-    while (table.log.applied < index && now() < until && this.#state.is !== 'stopped')
+    while (table.log.applied < index && now() < until && this.#state.kind !== 'stopped')
       await ticks.wait(0);
     const { state, isSpared } = process;
     if (table.log.applied < index || table.log.executor === group.member) return undefined;
@@ -297,8 +297,8 @@ export class SavedStateVerifier {
   }
 
   async stop(): Promise<void> {
-    if (this.#state.is === 'running') this.#state.abort.abort();
-    this.#state = { is: 'stopped' };
+    if (this.#state.kind === 'running') this.#state.abort.abort();
+    this.#state = { kind: 'stopped' };
     this.#deps.ticks.tick();
     this.forget();
     await this.#temporaryEnded;
@@ -329,13 +329,13 @@ export class SavedStateVerifier {
       };
     });
     const deadline = now() + limits.verifyMs + table.log.stateBytes / SLOW_BYTES_PER_MS;
-    const run: Run = { is: 'running', originals, isUrgent, deadline, abort, aborted };
+    const run: Run = { kind: 'running', originals, isUrgent, deadline, abort, aborted };
     this.#state = run;
     run.done = Promise.race([this.#verifyAll(run), aborted])
       .catch((error: Error) => this.#failed(run, error))
       .finally(() => {
         abort.abort();
-        if (this.#state === run) this.#state = { is: 'idle' };
+        if (this.#state === run) this.#state = { kind: 'idle' };
         onChange();
       });
     return run.done;

@@ -68,7 +68,7 @@ export class BetweenCellGpuDemand {
     const { limits, kernel, notify } = this.#deps;
     if (isInboxFull(this.#held, limits))
       notify({
-        type: 'message',
+        kind: 'message',
         channel: 'iopub',
         message: inboxFullResponse('shell', message, kernel)[1],
       });
@@ -137,7 +137,7 @@ export class BetweenCellGpuDemand {
         parent: message.header,
         content: { execution_state: 'idle' },
       });
-      notify({ type: 'message', channel: 'iopub', message: idle });
+      notify({ kind: 'message', channel: 'iopub', message: idle });
     }
   }
 
@@ -177,7 +177,7 @@ export class BetweenCellGpuDemand {
   #say(notice: keyof typeof NOTICES): void {
     const parent = this.#held[0]?.message.header ?? encodeUtf8(this.#lastHeader);
     const message = streamNote('gpu', NOTICES[notice], parent, this.#deps.kernel);
-    this.#deps.notify({ type: 'message', channel: 'iopub', message });
+    this.#deps.notify({ kind: 'message', channel: 'iopub', message });
   }
 
   position(): Pick<ReplicaHeartbeat, 'wantsGpu' | 'mayRunCallback'> {

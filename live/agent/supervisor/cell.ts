@@ -27,7 +27,7 @@ export function acceptCell(
     fence: new IsolationFence({ gracePeriod: start.patience ?? GRACE_PERIOD, marginMs, contactMs }),
     acceptedAt: now,
     phase: {
-      is: 'preparing',
+      kind: 'preparing',
       stage: 'load',
       stageAt: now,
       giveUpAt: now,
@@ -78,7 +78,7 @@ export function enterPrepareStage(
  */
 export function proposeOutcome(context: SupervisorContext, outcome: CellRunOutcome): void {
   const { cell } = context.state;
-  if (cell === undefined || cell.phase.is === 'over') return;
+  if (cell === undefined || cell.phase.kind === 'over') return;
   close(context, cell);
   context.effects.push({ kind: 'conclude', cell, outcome });
 }
@@ -129,9 +129,9 @@ export function dropCell(context: SupervisorContext): void {
 
 function close(context: SupervisorContext, cell: SupervisedCell): void {
   const { state, ledger } = context;
-  if (cell.phase.is === 'over') return;
-  const wasSuspended = cell.phase.is === 'suspended';
-  cell.phase = { is: 'over', wasSuspended };
+  if (cell.phase.kind === 'over') return;
+  const wasSuspended = cell.phase.kind === 'suspended';
+  cell.phase = { kind: 'over', wasSuspended };
   ledger.withdraw();
   for (const request of cell.requests.splice(0))
     refuseSuspensionRequest(context, request, !wasSuspended);
@@ -165,14 +165,14 @@ export function handleProcessLoss(context: SupervisorContext, why: string): void
   const { cell, task } = context.state;
   if (cell === undefined) return;
   const { phase } = cell;
-  if (phase.is === 'preparing') {
+  if (phase.kind === 'preparing') {
     enterPrepareStage(context, phase, 'load');
     // Do not count a process that ended while loading variables: SupervisedProcess limits those
     // retries.
     if (task?.to !== 'load' && ++phase.replacements > MAX_REPLACEMENTS)
       proposeOutcome(context, YIELD_OUTCOME);
   } else if (cell.result !== undefined) proposeResult(context, cell);
-  else if (phase.is !== 'over') proposeOutcome(context, outcomeOfLoss(context, cell, why));
+  else if (phase.kind !== 'over') proposeOutcome(context, outcomeOfLoss(context, cell, why));
 }
 
 /**

@@ -64,22 +64,22 @@ export interface UndoCommandResult {
  * The result of an asynchronous Task, which returns to the state machine in a `task-ended` event.
  */
 export type TaskResult =
-  | { is: 'commanded'; result: UndoCommandResult }
-  | { is: 'done' }
-  | { is: 'failed'; message: string }
-  | ({ is: 'counted' } & GpuNeed)
-  | { is: 'watched'; isBlocked: boolean }
+  | { kind: 'commanded'; result: UndoCommandResult }
+  | { kind: 'done' }
+  | { kind: 'failed'; message: string }
+  | ({ kind: 'counted' } & GpuNeed)
+  | { kind: 'watched'; isBlocked: boolean }
   /**
    * The process may now use its GPUs. `fits` is false if they lack the free memory for its parked
    * state, in which case a restore would destroy the process.
    */
-  | { is: 'opened'; fits: boolean }
-  | { is: 'probed'; findsGpus: boolean }
+  | { kind: 'opened'; fits: boolean }
+  | { kind: 'probed'; findsGpus: boolean }
   /**
    * The process's GPU memory was measured. `size` is undefined if the Python helper did not answer.
    */
-  | { is: 'measured'; size: GpuStateSize | undefined }
-  | { is: 'parked' | 'restored'; answer: ParkResult };
+  | { kind: 'measured'; size: GpuStateSize | undefined }
+  | { kind: 'parked' | 'restored'; answer: ParkResult };
 
 /** The actions that a step of the state machine asks the Supervisor to carry out. */
 export type SupervisorEffect =

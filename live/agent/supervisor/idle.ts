@@ -51,7 +51,10 @@ export function tickBetweenCells(context: SupervisorContext): void {
     );
   const isDue = now >= Math.max(state.idleSince + limits.saveIdleMs, state.stuckUntil);
   if (facts.cuda.state === 'broken')
-    replaceProcess(context, { is: 'damaged', why: 'a CUDA error between cells made it unusable' });
+    replaceProcess(context, {
+      kind: 'damaged',
+      why: 'a CUDA error between cells made it unusable',
+    });
   else if (wayOut(context) === undefined) {
     if (facts.cuda.unsaved === 'cells' && isDue) startTask(context, { to: 'save' });
   } else if (mayBeVacant) startTask(context, { to: 'vacate' });
@@ -74,7 +77,7 @@ export function updateGpuLedger(context: SupervisorContext): void {
   const hasNoGpus = isLongCell(context) && state.lease?.gpus.length === 0;
   const isBusy = isLongCell(context) && !hasNoGpus && !ledger.leasesAll();
   // A process cannot be parked while it loads variables.
-  const isLoading = ledger.awaitedMb() > 0 && state.cell?.phase.is === 'preparing';
+  const isLoading = ledger.awaitedMb() > 0 && state.cell?.phase.kind === 'preparing';
   const isFree = !isBusy && !isLoading && now >= state.stuckUntil && !ledger.isDriverFailing();
   const canRestart = isFree && !hasNoGpus && !replica.held();
   const has = (kind: PinKind): boolean => pinReason(replica.log(), kind) !== '';
@@ -111,13 +114,13 @@ export function handleUnleasedGpuUse(
 function evict(context: SupervisorContext, why: string, mayBeSilent: boolean): void {
   const { state, replica } = context;
   const isSettled = mayBeSilent && isIdle(state) && replica.isSaved();
-  if (isSettled && replaceProcess(context, { is: 'voluntary' })) return;
+  if (isSettled && replaceProcess(context, { kind: 'voluntary' })) return;
   if (!isCellInProcess(state) && replica.held() !== '')
     addUserNote(
       context,
       `the kernel's process was killed, because ${why}. Lost with it: ${replica.held()}.`,
     );
-  replaceProcess(context, { is: 'died', why });
+  replaceProcess(context, { kind: 'died', why });
 }
 
 function wayOut({ state, ledger }: SupervisorContext): GpuReleaseAction | undefined {
@@ -154,15 +157,15 @@ export function handleIdleTaskResult(
   result: TaskResult,
 ): void {
   const { state, ledger, limits, now } = context;
-  if (result.is === 'failed') state.stuckUntil = now + limits.gpuParkMs;
+  if (result.kind === 'failed') state.stuckUntil = now + limits.gpuParkMs;
   updateGpuLedger(context);
   if (task.to === 'finish-save' || (task.to === 'save' && task.before === undefined)) return;
-  if (result.is !== 'failed') goOn(context, task, result);
+  if (result.kind !== 'failed') goOn(context, task, result);
   if (state.task !== undefined) return;
   // Clear the request to free the GPUs. A kernel that still needs them asks again, and the choice
   // between parking and restarting is then made with current data.
   ledger.dropRequest();
-  endEviction(context, result.is === 'parked' && result.answer.state === 'done');
+  endEviction(context, result.kind === 'parked' && result.answer.state === 'done');
 }
 
 function goOn(context: SupervisorContext, task: SupervisorTask, result: TaskResult): void {
@@ -170,11 +173,12 @@ function goOn(context: SupervisorContext, task: SupervisorTask, result: TaskResu
   if (task.to === 'vacate') giveWay(context);
   else if (task.to === 'trim' && way === 'park') startGpuMeasurement(context);
   else if (task.to === 'verify' && way === 'park') giveWay(context);
-  else if (task.to === 'verify' && way === 'restart') replaceProcess(context, { is: 'voluntary' });
-  else if (task.to === 'measure' && result.is === 'measured' && way === 'park')
+  else if (task.to === 'verify' && way === 'restart')
+    replaceProcess(context, { kind: 'voluntary' });
+  else if (task.to === 'measure' && result.kind === 'measured' && way === 'park')
     measured(context, task.countedMb, result.size);
   else if (task.to === 'save' && way === 'park') park(context);
-  else if (result.is === 'parked' && result.answer.state === 'done') context.ledger.parked();
+  else if (result.kind === 'parked' && result.answer.state === 'done') context.ledger.parked();
 }
 
 function measured(

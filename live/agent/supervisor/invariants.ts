@@ -4,7 +4,7 @@ import { isCellInProcess } from './state.ts';
 /** The first invariant that does not hold, or undefined. Tests call this after every step. */
 export function brokenInvariant({ state, ledger }: SupervisorContext): string | undefined {
   const { mode, process, failure, cell, lease, task } = state;
-  const phase = cell?.phase.is;
+  const phase = cell?.phase.kind;
   const isParked = ledger.kept()?.state === 'parked';
   const hasBegun = phase === 'running' || phase === 'suspended';
   const invariants: Record<string, boolean> = {
@@ -17,8 +17,8 @@ export function brokenInvariant({ state, ledger }: SupervisorContext): string | 
     'a lease ends with its cell': !lease || lease.cell === cell || lease.cell === task?.cell,
     'no work between cells runs under a lease':
       !lease?.gpus.length || !task || task.cell === lease.cell,
-    'a suspended cell is paused': phase !== 'suspended' || process?.is === 'paused',
-    'only a cell is paused': process?.is !== 'paused' || hasBegun,
+    'a suspended cell is paused': phase !== 'suspended' || process?.kind === 'paused',
+    'only a cell is paused': process?.kind !== 'paused' || hasBegun,
     'a suspended cell leases only to resume':
       phase !== 'suspended' || !lease || task?.to === 'open',
     'a parked process runs no cell on GPUs':

@@ -45,5 +45,5 @@ export function handleCheckpointResult(
   if (answer !== 'failed') return;
   const occasion = what === 'parked' ? ' for a suspension' : ' after a suspension';
   const why = `it could not be ${what}${state.cell?.run ? occasion : ''}: ${reason}`;
-  replaceProcess(context, { is: 'damaged', why });
+  replaceProcess(context, { kind: 'damaged', why });
 }

@@ -123,7 +123,7 @@ export function handlePrepareResult(
   result: TaskResult,
 ): void {
   const cell = task.cell!;
-  switch (result.is) {
+  switch (result.kind) {
     case 'failed':
       failed(context, task, phase, result.message);
       return;
@@ -160,9 +160,9 @@ export function handlePrepareResult(
   else if (task.to === 'vacate' && context.ledger.kept())
     startTask(context, { to: 'verify', cell });
   else if (task.to === 'verify' && phase.stage === 'count')
-    replaceProcess(context, { is: 'voluntary' });
+    replaceProcess(context, { kind: 'voluntary' });
   else if (task.to === 'verify' && phase.stage === 'book') replaceForOtherGpus(context, cell);
-  else if (task.to === 'verify' && !replaceProcess(context, { is: 'voluntary' }))
+  else if (task.to === 'verify' && !replaceProcess(context, { kind: 'voluntary' }))
     addUserNote(
       context,
       'CUDA or a library has started without a GPU in this kernel, and only a new process can find one. ' +
@@ -235,7 +235,7 @@ function askedGpus({ submit }: SupervisedCell): number {
 function replaceForOtherGpus(context: SupervisorContext, cell: SupervisedCell): void {
   const { ledger, replica } = context;
   const own = ledger.kept()?.cards.length ?? 0;
-  if (own === 0 || replaceProcess(context, { is: 'voluntary' })) return;
+  if (own === 0 || replaceProcess(context, { kind: 'voluntary' })) return;
   if (own < cell.start.devices.length)
     rejectCell(
       context,
@@ -243,7 +243,7 @@ function replaceForOtherGpus(context: SupervisorContext, cell: SupervisedCell): 
         `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}", or give it up with nbos sleep --force`,
     );
   else if (ledger.hasDeadGpu())
-    replaceProcess(context, { is: 'damaged', why: 'its GPU has failed' });
+    replaceProcess(context, { kind: 'damaged', why: 'its GPU has failed' });
   else proposeOutcome(context, YIELD_OUTCOME);
 }
 
@@ -262,7 +262,7 @@ function begin(context: SupervisorContext, cell: SupervisedCell, phase: Preparin
     return;
   }
   const { generation } = state.process!;
-  cell.phase = { is: 'running' };
+  cell.phase = { kind: 'running' };
   cell.run = { generation, at: now, notes: state.notes.splice(0), work: ledger.work() };
 }
 

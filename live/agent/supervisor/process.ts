@@ -10,15 +10,15 @@ export type ProcessReplaceReason =
    * The process is replaced to free its GPUs for another kernel, or to give its cell other GPUs.
    * This is refused if unsaved state would be lost.
    */
-  | { readonly is: 'voluntary' }
+  | { readonly kind: 'voluntary' }
   /** The process has state that the log has not accepted. */
-  | { readonly is: 'outdated' }
+  | { readonly kind: 'outdated' }
   /** The process's GPU state is broken. The user is shown `why`, and what was lost. */
-  | { readonly is: 'damaged'; readonly why: string }
+  | { readonly kind: 'damaged'; readonly why: string }
   /**
    * The process has died, or failed to start or load variables. The next starts after a backoff.
    */
-  | { readonly is: 'died' | 'unusable'; readonly why: string };
+  | { readonly kind: 'died' | 'unusable'; readonly why: string };
 
 /**
  * Ends the kernel's process and starts or schedules a new one. All replacements go through this
@@ -27,16 +27,16 @@ export type ProcessReplaceReason =
 export function replaceProcess(context: SupervisorContext, reason: ProcessReplaceReason): boolean {
   const { state, replica } = context;
   if (state.mode !== 'running') return false;
-  switch (reason.is) {
+  switch (reason.kind) {
     case 'died':
     case 'unusable':
-      fail(context, reason.why, reason.is === 'died');
+      fail(context, reason.why, reason.kind === 'died');
       return true;
     case 'voluntary':
       if (replica.held() !== '') return false;
       break;
     case 'damaged': {
-      if (isCellInProcess(state)) return replaceProcess(context, { ...reason, is: 'died' });
+      if (isCellInProcess(state)) return replaceProcess(context, { ...reason, kind: 'died' });
       const held = replica.held();
       // Cells that were not saved yet get a note of their own.
       const saved = unsavedCellsText(replica.log()) === '' ? ' All variables were saved.' : '';
@@ -55,7 +55,7 @@ export function replaceProcess(context: SupervisorContext, reason: ProcessReplac
 function fail(context: SupervisorContext, why: string, hasDied: boolean): void {
   const { state, limits, now, effects } = context;
   if (state.process === undefined) return;
-  const wasUp = state.process.is !== 'starting';
+  const wasUp = state.process.kind !== 'starting';
   if (hasDied) effects.push({ kind: 'report-death', why, wasUp });
   if (hasDied && wasUp && now - state.process.startedAt >= limits.healthyMs) state.failures = 0;
   endProcess(context, why, false);
@@ -97,12 +97,12 @@ export function retireProcess(
   const { state } = context;
   if (state.mode !== 'stopped') state.mode = mode;
   state.failure = undefined;
-  endProcess(context, 'it was ended', isGraceful && state.process?.is !== 'paused');
+  endProcess(context, 'it was ended', isGraceful && state.process?.kind !== 'paused');
 }
 
 function startProcess({ state, now, effects }: SupervisorContext, mayUsePrewarmed: boolean): void {
   const generation = ++state.generations;
-  state.process = { is: 'starting', generation, startedAt: now };
+  state.process = { kind: 'starting', generation, startedAt: now };
   effects.push({ kind: 'start-process', mayUsePrewarmed });
 }
 
@@ -115,7 +115,7 @@ function endProcess(context: SupervisorContext, why: string, isGraceful: boolean
   state.stuckUntil = 0;
   // Cancel the process's task, except loading variables for a cell: the next process continues
   // that.
-  if (state.task?.to !== 'load' || state.task.cell?.phase.is !== 'preparing')
+  if (state.task?.to !== 'load' || state.task.cell?.phase.kind !== 'preparing')
     state.task = undefined;
   ledger.unbind();
 }
@@ -128,9 +128,9 @@ export function reconcileProcess(context: SupervisorContext): void {
     if (failure !== undefined && now >= failure.restartAt) startProcess(context, false);
     return;
   }
-  const phase = cell?.phase.is;
+  const phase = cell?.phase.kind;
   const mustPause = phase === 'suspended' || (phase === 'running' && cell!.fence.paused);
-  if (mustPause === (process.is === 'paused')) return;
-  process.is = mustPause ? 'paused' : 'up';
+  if (mustPause === (process.kind === 'paused')) return;
+  process.kind = mustPause ? 'paused' : 'up';
   effects.push({ kind: mustPause ? 'pause' : 'resume' });
 }

@@ -132,7 +132,7 @@ export class Supervisor {
   get isBusy(): boolean {
     const { cell, task, failure, process } = this.state;
     return (
-      (cell ?? task ?? failure) !== undefined || process?.is === 'starting' || this.process.isBusy
+      (cell ?? task ?? failure) !== undefined || process?.kind === 'starting' || this.process.isBusy
     );
   }
 
@@ -142,7 +142,7 @@ export class Supervisor {
     this.send({ kind: 'tick', claim: devices.watch(this.process.pid, now()) });
     this.betweenCells.tick();
     const { task, process } = this.state;
-    if (task === undefined && process?.is === 'up') this.sharedRun?.tick();
+    if (task === undefined && process?.kind === 'up') this.sharedRun?.tick();
   }
 
   /** Set while the current cell runs on a shared GPU. */
@@ -153,7 +153,7 @@ export class Supervisor {
   /** Why a cell that has been given GPUs is slow to get onto them, for its user; otherwise ''. */
   get slowHandover(): string {
     const { cell, task } = this.state;
-    if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
+    if (cell?.phase.kind !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
       return '';
     if (task?.to === 'open' && this.#deps.devices.isTryingParking())
       return 'its host is testing its GPU driver first';
@@ -171,7 +171,7 @@ export class Supervisor {
     const { devices, now } = this.#deps;
     const { cell } = this.state;
     const { sharedRun } = this;
-    const giveUpAt = cell?.phase.is === 'preparing' ? now() + MAX_LOAD_WAIT_MS : Infinity;
+    const giveUpAt = cell?.phase.kind === 'preparing' ? now() + MAX_LOAD_WAIT_MS : Infinity;
     const mayWait = cell !== undefined && cell !== this.#stoppedWaiting;
     const isInCell = (): boolean =>
       mayWait && cell === this.state.cell && cell.result === undefined && now() < giveUpAt;
@@ -228,14 +228,14 @@ export class Supervisor {
         this.#end(effect.why, effect.isGraceful);
         break;
       case 'pause':
-        this.#runtime?.pause(this.state.cell?.phase.is === 'suspended');
+        this.#runtime?.pause(this.state.cell?.phase.kind === 'suspended');
         break;
       case 'resume':
         this.#runtime?.resume();
         break;
       case 'interrupt':
         if (this.#allocations > 0) this.#stoppedWaiting = this.state.cell;
-        if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
+        if (this.#runtime !== undefined && this.state.process?.kind !== 'starting')
           runInBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
         break;
       case 'perform':
@@ -255,7 +255,7 @@ export class Supervisor {
           { kernel, exit: effect.why, ...(diedRecording && { diedRecording }) },
           KERNEL_DEATH_LOG_MESSAGE,
         );
-        if (effect.wasUp) notify({ type: 'died', exit: effect.why });
+        if (effect.wasUp) notify({ kind: 'died', exit: effect.why });
         break;
       }
       case 'report-failure': {
@@ -265,7 +265,7 @@ export class Supervisor {
           "Look into the kernel's log with `nbos logs`.",
         );
         this.process.settle(error);
-        if (effect.times === limits.maxStarts + 1) notify({ type: 'failed', error });
+        if (effect.times === limits.maxStarts + 1) notify({ kind: 'failed', error });
         break;
       }
       case 'warn':
@@ -283,9 +283,9 @@ export class Supervisor {
         if (!isCurrent()) return;
         this.sharedRun?.heard(message);
         this.betweenCells.heard(message);
-        notify({ type: 'message', channel, message });
+        notify({ kind: 'message', channel, message });
       },
-      saved: (delta) => isCurrent() && notify({ type: 'saved', delta }),
+      saved: (delta) => isCurrent() && notify({ kind: 'saved', delta }),
       died: (exit) => isCurrent() && this.process.died(exit),
     });
     this.#runtime = runtime;
@@ -316,7 +316,7 @@ export class Supervisor {
       this.send({
         kind: 'task-ended',
         task,
-        result: { is: 'failed', message: processErrorMessage(err) },
+        result: { kind: 'failed', message: processErrorMessage(err) },
       });
     };
     const work =
@@ -330,8 +330,8 @@ export class Supervisor {
   }
 
   async #run(runtime: KernelRuntime, task: SupervisorTask, cell: SupervisedCell): Promise<void> {
-    this.send({ kind: 'task-ended', task, result: { is: 'done' } });
-    if (cell.phase.is !== 'running') return;
+    this.send({ kind: 'task-ended', task, result: { kind: 'done' } });
+    if (cell.phase.kind !== 'running') return;
     if (cell.fault === 'fail')
       queueMicrotask(() => this.process.died('ended by an injected fault'));
     try {

@@ -28,11 +28,11 @@ export function tickRunningCell(context: SupervisorContext, cell: SupervisedCell
   const { replica, limits, now } = context;
   if (cell.requests.length > 0) return;
   watch(context, cell);
-  if (cell.phase.is !== 'suspended' && context.ledger.awaitedMb() > 0) tickWaiting(context, cell);
-  if (cell.phase.is === 'running' || cell.phase.is === 'preparing')
+  if (cell.phase.kind !== 'suspended' && context.ledger.awaitedMb() > 0) tickWaiting(context, cell);
+  if (cell.phase.kind === 'running' || cell.phase.kind === 'preparing')
     cell.fence.check(now, replica.silentMs());
   // Do not resume on a host cut off from the other replicas: the cell would be paused again.
-  else if (cell.phase.is === 'suspended' && isAlone(context))
+  else if (cell.phase.kind === 'suspended' && isAlone(context))
     if (replica.isStopping() || replica.silentMs() < limits.resumeAloneMs)
       cell.requests.push({ to: 'resume-alone' });
 }
@@ -40,7 +40,7 @@ export function tickRunningCell(context: SupervisorContext, cell: SupervisedCell
 /** A cell that waits for memory is parked for a neighbour, and tries by itself without a gateway. */
 function tickWaiting(context: SupervisorContext, cell: SupervisedCell): void {
   const { ledger } = context;
-  if (ledger.wayOut() === 'park' && cell.phase.is === 'running')
+  if (ledger.wayOut() === 'park' && cell.phase.kind === 'running')
     cell.requests.push({ to: 'suspend', maxMb: Infinity, isForNeighbour: true });
   else if (isAlone(context)) ledger.endWait(undefined);
 }
@@ -60,7 +60,7 @@ function watched(context: SupervisorContext, cell: SupervisedCell, isBlocked: bo
   if (!isBlocked || !runsWithoutGpus(state) || kept?.state !== 'parked') return;
   awaitLateLease(context, cell, kept.cards);
   const given = { devices: kept.cards, usedMb: facts.cuda.usedMb };
-  cell.phase = { is: 'suspended', answer: given, retryAt: 0 };
+  cell.phase = { kind: 'suspended', answer: given, retryAt: 0 };
 }
 
 /** Whether the host must do without the gateway's decisions about whose turn it is. */
@@ -78,7 +78,7 @@ export function reconcileRunningCell(context: SupervisorContext, cell: Supervise
     handleRequest(context, cell);
     if (cell.requests[0] === first) break;
   }
-  if (cell.phase.is === 'suspended' || cell.requests.length > 0) {
+  if (cell.phase.kind === 'suspended' || cell.requests.length > 0) {
     cell.suspendedAt ??= now;
     return;
   }
@@ -96,12 +96,12 @@ function handleRequest(context: SupervisorContext, cell: SupervisedCell): void {
   const { phase, requests } = cell;
   const request = requests[0]!;
   if (request.to !== 'suspend') {
-    if (phase.is === 'suspended') reclaim(context, cell, phase);
+    if (phase.kind === 'suspended') reclaim(context, cell, phase);
     else {
       context.ledger.endWait(request.claim);
       answer(context, cell, { isResumed: true });
     }
-  } else if (phase.is === 'suspended') answer(context, cell, phase.answer);
+  } else if (phase.kind === 'suspended') answer(context, cell, phase.answer);
   else if (cell.result !== undefined || cell.fence.paused) answer(context, cell, BUSY);
   else if (context.ledger.isDriverFailing() || context.ledger.isTryingParking())
     answer(context, cell, BUSY);
@@ -133,22 +133,22 @@ export function handleRunningTaskResult(
   const { state, ledger, now } = context;
   const cell = task.cell!;
   const { phase, requests } = cell;
-  if (task.to === 'watch') watched(context, cell, result.is === 'watched' && result.isBlocked);
-  else if (phase.is === 'suspended') {
-    if (result.is === 'opened' && result.fits) {
+  if (task.to === 'watch') watched(context, cell, result.kind === 'watched' && result.isBlocked);
+  else if (phase.kind === 'suspended') {
+    if (result.kind === 'opened' && result.fits) {
       resume(context, cell);
       return;
     }
     suspendLease(context, cell, phase.answer.usedMb);
     phase.retryAt = now + GPU_RETRY_MS;
-  } else if (result.is === 'measured') measured(context, cell, result.size);
-  else if (task.to === 'park' && result.is === 'parked') {
+  } else if (result.kind === 'measured') measured(context, cell, result.size);
+  else if (task.to === 'park' && result.kind === 'parked') {
     if (result.answer.state !== 'done') refuseToPark(context, cell, result.answer.reason);
     // If the cell finished just before its process was parked, undo the parking instead of
     // suspending.
     else if (cell.result) startTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });
     else suspend(context, cell, result.answer.isEmpty ? undefined : task.usedMb);
-  } else if (task.to === 'restore' && result.is === 'failed')
+  } else if (task.to === 'restore' && result.kind === 'failed')
     handleCheckpointResult(context, 'restored', { state: 'failed', reason: result.message });
   else if (requests[0]!.to === 'suspend') answer(context, cell, BUSY);
   else answer(context, cell, { isResumed: true, cards: ledger.work() });
@@ -185,7 +185,7 @@ function suspend(
   usedMb: number | undefined,
 ): void {
   const given = { devices: suspendLease(context, cell, usedMb), usedMb };
-  cell.phase = { is: 'suspended', answer: given, retryAt: 0 };
+  cell.phase = { kind: 'suspended', answer: given, retryAt: 0 };
   reconcileProcess(context);
   answer(context, cell, given);
 }
@@ -243,7 +243,7 @@ function updateRoomWait(
 
 function resume(context: SupervisorContext, cell: SupervisedCell): void {
   const { state, ledger, hasDevices } = context;
-  cell.phase = { is: 'running' };
+  cell.phase = { kind: 'running' };
   // Unpause the process first, because the driver cannot restore a stopped process's GPU state.
   reconcileProcess(context);
   if (hasDevices) startTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });

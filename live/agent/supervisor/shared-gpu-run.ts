@@ -222,6 +222,6 @@ export class SharedGpuRun {
   #say(text: string): void {
     const { kernel, notify } = this.#deps;
     const message = streamNote('gpu', text, encodeUtf8(this.cell.submit.header), kernel);
-    notify({ type: 'message', channel: 'iopub', message });
+    notify({ kind: 'message', channel: 'iopub', message });
   }
 }

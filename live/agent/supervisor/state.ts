@@ -39,7 +39,7 @@ export interface SupervisorState {
 
 /** The kernel's process and all its descendants. */
 export interface SupervisedProcessState {
-  is: 'starting' | 'up' | 'paused';
+  kind: 'starting' | 'up' | 'paused';
   readonly generation: number;
   readonly startedAt: number;
   /**
@@ -105,13 +105,13 @@ export interface CellRunState {
 /** The phases of a cell. In `over`, the cell waits for the log to record its outcome. */
 export type SupervisedCellPhase =
   | PreparingPhase
-  | { readonly is: 'running' }
+  | { readonly kind: 'running' }
   | SuspendedPhase
-  | { readonly is: 'over'; readonly wasSuspended: boolean };
+  | { readonly kind: 'over'; readonly wasSuspended: boolean };
 
 /** The phase in which a cell's variables are loaded and its GPUs leased, before its code runs. */
 export interface PreparingPhase {
-  readonly is: 'preparing';
+  readonly kind: 'preparing';
   /**
    * The next step in preparing the cell. Steps run in the order listed, and begin again at `load`
    * if the process is replaced.
@@ -132,7 +132,7 @@ export interface PreparingPhase {
 
 /** The phase in which a cell's processes are paused and its GPUs are free for other cells. */
 export interface SuspendedPhase {
-  readonly is: 'suspended';
+  readonly kind: 'suspended';
   readonly answer: SuspendAnswer;
   retryAt: number;
   /**
@@ -216,7 +216,8 @@ export function takesGpusOnDemand({ submit, start }: SupervisedCell): boolean {
 
 /** Whether the code of a cell without GPUs is running. */
 export function runsWithoutGpus({ cell, lease, process }: SupervisorState): boolean {
-  const runs = cell?.phase.is === 'running' && cell.result === undefined && process?.is === 'up';
+  const runs =
+    cell?.phase.kind === 'running' && cell.result === undefined && process?.kind === 'up';
   return runs && lease?.gpus.length === 0;
 }
 

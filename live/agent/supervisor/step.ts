@@ -30,8 +30,8 @@ export function stepSupervisor(context: SupervisorContext, event: SupervisorEven
   record(context, event);
   releaseFinishedLease(context);
   const { cell } = context.state;
-  if (cell?.phase.is === 'preparing') prepareCell(context, cell, cell.phase);
-  else if (cell !== undefined && cell.phase.is !== 'over') reconcileRunningCell(context, cell);
+  if (cell?.phase.kind === 'preparing') prepareCell(context, cell, cell.phase);
+  else if (cell !== undefined && cell.phase.kind !== 'over') reconcileRunningCell(context, cell);
   reconcileProcess(context);
 }
 
@@ -63,26 +63,26 @@ function record(context: SupervisorContext, event: SupervisorEvent): void {
       break;
     }
     case 'started':
-      state.process!.is = 'up';
+      state.process!.kind = 'up';
       state.failure = undefined;
       break;
     case 'died':
     case 'unusable':
-      replaceProcess(context, { is: event.kind, why: event.why });
+      replaceProcess(context, { kind: event.kind, why: event.why });
       break;
     case 'failures-explained':
       state.failures = 0;
       break;
     case 'vacate':
-      if (!state.cell && !state.task) replaceProcess(context, { is: 'voluntary' });
+      if (!state.cell && !state.task) replaceProcess(context, { kind: 'voluntary' });
       break;
     case 'reset':
       context.ledger.forgetMemory();
       dropCell(context);
-      replaceProcess(context, { is: 'outdated' });
+      replaceProcess(context, { kind: 'outdated' });
       break;
     case 'outdated':
-      replaceProcess(context, { is: 'outdated' });
+      replaceProcess(context, { kind: 'outdated' });
       break;
     case 'cell-started':
       decided(context, false);
@@ -118,7 +118,7 @@ function decided(context: SupervisorContext, isCommitted: boolean): void {
   // Replace a process whose cell was not committed, or that had a fatal CUDA error. The user needs
   // no note about that error, because the Python helper has put it in the cell's output.
   if (!isCommitted || facts.cuda.state === 'broken') {
-    replaceProcess(context, { is: 'outdated' });
+    replaceProcess(context, { kind: 'outdated' });
     return;
   }
   if (pinReason(replica.log(), 'activity') !== '') presumeGpusOccupied(context);
@@ -129,7 +129,7 @@ function decided(context: SupervisorContext, isCommitted: boolean): void {
 
 function interrupt(context: SupervisorContext): void {
   const { cell } = context.state;
-  if (cell?.phase.is === 'preparing') {
+  if (cell?.phase.kind === 'preparing') {
     const why = context.replica.isStopping() ? `, because ${SERVER_STOP_CAUSE}` : '';
     const message = `interrupted while it waited${why}; nothing of it ran`;
     proposeOutcome(context, { type: 'abort', reason: 'interrupted', message });
@@ -142,10 +142,10 @@ function interrupt(context: SupervisorContext): void {
 function asked(context: SupervisorContext, attempt: number, request: SuspensionRequest): void {
   const { cell } = context.state;
   if (cell?.start.attempt !== attempt) refuseSuspensionRequest(context, request, false);
-  else if (cell.phase.is === 'preparing') {
+  else if (cell.phase.kind === 'preparing') {
     if (request.to !== 'suspend') context.ledger.endWait(request.claim);
     refuseSuspensionRequest(context, request, true);
-  } else if (cell.phase.is === 'over')
+  } else if (cell.phase.kind === 'over')
     refuseSuspensionRequest(context, request, !cell.phase.wasSuspended);
   else cell.requests.push(request);
 }
@@ -154,10 +154,10 @@ function taskEnded(context: SupervisorContext, task: SupervisorTask, result: Tas
   const { state } = context;
   const { process } = state;
   state.task = undefined;
-  if ('answer' in result) handleCheckpointResult(context, result.is, result.answer);
+  if ('answer' in result) handleCheckpointResult(context, result.kind, result.answer);
   if (state.process !== process) return;
   const phase = task.cell?.phase;
   if (phase === undefined) handleIdleTaskResult(context, task, result);
-  else if (phase.is === 'preparing') handlePrepareResult(context, task, phase, result);
-  else if (phase.is !== 'over') handleRunningTaskResult(context, task, result);
+  else if (phase.kind === 'preparing') handlePrepareResult(context, task, phase, result);
+  else if (phase.kind !== 'over') handleRunningTaskResult(context, task, result);
 }

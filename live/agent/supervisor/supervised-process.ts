@@ -41,15 +41,15 @@ export interface ProcessDependencies {
 
 /** Events that a supervisor reports to its replica. */
 export type ProcessEvent =
-  | { type: 'message'; channel: ClientChannel | 'iopub'; message: JupyterMessage }
+  | { kind: 'message'; channel: ClientChannel | 'iopub'; message: JupyterMessage }
   /** Changes reported during a cell: a save by the user, or newly imported modules. */
-  | { type: 'saved'; delta: Delta }
+  | { kind: 'saved'; delta: Delta }
   /** The process is usable for the first time since its start. */
-  | { type: 'ready' }
+  | { kind: 'ready' }
   /** The process has died, and a replacement will be started. */
-  | { type: 'died'; exit: string }
+  | { kind: 'died'; exit: string }
   /** Starting has failed more than `maxStarts` times in a row. Retries continue with backoff. */
-  | { type: 'failed'; error: NbosError };
+  | { kind: 'failed'; error: NbosError };
 
 export type ClientChannel = 'shell' | 'control' | 'stdin';
 
@@ -140,7 +140,7 @@ export class SupervisedProcess {
   get state(): ReplicaProcessState {
     const { process, mode } = this.#supervised;
     if (process === undefined) return mode === 'resting' ? 'resting' : 'dead';
-    if (process.is === 'starting') return 'starting';
+    if (process.kind === 'starting') return 'starting';
     return this.#isBehind ? 'behind' : 'ready';
   }
 
@@ -506,7 +506,7 @@ export class SupervisedProcess {
   #notifyReady(life: Life): void {
     if (life.isTold) return;
     life.isTold = true;
-    this.#deps.notify({ type: 'ready' });
+    this.#deps.notify({ kind: 'ready' });
   }
 
   /** Resolves, or rejects with `error`, all promises that wait for the variables to be loaded. */
@@ -523,7 +523,7 @@ export class SupervisedProcess {
     if (this.#up !== undefined) this.#up.send(channel, message);
     else if (isInboxFull(this.#queued, this.#deps.limits)) {
       const [on, refusal] = inboxFullResponse(channel, message, this.#deps.kernel);
-      this.#deps.notify({ type: 'message', channel: on, message: refusal });
+      this.#deps.notify({ kind: 'message', channel: on, message: refusal });
     } else if (this.#supervised.mode !== 'resting') this.#queued.push({ channel, message });
   }
 
@@ -536,8 +536,8 @@ export class SupervisedProcess {
   }
 
   get #up(): KernelRuntime | undefined {
-    const { is = 'starting' } = this.#supervised.process ?? {};
-    return is === 'starting' ? undefined : this.#life?.runtime;
+    const { kind = 'starting' } = this.#supervised.process ?? {};
+    return kind === 'starting' ? undefined : this.#life?.runtime;
   }
 
   prioritize(): void {

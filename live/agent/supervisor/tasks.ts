@@ -52,7 +52,7 @@ export async function performTask(
       await process.loadForCell();
       break;
     case 'command':
-      return { is: 'commanded', result: await parts.runCommand(task.command) };
+      return { kind: 'commanded', result: await parts.runCommand(task.command) };
     case 'prepare-undo':
       await parts.prepareUndo();
       break;
@@ -62,13 +62,13 @@ export async function performTask(
     case 'count': {
       const need = await process.use(async ({ cards }) => cards?.needs(task.code, task.onDemand));
       return {
-        is: 'counted',
+        kind: 'counted',
         ...(need ?? (task.onDemand ? UNCHECKED_CODE_GPU_NEED : NO_GPU_NEED)),
       };
     }
     case 'watch':
       return {
-        is: 'watched',
+        kind: 'watched',
         isBlocked: (await process.cudaControl?.isBlocked(process.pid)) === true,
       };
     case 'vacate':
@@ -82,11 +82,11 @@ export async function performTask(
     case 'open': {
       await devices.open?.(process.pid, task.gpus);
       const isRestored = task.gpus.length > 0 && devices.kept()?.state === 'parked';
-      return { is: 'opened', fits: !isRestored || (await devices.fits(task.gpus)) };
+      return { kind: 'opened', fits: !isRestored || (await devices.fits(task.gpus)) };
     }
     case 'probe': {
       const finds = await process.use(async ({ cards }) => cards?.finds(devices.shown(task.gpus)));
-      return { is: 'probed', findsGpus: finds === true };
+      return { kind: 'probed', findsGpus: finds === true };
     }
     case 'save':
       await saving.copyOff();
@@ -98,7 +98,7 @@ export async function performTask(
       await saving.flushAndVerify();
       break;
     case 'measure':
-      return { is: 'measured', size: await measure(parts) };
+      return { kind: 'measured', size: await measure(parts) };
     case 'park': {
       // Park without waiting for exclusive use of the process if a running cell, or the hashing of
       // GPU state already copied to host memory, is occupying it.
@@ -110,17 +110,17 @@ export async function performTask(
       // A damaged process is replaced, but can still write its copies first.
       if (answer.state === 'failed')
         await finishesWithin(saving.written, parts.limits.gpuGiveWayMs);
-      return { is: 'parked', answer };
+      return { kind: 'parked', answer };
     }
     case 'restore': {
       const answer = await checkpoint(parts, (cuda, limitMs) =>
         cuda.restore(devices.shown(task.gpus), devices.pairs(task.gpus), limitMs),
       );
-      return { is: 'restored', answer };
+      return { kind: 'restored', answer };
     }
     default:
   }
-  return { is: 'done' };
+  return { kind: 'done' };
 }
 
 /**

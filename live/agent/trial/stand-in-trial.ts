@@ -11,11 +11,11 @@ const MAX_CHILD_MS = 180_000;
 export async function testLibcudaStandIn(attempt: TrialKernel): Promise<string> {
   await attempt.start();
   const inDriver = await compare(attempt, 'fail_in_driver');
-  if (inDriver.is === 'unusable') throw trialFailedError(inDriver.error);
-  if (inDriver.is === 'broken') return inDriver.error;
+  if (inDriver.kind === 'unusable') throw trialFailedError(inDriver.error);
+  if (inDriver.kind === 'broken') return inDriver.error;
   // Accept `unusable` here: PyTorch may be absent, built for the CPU, or too new for the driver.
   const inTorch = await compare(attempt, 'fail_in_torch');
-  return inTorch.is === 'broken' ? `with PyTorch, ${inTorch.error}` : '';
+  return inTorch.kind === 'broken' ? `with PyTorch, ${inTorch.error}` : '';
 }
 
 /**
@@ -26,7 +26,7 @@ export async function testLibcudaStandIn(attempt: TrialKernel): Promise<string> 
 async function compare(
   attempt: TrialKernel,
   name: string,
-): Promise<{ is: 'working' } | { is: 'broken' | 'unusable'; error: string }> {
+): Promise<{ kind: 'working' } | { kind: 'broken' | 'unusable'; error: string }> {
   const run = (hasStandIn: boolean): Promise<string> =>
     attempt.cell(`in_child(source, '${name}', ${hasStandIn ? 'True' : 'False'})`, MAX_CHILD_MS);
   const runWithStandIn = async (): Promise<string> => {
@@ -36,10 +36,10 @@ async function compare(
       error || (attempt.requests > before ? '' : 'a failed allocation did not reach the agent')
     );
   };
-  if ((await runWithStandIn()) === '') return { is: 'working' };
+  if ((await runWithStandIn()) === '') return { kind: 'working' };
   const without = await run(false);
-  if (without !== '') return { is: 'unusable', error: without };
+  if (without !== '') return { kind: 'unusable', error: without };
   // Try once more, because another program may have filled the GPU during the first run.
   const error = await runWithStandIn();
-  return error === '' ? { is: 'working' } : { is: 'broken', error };
+  return error === '' ? { kind: 'working' } : { kind: 'broken', error };
 }

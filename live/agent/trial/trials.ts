@@ -37,7 +37,7 @@ export interface HostTrialsDependencies extends TrialKernelDependencies {
   readonly log: Logger;
 }
 
-const PASSED: TrialVerdict = { is: 'passed' };
+const PASSED: TrialVerdict = { kind: 'passed' };
 
 /** Tests parking and the libcuda.so.1 stand-in in a throwaway kernel that starts like a user's. */
 export class GpuFeatureTrials implements ParkingTrials {
@@ -68,16 +68,16 @@ export class GpuFeatureTrials implements ParkingTrials {
 
   async #recallStandIn(model: string): Promise<TrialVerdict | undefined> {
     const library = await loadLibcudaStandIn();
-    if ('failure' in library) return { is: 'impossible', reason: library.failure };
+    if ('failure' in library) return { kind: 'impossible', reason: library.failure };
     return this.#stored('stand-in', model);
   }
 
   async #recallParking(model: string): Promise<TrialVerdict | undefined> {
     const { driver } = await this.#settingOf('parking', model);
     const reason = `it needs driver ${minParkingDriver()}, and this is ${driver}`;
-    if (Number.parseInt(driver, 10) < minParkingDriver()) return { is: 'impossible', reason };
+    if (Number.parseInt(driver, 10) < minParkingDriver()) return { kind: 'impossible', reason };
     const parking = await this.#stored('parking', model);
-    if (parking?.is !== 'passed') return parking;
+    if (parking?.kind !== 'passed') return parking;
     const exportable = await this.#stored('exportable', model);
     return exportable && withExportable(exportable);
   }
@@ -87,8 +87,8 @@ export class GpuFeatureTrials implements ParkingTrials {
     const stored = (await readVerdicts(this.#parts.folder, kind)).find(
       (each) => verdictAppliesTo(each, setting) && each.library === setting.library,
     );
-    if (stored?.state === 'trying') return { is: 'impossible', reason: UNFINISHED_TRIAL_REASON };
-    if (stored?.state === 'failed') return { is: 'failed', reason: String(stored.reason) };
+    if (stored?.state === 'trying') return { kind: 'impossible', reason: UNFINISHED_TRIAL_REASON };
+    if (stored?.state === 'failed') return { kind: 'failed', reason: String(stored.reason) };
     return stored?.state === 'passed' ? PASSED : undefined;
   }
 
@@ -105,7 +105,7 @@ export class GpuFeatureTrials implements ParkingTrials {
     const model = this.models[gpu]!;
     // The driver may not have answered when the agent started.
     const known = await this.#writes(() => this.recall(subject, model));
-    if (known !== undefined && known.is !== 'failed') return known;
+    if (known !== undefined && known.kind !== 'failed') return known;
     const attempt = new TrialKernel(
       this.#parts,
       gpu,
@@ -143,18 +143,18 @@ export class GpuFeatureTrials implements ParkingTrials {
     const parking = await this.#risk('parking', model, signal, () =>
       roundTrip("verify(variables['block']); require_threads()"),
     );
-    if (parking.is !== 'passed') return parking;
+    if (parking.kind !== 'passed') return parking;
 
     // Do not repeat the trial of exportable memory if it has hung this host before.
     const earlier = await this.#stored('exportable', model);
-    if (earlier?.is === 'impossible') return withExportable(earlier);
+    if (earlier?.kind === 'impossible') return withExportable(earlier);
     const exportable = await this.#risk('exportable', model, signal, async () => {
       throwIfTrialFailed(
         await attempt.cell(`variables['block'] = fill_exportable(${TRIAL_GPU_MEMORY_MB})`),
       );
       return roundTrip("verify(variables['block'])");
     });
-    return exportable.is === 'untried' ? exportable : withExportable(exportable);
+    return exportable.kind === 'untried' ? exportable : withExportable(exportable);
   }
 
   /**
@@ -172,10 +172,10 @@ export class GpuFeatureTrials implements ParkingTrials {
     const verdict = await begun.catch((error: NbosError): TrialVerdict => {
       if (signal.aborted) return untried(error);
       if (error.code === 'kernel-timeout')
-        return { is: 'impossible', reason: UNFINISHED_TRIAL_REASON };
+        return { kind: 'impossible', reason: UNFINISHED_TRIAL_REASON };
       return failed(error.message);
     });
-    if (verdict.is !== 'impossible')
+    if (verdict.kind !== 'impossible')
       await this.#store(kind, model, outcomeOf(verdict)).catch((err) => this.#warn(err));
     return verdict;
   }
@@ -230,18 +230,20 @@ async function parkAndRestore(
 }
 
 function withExportable(exportable: TrialVerdict): TrialVerdict {
-  return exportable.is === 'passed' ? PASSED : { is: 'passed', whyNoExportable: exportable.reason };
+  return exportable.kind === 'passed'
+    ? PASSED
+    : { kind: 'passed', whyNoExportable: exportable.reason };
 }
 
 function outcomeOf(verdict: TrialVerdict): Pick<StoredVerdict, 'state' | 'reason'> | undefined {
-  if (verdict.is === 'failed') return { state: 'failed', reason: verdict.reason };
-  return verdict.is === 'passed' ? { state: 'passed' } : undefined;
+  if (verdict.kind === 'failed') return { state: 'failed', reason: verdict.reason };
+  return verdict.kind === 'passed' ? { state: 'passed' } : undefined;
 }
 
 function failed(error: string): TrialVerdict {
-  return { is: 'failed', reason: `its trial failed: ${error}` };
+  return { kind: 'failed', reason: `its trial failed: ${error}` };
 }
 
 function untried(error: unknown): TrialVerdict {
-  return { is: 'untried', reason: `its trial will be repeated (${(error as Error).message})` };
+  return { kind: 'untried', reason: `its trial will be repeated (${(error as Error).message})` };
 }

@@ -33,8 +33,8 @@ export interface StateChangeDependencies {
  * current state must be verified as a whole. `unloadable`: some variables failed to load.
  */
 export type SuccessorResult =
-  | { readonly is: 'loaded' | 'unproven' }
-  | { readonly is: 'unloadable'; readonly problems: readonly string[] };
+  | { readonly kind: 'loaded' | 'unproven' }
+  | { readonly kind: 'unloadable'; readonly problems: readonly string[] };
 
 /** A plan, with the revision of the log for which it was made. */
 interface Attempt {
@@ -69,12 +69,12 @@ export async function changeState(
   };
   await saving.flush().catch(noteFailure);
   let last = await attempt();
-  let successor: SuccessorResult = { is: 'unproven' };
+  let successor: SuccessorResult = { kind: 'unproven' };
   const isPossible = reasonsAgainst(parts, last, unsaved, successor).length === 0;
   // A refusal must not wait for another process, whose imports may take minutes.
   if (!isForced && isPossible && last.plan.replacesProcesses) {
     if (parts.loadSuccessor) successor = await parts.loadSuccessor(last.plan.delta);
-    if (successor.is === 'unproven' || table.log.revision !== last.revision)
+    if (successor.kind === 'unproven' || table.log.revision !== last.revision)
       await saving.flushAndVerify().catch(noteFailure);
   }
   if (isForced || isPossible) {
@@ -160,7 +160,7 @@ function reasonsAgainst(
       selection?.detached,
       ', ',
     ),
-    ...(successor.is === 'unloadable'
+    ...(successor.kind === 'unloadable'
       ? sentence(`A new process cannot load the state ${when}`, successor.problems)
       : []),
     // The command itself is cell 1 in a kernel that has nothing to return to.

@@ -32,7 +32,7 @@ export interface SuccessorDependencies {
   ): Promise<boolean>;
 }
 
-const UNPROVEN: SuccessorResult = { is: 'unproven' };
+const UNPROVEN: SuccessorResult = { kind: 'unproven' };
 
 /**
  * The process that loads the target state of an undo while the kernel's current process is still
@@ -64,7 +64,7 @@ export class SuccessorProcess {
       return UNPROVEN;
     });
     const result = await withTimeout(loaded, limitMs, () => UNPROVEN);
-    if (result.is !== 'loaded') this.discard();
+    if (result.kind !== 'loaded') this.discard();
     return result;
   }
 
@@ -91,14 +91,14 @@ export class SuccessorProcess {
     const problems = result.unloadable
       .filter(({ names }) => !names.every((name) => lacking.has(name)))
       .map(({ names, message }) => `${names.join(', ')}: ${message}`);
-    if (problems.length > 0) return { is: 'unloadable', problems };
+    if (problems.length > 0) return { kind: 'unloadable', problems };
     const waiting = units.filter(({ id }) => result.waiting?.includes(id));
     const describe = (ids: readonly string[]) =>
       runtime.describe!(
         ids,
         waiting.filter(({ id, kind }) => kind === 'definition' || ids.includes(id)),
       );
-    return (await verifyStaying(stays, describe)) ? { is: 'loaded' } : UNPROVEN;
+    return (await verifyStaying(stays, describe)) ? { kind: 'loaded' } : UNPROVEN;
   }
 
   get isLoaded(): boolean {

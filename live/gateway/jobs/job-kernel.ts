@@ -57,10 +57,10 @@ export function jobKernelFactsOf(controlPlane: ControlPlane, record: JobRecord):
   const kernel = kernelOfJob(controlPlane, record);
   // A held job's kernel may have been removed after a success, which is no cancellation.
   if (kernel?.isRetained || (table.wasRemoved(record.kernel) && !record.isHeld))
-    return { is: 'removed' };
+    return { kind: 'removed' };
   if (kernel === undefined) {
     const graceMs = limits.majorityMs + Math.max(limits.outageWaitMs, limits.patienceLeastMs);
-    return { is: 'unknown', graceMs, away: absenceOf(controlPlane, record.host, true) };
+    return { kind: 'unknown', graceMs, away: absenceOf(controlPlane, record.host, true) };
   }
   const lost = [...kernel.members.values()].find((member) => {
     const { isLost, isRevoked } = hosts.get(member.host) ?? {};
@@ -73,7 +73,7 @@ export function jobKernelFactsOf(controlPlane: ControlPlane, record: JobRecord):
   const host = jobHostOf(kernel);
   const failure = failureOf(controlPlane, kernel);
   return {
-    is: 'known',
+    kind: 'known',
     isReady: kernel.life.everReady,
     host,
     cell: hasStartedCell(kernel) ? started : 'waiting',
@@ -138,20 +138,20 @@ export function jobOutcomeOf(
   const cell = kernel && cellIn(kernel);
   const executor = kernel?.members.get(cell?.executor ?? 0);
   const exit = EXIT_REPLY_SCHEMA.safeParse(reply).data?.payload[0];
-  if (exit?.hasBegun === false) return { is: 'not-begun', detail: exit.reason };
+  if (exit?.hasBegun === false) return { kind: 'not-begun', detail: exit.reason };
   if (exit !== undefined) {
     const { code, reason: detail, isOutOfMemory, ranMs } = exit;
     const isVacated = executor?.isExpiring === true && cell?.wasInterrupted === true;
     const isSignalled = SIGNALLED.includes(code) && !isOutOfMemory && !cell?.wasInterrupted;
     const isEvicted = isVacated || (isSignalled && controlPlane.drains.isLeaving(record.host));
-    return { is: 'exited', code, detail, isEvicted, isOutOfMemory, ranMs };
+    return { kind: 'exited', code, detail, isEvicted, isOutOfMemory, ranMs };
   }
-  if (kernel === undefined) return { is: 'shut-down' };
+  if (kernel === undefined) return { kind: 'shut-down' };
   const detail = noticeAsLogLine(String(reply['evalue'] || reply['ename']));
-  if (cell?.decision?.type !== 'abort') return { is: 'failed', detail };
+  if (cell?.decision?.type !== 'abort') return { kind: 'failed', detail };
   const { reason } = cell.decision.entry;
   const isHostGone = reason === 'host-lost' && executor === undefined;
   const error = kernel.life.lastFailure && `; its kernel's last error: ${kernel.life.lastFailure}`;
   const ofHost = `${record.host || 'its host'} was lost while the job ran${error}`;
-  return { is: ABORTS[reason], detail: isHostGone ? ofHost : detail };
+  return { kind: ABORTS[reason], detail: isHostGone ? ofHost : detail };
 }

@@ -122,7 +122,7 @@ export class JobRunner {
 
   /** True once the job's result is stored, and may be shown. */
   get isOver(): boolean {
-    return this.machine.phase.is === 'ended';
+    return this.machine.phase.kind === 'ended';
   }
 
   get isStored(): boolean {
@@ -132,7 +132,7 @@ export class JobRunner {
   get state(): JobStatus['state'] {
     const { startedAt } = this.record;
     if (this.isOver) return this.#finalState;
-    if (startedAt === undefined || this.machine.phase.is === 'beginning') return 'waiting';
+    if (startedAt === undefined || this.machine.phase.kind === 'beginning') return 'waiting';
     if (this.#isOnlyInBackup) return 'waiting';
     return isSuspended(this.#parts.controlPlane.loop, this.#kernel?.running)
       ? 'suspended'
@@ -147,13 +147,13 @@ export class JobRunner {
 
   /** True while only a restored backup says that the job runs. It may have ended long ago. */
   get #isOnlyInBackup(): boolean {
-    return this.record.isHeld === true && this.machine.phase.is === 'unreported';
+    return this.record.isHeld === true && this.machine.phase.kind === 'unreported';
   }
 
   /** True while the job's kernel is starting on a host, and the scheduler lacks its cell. */
   get isEnteringQueue(): boolean {
-    const { is } = this.machine.phase;
-    return is === 'creating' || (is === 'starting' && this.#kernel?.members.size !== 0);
+    const { kind } = this.machine.phase;
+    return kind === 'creating' || (kind === 'starting' && this.#kernel?.members.size !== 0);
   }
 
   /** Whether the scheduler has given the job its GPUs. */
@@ -312,8 +312,8 @@ export class JobRunner {
       this.#checkAttendance();
     }
     this.#reportPrompt();
-    const { is } = this.machine.phase;
-    if (is !== 'beginning' && is !== 'ending') return;
+    const { kind } = this.machine.phase;
+    if (kind !== 'beginning' && kind !== 'ending') return;
     const progress = this.#parts.store.progressOf(this.#change);
     if (progress === 'stored') this.step({ kind: 'stored' });
     else if (progress !== 'pending')
@@ -322,10 +322,10 @@ export class JobRunner {
 
   /** Tells the state machine about the job's kernel and host. */
   observe(maySubmit: boolean): void {
-    if (this.machine.phase.is === 'creating' || this.#reply !== undefined) return;
+    if (this.machine.phase.kind === 'creating' || this.#reply !== undefined) return;
     const kernel = jobKernelFactsOf(this.#parts.controlPlane, this.record);
     const isMissing =
-      (kernel.is === 'known' && kernel.away) || Date.now() - this.#earlyReplyAt > REPLY_MS;
+      (kernel.kind === 'known' && kernel.away) || Date.now() - this.#earlyReplyAt > REPLY_MS;
     if (this.#earlyReply && isMissing) this.#conclude(this.#earlyReply);
     else this.step({ kind: 'observed', kernel, maySubmit });
   }
@@ -642,7 +642,7 @@ export class JobRunner {
   #conclude(reply: Record<string, unknown>): void {
     const outcome = jobOutcomeOf(this.#parts.controlPlane, this.record, reply);
     if (
-      outcome.is === 'exited' &&
+      outcome.kind === 'exited' &&
       !this.#noteGap(EXIT_REPLY_SCHEMA.parse(reply).payload[0].outputs)
     )
       outcome.detail ||= 'the gateway could not write all output';

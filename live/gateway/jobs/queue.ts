@@ -80,7 +80,7 @@ export class JobSchedulingPass {
       const ahead = lines.get(key) ?? [];
       lines.set(key, ahead);
       const { phase, place } = job.machine;
-      if (phase.is !== 'queued') {
+      if (phase.kind !== 'queued') {
         // Kernels that start together become ready in any order.
         job.observe(!draining && !(isOrdered && ahead.some((each) => each.isEnteringQueue)));
         if (
@@ -103,7 +103,7 @@ export class JobSchedulingPass {
     if (wait !== undefined) job.step({ kind: 'deferred', wait });
     else if (!needsHostCapacity(job.record)) job.step({ kind: 'admitted', place: undefined });
     // One booking for each user in a pass lets users take turns. A new kernel causes another pass.
-    else if (!own.some(({ machine }) => machine.phase.is === 'creating')) this.#place(job);
+    else if (!own.some(({ machine }) => machine.phase.kind === 'creating')) this.#place(job);
   }
 
   #place(job: JobRunner): void {
@@ -138,15 +138,15 @@ export class JobSchedulingPass {
     // there. That queue keeps order only among requests for the same number of GPUs.
     const booksWhileWaiting = gpus > 0 && needsHostCapacity(record);
     const isInTheWay = ({ record: earlier, machine }: JobRunner): boolean =>
-      earlier.gpus !== gpus || (machine.phase.is === 'queued' && !machine.failures);
+      earlier.gpus !== gpus || (machine.phase.kind === 'queued' && !machine.failures);
     if (ahead.length >= (booksWhileWaiting ? 1 : limits.jobsInLine) || ahead.some(isInTheWay))
       return { cause: 'earlier-jobs' };
     const usage = quotas.usageOf(user.id);
     const isUnderWay = (job: JobRunner): boolean =>
-      job.machine.phase.is !== 'queued' && !jobRoleRulesOf(job.record).isInteractive;
+      job.machine.phase.kind !== 'queued' && !jobRoleRulesOf(job.record).isInteractive;
     if (usage.kernels.most > 0 && !jobRoleRulesOf(record).isInteractive && own.some(isUnderWay)) {
       const { used, most } = usage.kernels;
-      const coming = own.filter(({ machine }) => machine.phase.is === 'creating').length;
+      const coming = own.filter(({ machine }) => machine.phase.kind === 'creating').length;
       const detail = `you have ${used + coming} of ${most} kernels, and jobs leave the last ${SPARE_KERNELS} to notebooks and terminals.`;
       if (used + coming + SPARE_KERNELS >= most) return { cause: 'quota', detail };
     }

@@ -11,22 +11,22 @@ import type { JobRecord } from './record.ts';
  * be dropped at no cost, so a failure of the site only sends the job back to the queue.
  */
 export type JobPhase =
-  | { is: 'queued'; notBefore: number }
+  | { kind: 'queued'; notBefore: number }
   /** the attempt's kernel has been requested */
-  | { is: 'creating' }
+  | { kind: 'creating' }
   /** the kernel waits for its process */
-  | { is: 'starting' }
+  | { kind: 'starting' }
   /** the job's cell waits for GPUs */
-  | { is: 'submitted' }
+  | { kind: 'submitted' }
   /** the cell has its GPUs, and the start is being stored before it is ordered */
-  | { is: 'beginning' }
+  | { kind: 'beginning' }
   /** an earlier gateway has ordered the start, and no host has reported the kernel yet */
-  | { is: 'unreported'; since: number | undefined }
+  | { kind: 'unreported'; since: number | undefined }
   /** `command`: how far the command is known, or was told, to be */
-  | { is: 'running'; command: 'unknown' | 'not-begun' | 'begun' | 'terminated' }
+  | { kind: 'running'; command: 'unknown' | 'not-begun' | 'begun' | 'terminated' }
   /** the result is being stored, and is not shown yet */
-  | { is: 'ending' }
-  | { is: 'ended' };
+  | { kind: 'ending' }
+  | { kind: 'ended' };
 
 /** Why a job waits. `detail` is only for people. */
 export interface JobWait {
@@ -53,23 +53,23 @@ export interface JobState {
 export type JobCellOutcome =
   /** `isEvicted`: the command was stopped because its host is being taken away */
   | {
-      is: 'exited';
+      kind: 'exited';
       code: number;
       detail: string;
       isEvicted: boolean;
       isOutOfMemory: boolean;
       ranMs: number | undefined;
     }
-  | { is: 'not-begun' | 'lost' | 'failed'; detail: string }
-  | { is: 'shut-down' };
+  | { kind: 'not-begun' | 'lost' | 'failed'; detail: string }
+  | { kind: 'shut-down' };
 
 /** What the rest of the gateway knows about the kernel of the job's attempt. */
 export type JobKernelFacts =
-  | { is: 'removed' }
+  | { kind: 'removed' }
   /** `graceMs`: how long a host may take to report the kernel */
-  | { is: 'unknown'; graceMs: number; away: SilentJobHost }
+  | { kind: 'unknown'; graceMs: number; away: SilentJobHost }
   | {
-      is: 'known';
+      kind: 'known';
       isReady: boolean;
       /** '' while no host has room for the kernel */
       host: string;
@@ -129,17 +129,17 @@ export type JobEffect =
 
 /** The state of a job that was just submitted, or read from the list of jobs. */
 export function initialJobState(record: JobRecord): JobState {
-  let phase: JobPhase = { is: 'queued', notBefore: 0 };
-  if (record.isSent) phase = { is: 'unreported', since: undefined };
-  if (record.end !== undefined) phase = { is: 'ended' };
+  let phase: JobPhase = { kind: 'queued', notBefore: 0 };
+  if (record.isSent) phase = { kind: 'unreported', since: undefined };
+  if (record.end !== undefined) phase = { kind: 'ended' };
   return { record, phase, wait: undefined, place: undefined, failures: undefined };
 }
 
 export function mayBeRunning({ phase }: JobState): boolean {
-  return phase.is === 'running' || phase.is === 'unreported';
+  return phase.kind === 'running' || phase.kind === 'unreported';
 }
 
 /** Whether the job waits for its owner to release it. */
 export function isJobHeld({ phase, record }: JobState): boolean {
-  return phase.is === 'queued' && record.isHeld === true;
+  return phase.kind === 'queued' && record.isHeld === true;
 }

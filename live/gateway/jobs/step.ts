@@ -34,14 +34,14 @@ interface Context extends JobStepContext {
   readonly effects: JobEffect[];
 }
 
-type Known = Extract<JobKernelFacts, { is: 'known' }>;
+type Known = Extract<JobKernelFacts, { kind: 'known' }>;
 
 /** The job state machine. Applies an event, and returns the effects to perform, in order. */
 export function stepJob(job: JobState, event: JobEvent, given: JobStepContext): JobEffect[] {
   const context: Context = { ...given, job, effects: [] };
   if (job.record.end === undefined) handle(context, event);
-  if (job.phase.is !== 'ending') return context.effects;
-  if (event.kind === 'stored' || event.kind === 'deleted') job.phase = { is: 'ended' };
+  if (job.phase.kind !== 'ending') return context.effects;
+  if (event.kind === 'stored' || event.kind === 'deleted') job.phase = { kind: 'ended' };
   else if (event.kind === 'not-stored') waitFor(context, { cause: 'not-stored' });
   return context.effects;
 }
@@ -51,8 +51,8 @@ function handle(context: Context, event: JobEvent): void {
   const { record, phase } = job;
   switch (event.kind) {
     case 'admitted':
-      if (phase.is !== 'queued' || isJobHeld(job)) break;
-      job.phase = { is: 'creating' };
+      if (phase.kind !== 'queued' || isJobHeld(job)) break;
+      job.phase = { kind: 'creating' };
       job.place = event.place;
       effects.push({ kind: 'create-kernel' });
       break;
@@ -60,10 +60,11 @@ function handle(context: Context, event: JobEvent): void {
       waitFor(context, event.wait);
       break;
     case 'displaced':
-      if (phase.is === 'starting' || phase.is === 'submitted') requeue(context, { cause: 'host' });
+      if (phase.kind === 'starting' || phase.kind === 'submitted')
+        requeue(context, { cause: 'host' });
       break;
     case 'created':
-      job.phase = { is: 'starting' };
+      job.phase = { kind: 'starting' };
       break;
     case 'not-created':
       requeue(context, event.wait);
@@ -73,24 +74,24 @@ function handle(context: Context, event: JobEvent): void {
       break;
     case 'found':
       Object.assign(record, { kernel: event.kernel, isSent: true });
-      job.phase = { is: 'unreported', since: now };
+      job.phase = { kind: 'unreported', since: now };
       break;
     case 'ready':
-      if (phase.is === 'submitted') begin(context, event.host);
+      if (phase.kind === 'submitted') begin(context, event.host);
       break;
     case 'stored':
-      if (phase.is !== 'beginning') break;
+      if (phase.kind !== 'beginning') break;
       run(context);
       effects.push({ kind: 'order-start' });
       break;
     case 'not-stored':
       // A start that no gateway can ever read is taken back, which frees the GPUs for notebooks.
-      if (phase.is !== 'beginning') break;
+      if (phase.kind !== 'beginning') break;
       if (event.isWritten) waitFor(context, { cause: 'not-stored' });
       else requeue(context, { cause: 'not-stored' }, true);
       break;
     case 'answered':
-      if (phase.is === 'running' && phase.command !== 'terminated')
+      if (phase.kind === 'running' && phase.command !== 'terminated')
         phase.command = event.hasBegun ? 'begun' : 'not-begun';
       break;
     case 'concluded':
@@ -135,14 +136,14 @@ function observed(context: Context, kernel: JobKernelFacts, maySubmit: boolean):
   const stoppedAt = record.timedOutAt ?? record.cancelledAt;
   if (stoppedAt !== undefined && now - stoppedAt >= killMs)
     end(context, 'cancelled', 'it was killed, because it did not exit in time', null, true);
-  else if (kernel.is === 'removed') concluded(context, { is: 'shut-down' });
-  else if (kernel.is === 'known') {
-    if (phase.is === 'unreported') takeOver(context, kernel);
-    else if (phase.is === 'running') supervise(context, kernel);
+  else if (kernel.kind === 'removed') concluded(context, { kind: 'shut-down' });
+  else if (kernel.kind === 'known') {
+    if (phase.kind === 'unreported') takeOver(context, kernel);
+    else if (phase.kind === 'running') supervise(context, kernel);
     else prepare(context, kernel, maySubmit);
   } else if (!mayBeRunning(job)) requeue(context, { cause: 'host' });
-  else if (phase.is !== 'unreported' || phase.since === undefined)
-    job.phase = { is: 'unreported', since: now };
+  else if (phase.kind !== 'unreported' || phase.since === undefined)
+    job.phase = { kind: 'unreported', since: now };
   else if (now - phase.since > kernel.graceMs)
     hostAway(context, kernel.away, "its host did not come back after the gateway's restart");
 }
@@ -153,9 +154,9 @@ function prepare(context: Context, kernel: Known, maySubmit: boolean): void {
   if (kernel.failure !== undefined)
     requeue(context, { cause: 'start-failed', detail: kernel.failure });
   else if (kernel.away !== undefined) requeue(context, { cause: 'host' });
-  else if (job.phase.is !== 'starting') return;
+  else if (job.phase.kind !== 'starting') return;
   else if (kernel.isReady && maySubmit) {
-    job.phase = { is: 'submitted' };
+    job.phase = { kind: 'submitted' };
     waitFor(context, { cause: 'scheduler' });
     effects.push({ kind: 'submit-cell' });
   } else if (job.wait?.cause !== 'start-failed')
@@ -164,12 +165,12 @@ function prepare(context: Context, kernel: Known, maySubmit: boolean): void {
 
 function begin({ job, now, effects }: Context, host: string): void {
   Object.assign(job.record, { isSent: true, startedAt: now, host });
-  job.phase = { is: 'beginning' };
+  job.phase = { kind: 'beginning' };
   effects.push({ kind: 'store' });
 }
 
 function run({ job }: Context): void {
-  job.phase = { is: 'running', command: 'unknown' };
+  job.phase = { kind: 'running', command: 'unknown' };
   job.wait = undefined;
   job.failures = undefined;
 }
@@ -194,7 +195,7 @@ function supervise(context: Context, { away, cell, suspendedMs }: Known): void {
     return;
   }
   job.wait = undefined;
-  if (phase.is !== 'running' || phase.command === 'terminated' || cell === 'suspended') return;
+  if (phase.kind !== 'running' || phase.command === 'terminated' || cell === 'suspended') return;
   const ranMs = suspendedMs === undefined ? 0 : now - record.startedAt! - suspendedMs;
   if (record.timeMs !== undefined && ranMs >= record.timeMs && !isStopped(job)) {
     record.timedOutAt = now;
@@ -228,17 +229,17 @@ function hostAway(
 
 function concluded(context: Context, outcome: JobCellOutcome): void {
   const { job, now } = context;
-  if (outcome.is === 'shut-down') {
+  if (outcome.kind === 'shut-down') {
     job.record.cancelledAt ??= now;
     end(context, 'cancelled', 'it was shut down');
-  } else if (outcome.is === 'not-begun' || !mayBeRunning(job))
+  } else if (outcome.kind === 'not-begun' || !mayBeRunning(job))
     requeue(context, { cause: 'start-failed', detail: outcome.detail });
-  else if (outcome.is === 'lost') lose(context, outcome.detail);
-  else if (outcome.is !== 'exited') end(context, 'error', outcome.detail);
+  else if (outcome.kind === 'lost') lose(context, outcome.detail);
+  else if (outcome.kind !== 'exited') end(context, 'error', outcome.detail);
   else if (outcome.isEvicted)
     lose(context, `its host ${job.record.host} was taken out of service`, outcome.code);
   else end(context, outcome.isOutOfMemory ? 'memory' : 'exit', outcome.detail, outcome.code);
-  if (outcome.is === 'exited' && outcome.ranMs !== undefined) correctTimes(job, outcome.ranMs);
+  if (outcome.kind === 'exited' && outcome.ranMs !== undefined) correctTimes(job, outcome.ranMs);
 }
 
 /**
@@ -288,7 +289,7 @@ function requeue(context: Context, wait: JobWait, isAtOnce = !context.job.record
   const kernel = newKernelId(record.id);
   Object.assign(record, { kernel, isSent: false, startedAt: undefined, host: '' });
   const notBefore = now + backoffMs(FIRST_BACKOFF_MS, failed, MAX_BACKOFF_MS);
-  job.phase = { is: 'queued', notBefore };
+  job.phase = { kind: 'queued', notBefore };
   job.place = undefined;
   waitFor(context, wait);
 }
@@ -320,6 +321,6 @@ function end(
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;
   record.sealedShellEnv = undefined;
-  job.phase = { is: 'ending' };
+  job.phase = { kind: 'ending' };
   effects.push({ kind: 'store' }, { kind: 'leave-kernel', kernel: record.kernel, isAtOnce });
 }

@@ -65,7 +65,7 @@ test('tallyVotes ignores the votes of non-members and learners', () => {
 
 const CHANGES = fc.array(
   fc.record({
-    type: fc.constantFrom<ConfigChange['type']>('add-learner', 'promote', 'demote', 'remove'),
+    kind: fc.constantFrom<ConfigChange['kind']>('add-learner', 'promote', 'demote', 'remove'),
     member: fc.integer({ min: 1, max: 6 }),
   }),
   { maxLength: 30 },
@@ -92,7 +92,7 @@ test('applyConfigChange gives a valid configuration that differs by at most one 
 
 test('applyConfigChange returns an error code for an invalid change', () => {
   const config = configurationOf([1], [2]);
-  const cases: [ConfigChange['type'], number, number, string][] = [
+  const cases: [ConfigChange['kind'], number, number, string][] = [
     ['add-learner', 1, 9, 'already-member'],
     ['add-learner', 3, 2, 'too-many-members'],
     ['promote', 1, 9, 'not-a-learner'],
@@ -101,8 +101,8 @@ test('applyConfigChange returns an error code for an invalid change', () => {
     ['remove', 1, 9, 'last-voter'],
     ['remove', 7, 9, 'not-a-member'],
   ];
-  for (const [type, member, max, mistake] of cases)
-    assert.is(applyConfigChange(config, { type, member }, max), mistake);
+  for (const [kind, member, max, mistake] of cases)
+    assert.is(applyConfigChange(config, { kind, member }, max), mistake);
 });
 
 test.run();

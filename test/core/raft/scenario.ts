@@ -60,8 +60,8 @@ export class Scenario {
     tick: ([id, ticks]) => this.#group.tick(Number(id), Number(ticks ?? 1)),
     campaign: ([id]) => this.#group.node(Number(id)).campaign(),
     propose: ([id, ...values]) => this.#answer(this.#group.node(Number(id)).propose(values)),
-    change: ([id, type, member]) => {
-      const change = { type, member: Number(member) } as ConfigChange;
+    change: ([id, kind, member]) => {
+      const change = { kind, member: Number(member) } as ConfigChange;
       this.#answer(this.#group.node(Number(id)).proposeChange(change));
     },
     transfer: ([id, to]) => this.#refusal(this.#group.node(Number(id)).transferTo(Number(to))),

@@ -20,7 +20,7 @@ test('4.1: members act on a configuration from the moment it is in their log', (
   const group = Group.of(3, PLAIN);
   group.elect(1);
   group.cut([2, 3]);
-  assert.ok(group.node(1).proposeChange({ type: 'demote', member: 3 }).ok);
+  assert.ok(group.node(1).proposeChange({ kind: 'demote', member: 3 }).ok);
   group.settle();
   assert.equal(group.node(1).config, configurationOf([1, 2], [3]));
   assert.ok(group.node(1).configPending);
@@ -43,11 +43,11 @@ test('4.1, and its correction: no change before an entry of the leader’s own t
   group.workAll();
   group.deliver(({ type }) => type === 'vote-reply');
   assert.is(group.node(2).role, 'leader');
-  const answer = group.node(2).proposeChange({ type: 'remove', member: 4 });
+  const answer = group.node(2).proposeChange({ kind: 'remove', member: 4 });
   assert.equal(answer, { ok: false, reason: 'not-ready' });
   group.settle();
-  assert.ok(group.node(2).proposeChange({ type: 'remove', member: 4 }).ok);
-  assert.equal(group.node(2).proposeChange({ type: 'remove', member: 3 }), {
+  assert.ok(group.node(2).proposeChange({ kind: 'remove', member: 4 }).ok);
+  assert.equal(group.node(2).proposeChange({ kind: 'remove', member: 3 }), {
     ok: false,
     reason: 'change-pending',
   });
@@ -56,7 +56,7 @@ test('4.1, and its correction: no change before an entry of the leader’s own t
 test('4.2.1: a learner does not hold up commits', () => {
   const group = Group.of(1);
   group.elect(1);
-  assert.ok(group.node(1).proposeChange({ type: 'add-learner', member: 2 }).ok);
+  assert.ok(group.node(1).proposeChange({ kind: 'add-learner', member: 2 }).ok);
   group.propose(1, 'a');
   group.settle();
   assert.equal(group.at(1).applied, ['a']);
@@ -66,7 +66,7 @@ test('4.2.2: a leader that is removed leads until that is committed, then leaves
   const group = Group.of(3, PLAIN);
   group.elect(1);
   group.cut([2, 3]);
-  assert.ok(group.node(1).proposeChange({ type: 'remove', member: 1 }).ok);
+  assert.ok(group.node(1).proposeChange({ kind: 'remove', member: 1 }).ok);
   group.settle();
   assert.is(group.node(1).role, 'leader');
   group.cut([3]);
@@ -89,7 +89,7 @@ test('4.2.2: a member that an uncommitted entry removes may still have to lead',
   group.start(2, MemoryStorage.forGroup(config));
   group.elect(1);
   group.cut([1]);
-  assert.ok(group.node(1).proposeChange({ type: 'remove', member: 1 }).ok);
+  assert.ok(group.node(1).proposeChange({ kind: 'remove', member: 1 }).ok);
   group.settle();
   group.stop(1);
   group.restart(1);

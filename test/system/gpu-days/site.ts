@@ -50,7 +50,7 @@ type Untimed<E> = E extends SchedulerEvent ? Omit<E, 'at'> : never;
 function trialsWith(gpus: number, parking: TrialVerdict): ParkingTrials {
   return {
     models: new Array(gpus).fill('A'),
-    recall: async (subject) => (subject === 'stand-in' ? { is: 'passed' } : parking),
+    recall: async (subject) => (subject === 'stand-in' ? { kind: 'passed' } : parking),
     forget: async () => undefined,
     users: () => [],
     run: async () => parking,
@@ -87,8 +87,8 @@ export class Site {
     const limits = { parkedMb: PARKED_MB, askForRoom: 1 };
     const parking: TrialVerdict =
       driver === 'cannot-restore'
-        ? { is: 'failed', reason: 'the restore failed' }
-        : { is: 'passed', ...(losesMapped && { whyNoExportable: 'the restore failed' }) };
+        ? { kind: 'failed', reason: 'the restore failed' }
+        : { kind: 'passed', ...(losesMapped && { whyNoExportable: 'the restore failed' }) };
     const trials = trialsWith(gpusMb.length, parking);
     this.guard = new DeviceGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
     const server = {

@@ -60,7 +60,7 @@ export async function copyVariables(
   const { lifecycle, links, limits, isUp } = parts;
   // If the source kernel must first be restored from the store, count this copy in `waitingForks`,
   // which keeps the kernel on its hosts until the copy is done.
-  const holds = Number(source.life.log.is !== 'on-hosts');
+  const holds = Number(source.life.log.kind !== 'on-hosts');
   source.mutable.activity.waitingForks += holds;
   source.activity.seenOpen(Date.now());
   try {

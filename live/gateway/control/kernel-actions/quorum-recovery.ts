@@ -71,7 +71,7 @@ export class QuorumLossRecovery {
     // The scheduler repeats a failed restore. An attempt that is under way may have read the store
     // before the operator repaired it, so its failure does not answer this request.
     const attempt = kernel.life.log;
-    if (attempt.is === 'restoring') {
+    if (attempt.kind === 'restoring') {
       await lifecycle.until(kernel, () => kernel.life.log !== attempt, limits.restoreMs);
       if (attempt.replica.joined) return attempt.replica;
     }

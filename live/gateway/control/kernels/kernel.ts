@@ -102,7 +102,7 @@ export class LiveKernel {
 
   /** Whether a new log is being restored from the store. The old one gets no entries meanwhile. */
   get isRestoreInProgress(): boolean {
-    return this.life.log.is === 'restoring';
+    return this.life.log.kind === 'restoring';
   }
 
   /** The voting replicas on hosts that are up, including hosts that have missed heartbeats. */
@@ -114,12 +114,12 @@ export class LiveKernel {
 
   /** Whether the kernel is archived: it exists only in the store. */
   get isArchived(): boolean {
-    return this.life.log.is === 'archived';
+    return this.life.log.kind === 'archived';
   }
 
   /** Whether no host has the kernel's log, so that it must be restored from the store. */
   get restoring(): boolean {
-    return this.life.log.is !== 'on-hosts' && this.life.log.is !== 'archiving';
+    return this.life.log.kind !== 'on-hosts' && this.life.log.kind !== 'archiving';
   }
 
   get restarting(): boolean {

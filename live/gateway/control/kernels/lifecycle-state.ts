@@ -101,7 +101,7 @@ export interface PendingMemberChange {
 
 /** A restore in progress: the host of `replica` begins a new Raft log from the store's copy. */
 export interface PendingRestore {
-  readonly is: 'restoring';
+  readonly kind: 'restoring';
   readonly replica: ReplicaRecord;
   readonly pooled: string;
   readonly wasArchived: boolean;
@@ -116,13 +116,13 @@ export interface PendingRestore {
 
 /** Where the kernel's Raft log is: on hosts, in the store, or on its way between them. */
 export type RaftLogLocation =
-  | { readonly is: 'on-hosts' }
+  | { readonly kind: 'on-hosts' }
   /** The log is still on its hosts, while save number `op` is written to the store and checked. */
-  | { readonly is: 'archiving'; readonly op: number }
+  | { readonly kind: 'archiving'; readonly op: number }
   /** The kernel's Raft log is only in the store, and the kernel is listed as archived. */
-  | { readonly is: 'archived' }
+  | { readonly kind: 'archived' }
   /** No host that is up has the log. The kernel will continue from its copy in the store. */
-  | { readonly is: 'lost' }
+  | { readonly kind: 'lost' }
   | PendingRestore;
 
 /** A restart lasts from the user's request until a process without variables is ready. */
@@ -246,7 +246,7 @@ export class KernelLifecycleState {
     this.created = log !== 'on-hosts';
     this.everReady = log === 'archived' || meta.visits === true;
     this.isUnreported = log === 'unreported';
-    this.log = { is: log === 'unreported' ? 'lost' : log };
+    this.log = { kind: log === 'unreported' ? 'lost' : log };
     this.beginsEmpty = beginsEmpty;
   }
 }

@@ -208,12 +208,12 @@ export class Simulation {
     const member = this.#chance.pick(members);
     let change: ConfigChange;
     if (config.learners.length > 0 && this.#chance.hits(0.6))
-      change = { type: 'promote', member: config.learners[0]! };
+      change = { kind: 'promote', member: config.learners[0]! };
     else if (members.length < MAX_MEMBERS && this.#chance.hits(0.6))
-      change = { type: 'add-learner', member: this.#nextId };
-    else if (isVoter(config, member) && this.#chance.hits(0.3)) change = { type: 'demote', member };
-    else change = { type: 'remove', member };
-    if (node!.proposeChange(change).ok && change.type === 'add-learner')
+      change = { kind: 'add-learner', member: this.#nextId };
+    else if (isVoter(config, member) && this.#chance.hits(0.3)) change = { kind: 'demote', member };
+    else change = { kind: 'remove', member };
+    if (node!.proposeChange(change).ok && change.kind === 'add-learner')
       this.#add(this.#nextId++, configurationOf([]));
   }
 

@@ -38,12 +38,12 @@ async function host(
     models,
     users: () => [],
     recall: async (subject) =>
-      subject === 'stand-in' && !triesStandIn ? { is: 'passed' } : undefined,
+      subject === 'stand-in' && !triesStandIn ? { kind: 'passed' } : undefined,
     forget: async () => undefined,
     run: (_subject, gpu, signal) => {
       tried.push(gpu);
       const cancelled = once(signal, 'abort').then(
-        (): TrialVerdict => ({ is: 'untried', reason: '' }),
+        (): TrialVerdict => ({ kind: 'untried', reason: '' }),
       );
       return Promise.race([cancelled, sleep(trialMs).then(() => verdicts.shift()!)]);
     },
@@ -73,7 +73,7 @@ test('a host parks nothing until a trial has passed on each of its models', () =
   inVirtualTime(async () => {
     const { tried, after, canPark } = await host(
       ['A', 'A', 'B'],
-      [{ is: 'passed' }, { is: 'passed' }],
+      [{ kind: 'passed' }, { kind: 'passed' }],
     );
     assert.is(await after(3_000), 'trying');
     assert.not.ok(canPark());
@@ -86,9 +86,9 @@ test('a host parks nothing until a trial has passed on each of its models', () =
 test('a failed restore repeats the trial, and a failed trial is repeated after a pause', () =>
   inVirtualTime(async () => {
     const verdicts: TrialVerdict[] = [
-      { is: 'passed' },
-      { is: 'failed', reason: 'no' },
-      { is: 'passed' },
+      { kind: 'passed' },
+      { kind: 'failed', reason: 'no' },
+      { kind: 'passed' },
     ];
     const { ann, after, canPark } = await host(['A'], verdicts);
     assert.is(await after(3_000), 'on');
@@ -102,7 +102,11 @@ test('a failed restore repeats the trial, and a failed trial is repeated after a
 
 test('no trial runs beside a cell: it runs before the cell, or after it', () =>
   inVirtualTime(async () => {
-    const { ann, tried, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 20_000);
+    const { ann, tried, after } = await host(
+      ['A'],
+      [{ kind: 'passed' }, { kind: 'passed' }],
+      20_000,
+    );
     await after(250);
     ann.take(1, [0], SHARED);
     await ann.open!(1, [0]);
@@ -116,7 +120,7 @@ test('no trial runs beside a cell: it runs before the cell, or after it', () =>
 
 test('a trial ends if an allocation between cells fails', () =>
   inVirtualTime(async () => {
-    const { ann, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 5_000);
+    const { ann, after } = await host(['A'], [{ kind: 'passed' }, { kind: 'passed' }], 5_000);
     ann.bind([0]);
     assert.is(await after(250), 'trying');
     assert.is(await ann.makeRoom({ mb: 8_000, signal: new AbortController().signal }), 'made');
@@ -130,7 +134,7 @@ test('on a host that always has a job, the trial runs just before one, and never
       [2_000, 'on'],
       [HOUR_MS, 'off'],
     ] as const) {
-      const { ann, after } = await host(['A'], [{ is: 'passed' }], trialMs);
+      const { ann, after } = await host(['A'], [{ kind: 'passed' }], trialMs);
       ann.take(1, [0], WHOLE);
       assert.is(await after(1_000), 'waiting');
       await ann.open!(1, [0]);
@@ -141,10 +145,10 @@ test('on a host that always has a job, the trial runs just before one, and never
 test("a host's first cells wait for the trial of the stand-in, however slow", () =>
   inVirtualTime(async () => {
     for (const [verdict, whyNoRoom] of [
-      [{ is: 'passed' }, undefined],
-      [{ is: 'failed', reason: 'it crashed' }, 'it crashed'],
+      [{ kind: 'passed' }, undefined],
+      [{ kind: 'failed', reason: 'it crashed' }, 'it crashed'],
     ] as const) {
-      const verdicts: TrialVerdict[] = [verdict, { is: 'passed' }];
+      const verdicts: TrialVerdict[] = [verdict, { kind: 'passed' }];
       const { ann, bob, tried } = await host(['A'], verdicts, 5 * 60_000, true);
       assert.is(ann.whyNoRoom(), CUDA_SHIM_PENDING_TEXT);
       for (const each of [ann, bob]) each.take(1, [0], SHARED);
@@ -195,17 +199,17 @@ test('a verdict holds for one driver, model and kind of kernel, and a hang is re
     afterHang ??= await trialsOn(folder, works).recall('parking', 'A');
     return { state: 'done' };
   };
-  assert.equal(await trialsOn(folder, works).run('parking', 0, signal), { is: 'passed' });
-  assert.is(afterHang?.is, 'impossible');
-  assert.equal(await trialsOn(folder, works).recall('parking', 'A'), { is: 'passed' });
+  assert.equal(await trialsOn(folder, works).run('parking', 0, signal), { kind: 'passed' });
+  assert.is(afterHang?.kind, 'impossible');
+  assert.equal(await trialsOn(folder, works).recall('parking', 'A'), { kind: 'passed' });
   assert.is(await trialsOn(folder, works).recall('parking', 'B'), undefined);
   assert.is(await trialsOn(folder, works, '580.2').recall('parking', 'A'), undefined);
   assert.is(await trialsOn(folder, works, '580.1', true).recall('parking', 'A'), undefined);
-  assert.is((await trialsOn(folder, works, '550.1').recall('parking', 'A'))?.is, 'impossible');
+  assert.is((await trialsOn(folder, works, '550.1').recall('parking', 'A'))?.kind, 'impossible');
 
   const refuses = async () => ({ state: 'refused', reason: 'CUDA error 999' });
   await trialsOn(folder, refuses, '600.1').run('parking', 0, signal);
-  const failed = { is: 'failed', reason: 'its trial failed: CUDA error 999' };
+  const failed = { kind: 'failed', reason: 'its trial failed: CUDA error 999' };
   assert.equal(await trialsOn(folder, works, '600.1').recall('parking', 'A'), failed);
 });
 
@@ -213,7 +217,7 @@ test('a trial that is ended for a user leaves no verdict', async () => {
   const folder = mkdtempSync(join(scratchFolder(), 'host-'));
   const stop = new AbortController();
   const trials = trialsOn(folder, () => new Promise(() => stop.abort()));
-  assert.is((await trials.run('parking', 0, stop.signal)).is, 'untried');
+  assert.is((await trials.run('parking', 0, stop.signal)).kind, 'untried');
   assert.is(await trials.recall('parking', 'A'), undefined);
 });
 
@@ -226,13 +230,13 @@ test('if only exportable memory fails or hangs, other processes are still parked
     afterHang = await trialsOn(folder, park).recall('parking', 'A');
     return { state: 'refused', reason: 'CUDA error 801' };
   };
-  const verdict = { is: 'passed', whyNoExportable: 'its trial failed: CUDA error 801' };
+  const verdict = { kind: 'passed', whyNoExportable: 'its trial failed: CUDA error 801' };
   assert.equal(
     await trialsOn(folder, park).run('parking', 0, new AbortController().signal),
     verdict,
   );
   assert.equal(await trialsOn(folder, park).recall('parking', 'A'), verdict);
-  assert.equal(afterHang, { is: 'passed', whyNoExportable: UNFINISHED_TRIAL_REASON });
+  assert.equal(afterHang, { kind: 'passed', whyNoExportable: UNFINISHED_TRIAL_REASON });
 });
 
 testWithPart(
@@ -251,11 +255,11 @@ testWithPart(
       const errorOf = (statement: string): string => (failing.test(statement) ? 'crash' : '');
       const trials = trialsOn(folder, async () => ({}), '550.1', false, errorOf);
       assert.is(
-        (await trials.run('stand-in', 0, new AbortController().signal)).is,
+        (await trials.run('stand-in', 0, new AbortController().signal)).kind,
         expected,
         `${failing}`,
       );
-      assert.is((await trials.recall('stand-in', 'A'))?.is ?? 'untried', expected);
+      assert.is((await trials.recall('stand-in', 'A'))?.kind ?? 'untried', expected);
     }
   },
 );

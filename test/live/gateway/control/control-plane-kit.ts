@@ -160,7 +160,7 @@ export function storedList(kernels: readonly StoredKernel[] = []) {
 export async function archive({ controlPlane }: Kit, kernel: LiveKernel): Promise<void> {
   Object.assign(kernel.activity, { lastActivityMs: 0, lastOpenMs: 0 });
   controlPlane.lifecycle.step(kernel, { kind: 'sleep-asked', force: false });
-  await until(() => kernel.life.log.is !== 'archiving', 'the store has answered');
+  await until(() => kernel.life.log.kind !== 'archiving', 'the store has answered');
 }
 
 /** Finds every notebook without looking at a disk. */

@@ -636,7 +636,7 @@ scenario('a restart while the store is read leaves no variables', async () => {
   await store();
   kit.agents.startMs = 500;
   client.run('print 1');
-  await until(() => kernel.life.log.is === 'restoring', 'the store is being read');
+  await until(() => kernel.life.log.kind === 'restoring', 'the store is being read');
   await kit.controlPlane.kernels.restart(id);
   assert.is((await client.reply(client.run('print 1')))['execution_count'], 1);
   assert.is(kit.agents.groups.get(id)!.log.units.size, 0);

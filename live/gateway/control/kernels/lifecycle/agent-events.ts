@@ -202,8 +202,8 @@ export function handleUnreportedReplica(context: LifecycleContext, replica: Repl
 function loseVoter({ kernel, effects }: LifecycleContext, replica: ReplicaRecord): void {
   replica.joined = false;
   const hasVoter = [...kernel.members.values()].some(({ joined }) => joined);
-  if (hasVoter || !kernel.hasOneLog || kernel.life.log.is !== 'on-hosts') return;
-  kernel.life.log = { is: 'lost' };
+  if (hasVoter || !kernel.hasOneLog || kernel.life.log.kind !== 'on-hosts') return;
+  kernel.life.log = { kind: 'lost' };
   effects.push({ kind: 'log-gone' });
 }
 
@@ -234,5 +234,5 @@ export function handleHostLost(
 }
 
 function isRestoredBy({ kernel: { life } }: LifecycleContext, replica: ReplicaRecord): boolean {
-  return life.log.is === 'restoring' && life.log.replica === replica;
+  return life.log.kind === 'restoring' && life.log.replica === replica;
 }

@@ -190,12 +190,12 @@ export function handleHibernateResult(
 function archive({ kernel, view, now, effects }: LifecycleContext): void {
   const { life } = kernel;
   const replicas = [...kernel.members.values()];
-  if (life.log.is !== 'on-hosts' || now < life.archiveAgainAt) return;
+  if (life.log.kind !== 'on-hosts' || now < life.archiveAgainAt) return;
   if (kernel.isFallingAsleep || life.annotation !== 'logged') return;
   // Archive only if all replicas' hosts are online: an offline one would return with a stale log.
   if (!replicas.every(({ host, joined }) => joined && view.isHeard(host))) return;
   const op = ++life.lastOp;
-  life.log = { is: 'archiving', op };
+  life.log = { kind: 'archiving', op };
   const replica = replicas.find(({ position }) => position?.role === 'leader') ?? replicas[0]!;
   effects.push({ kind: 'save', replica, outcome: { kind: 'read-back', op } });
 }
@@ -209,10 +209,10 @@ export function advanceArchiving(
 ) {
   const { kernel, view, effects } = context;
   const { life, session } = kernel;
-  if (life.log.is !== 'archiving' || life.log.op !== op) return;
+  if (life.log.kind !== 'archiving' || life.log.op !== op) return;
   const isRead = kind === 'listed' || answer?.checked === 'read-back';
   if (error !== undefined || !isRead) {
-    life.log = { is: 'on-hosts' };
+    life.log = { kind: 'on-hosts' };
     life.archiveAgainAt = context.now + view.limits.archiveAgainMs;
     const why = 'its agent does not read the copy in the store back. Upgrade the agent';
     effects.push({
@@ -221,7 +221,7 @@ export function advanceArchiving(
       text: `a kernel stays on its hosts: ${error?.message ?? why}`,
     });
   } else if (kind === 'listed') {
-    life.log = { is: 'archived' };
+    life.log = { kind: 'archived' };
     notifyScheduler(context, { kind: 'kernel-stored', session, on: true });
     for (const replica of [...kernel.members.values()]) discardReplica(context, replica);
     effects.push({
@@ -231,5 +231,5 @@ export function advanceArchiving(
     });
   } else if (kernel.isHibernatedOrArchived && life.annotation === 'logged')
     effects.push({ kind: 'list', outcome: { kind: 'listed', op } });
-  else life.log = { is: 'on-hosts' };
+  else life.log = { kind: 'on-hosts' };
 }

@@ -25,7 +25,7 @@ export function startReplicas(context: LifecycleContext): void {
   // gateway does not know, and starting another there would remove it.
   if (kernel.life.minority !== undefined || life.awaited !== undefined || life.isFrozen) return;
   if (life.absent !== undefined && !(kernel.hasOneLog && isGone(context))) return;
-  if (life.starts.length === 0 || life.log.is === 'restoring') return;
+  if (life.starts.length === 0 || life.log.kind === 'restoring') return;
   life.starts = life.starts.filter(({ container }) => view.holds(kernel, container));
   if (life.starts.length === 0) return;
   if (kernel.isPerCell) startPerCellProcess(context, life.starts[0]!);
@@ -53,7 +53,7 @@ function foundLog(context: LifecycleContext, starts: readonly PendingReplicaStar
   const { kernel } = context;
   if (kernel.life.created && kernel.isPerCell) context.effects.push({ kind: 'log-begun' });
   kernel.life.created = true;
-  kernel.life.log = { is: 'on-hosts' };
+  kernel.life.log = { kind: 'on-hosts' };
   kernel.life.beginsEmpty = false;
   evictReplicas(context, kernel.members.values());
   const replicas = starts.map(({ host, container }) => addNewReplica(context, host, container));

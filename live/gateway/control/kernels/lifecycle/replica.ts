@@ -217,11 +217,11 @@ export function discardReplica(
   const { member, host } = replica;
   if (!members.delete(member)) return;
   kernel.clients.streams.forget(member);
-  if (life.log.is === 'restoring' && life.log.replica === replica) {
+  if (life.log.kind === 'restoring' && life.log.replica === replica) {
     // The restore is cancelled. A replicated kernel goes back to waiting for its other replicas. A
     // single replica's log counts as lost, until `settle` finds it on a live host.
     const hasLog = kernel.meta.replicas > 1 && [...members.values()].some(({ joined }) => joined);
-    life.log = { is: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
+    life.log = { kind: life.log.wasArchived ? 'archived' : hasLog ? 'on-hosts' : 'lost' };
     if (kernel.hasOneLog) effects.push({ kind: 'disown', members: [member] });
   }
   if (!isPerCell) effects.push({ kind: 'executor-lost', member });

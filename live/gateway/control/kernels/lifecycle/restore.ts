@@ -44,10 +44,10 @@ export function beginRestore(
   const { life } = kernel;
   const [old] = kernel.isPerCell && !life.beginsEmpty ? kernel.reachable(view.isUp) : [];
   const replica = addNewReplica(context, start.host, start.container);
-  const wasArchived = life.log.is === 'archived';
+  const wasArchived = life.log.kind === 'archived';
   const phase = old === undefined ? 'due' : 'saving';
   const { pooled } = start;
-  life.log = { is: 'restoring', replica, pooled, wasArchived, phase, isStored: wasArchived };
+  life.log = { kind: 'restoring', replica, pooled, wasArchived, phase, isStored: wasArchived };
   if (old !== undefined)
     effects.push({ kind: 'save', replica: old, outcome: { kind: 'old-log-saved', replica } });
 }
@@ -59,12 +59,12 @@ export function handleRestoreRequest(
 ): void {
   const { life, members } = context.kernel;
   life.restoreError = undefined;
-  if (life.log.is === 'restoring') return;
+  if (life.log.kind === 'restoring') return;
   // Clients repeat their requests to a new gateway, and the absent host may have run those.
   if (life.isUnreported) context.effects.push({ kind: 'withdraw-cells' });
   if (host !== undefined) beginRestore(context, { host, container: -1, pooled: '' });
   else {
-    if (life.log.is !== 'archived') life.log = { is: 'lost' };
+    if (life.log.kind !== 'archived') life.log = { kind: 'lost' };
     context.kernel.life.minority = undefined;
     evictReplicas(context, members.values());
   }
@@ -78,7 +78,7 @@ export function requestRestoreFromStore(context: LifecycleContext): void {
   const { kernel, view } = context;
   const { log, beginsEmpty, restart } = kernel.life;
   const empty = beginsEmpty || (kernel.hasOneLog && restart?.isApplied === false);
-  if (log.is !== 'restoring' || log.phase !== 'due') return;
+  if (log.kind !== 'restoring' || log.phase !== 'due') return;
   const old = kernel.isPerCell ? kernel.reachable(view.isUp) : [];
   if (old.some(({ member }) => kernel.waitsFor(member))) return;
   const { replica, pooled, isStored } = log;
@@ -124,7 +124,7 @@ export function advanceRestore(
   const { life } = kernel;
   const { log } = life;
   const ended = { kind: 'restore-ended', replica } as const;
-  if (log.is !== 'restoring' || log.replica !== replica) {
+  if (log.kind !== 'restoring' || log.replica !== replica) {
     // This restore was abandoned meanwhile, so discard the log that it created.
     if (answer !== undefined && kind === 'store-read')
       effects.push({ kind: 'discard', host: replica.host, member: replica.member });
@@ -167,7 +167,7 @@ function restored(
   for (const each of old)
     if (kernel.hasOneLog && isStoreCurrent(kernel, each))
       kernel.cellQueue.continueFrom({ savedIndex: each.position!.applied });
-  life.log = { is: 'on-hosts' };
+  life.log = { kind: 'on-hosts' };
   replica.joined = true;
   replica.position = { ...report };
   if (!life.beginsEmpty && !kernel.restarting)

@@ -14,7 +14,7 @@ export function shrinkToRemainingHosts(context: LifecycleContext): void {
   const { life, meta, members, running } = kernel;
   const session = view.core.sessions[kernel.session];
   if (!view.core.config.fixed || meta.replicas === 1 || session?.kernel !== 'placed') return;
-  if (life.isFrozen || life.minority !== undefined || life.log.is !== 'on-hosts') return;
+  if (life.isFrozen || life.minority !== undefined || life.log.kind !== 'on-hosts') return;
   if (life.changes.length > 0 || session.migrations.length > 0) return;
   const working = kernel.reachable(view.isHeard).filter(({ container }) => container !== -1);
   if (working.length * 2 <= members.size || working.length === meta.replicas) return;

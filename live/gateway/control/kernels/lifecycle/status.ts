@@ -49,7 +49,7 @@ export function isWorthRetaining({
 
 /** Whether the kernel is on the list of archived kernels. It stays there until it is restored. */
 export function isListedAsArchived({ life: { log } }: LiveKernel): boolean {
-  return log.is === 'archived' || (log.is === 'restoring' && log.wasArchived);
+  return log.kind === 'archived' || (log.kind === 'restoring' && log.wasArchived);
 }
 
 /** Whether a host that is up has the log, and has not given up on starting its process. */

@@ -200,8 +200,9 @@ function settle(context: LifecycleContext): void {
   // A kernel with a process per cell has its Raft log on one host only, so the log is available
   // exactly while that host is up.
   if (kernel.isPerCell && kernel.life.created && !kernel.isRestoreInProgress)
-    life.log = { is: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
-  else if (life.log.is === 'lost' && hasLogOnLiveHost(kernel, view)) life.log = { is: 'on-hosts' };
+    life.log = { kind: kernel.hasLog(view.isUp) ? 'on-hosts' : 'lost' };
+  else if (life.log.kind === 'lost' && hasLogOnLiveHost(kernel, view))
+    life.log = { kind: 'on-hosts' };
   watchAbsentExecutor(context);
   updateHostWait(context);
   reportJoined(context);
@@ -225,7 +226,7 @@ function tick(context: LifecycleContext): void {
   if (life.restart !== undefined && context.now > life.restart.until) finishRestart(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit
   // the restart before the next cell, so finish it here.
-  if (life.restart !== undefined && kernel.isPerCell && life.log.is === 'lost')
+  if (life.restart !== undefined && kernel.isPerCell && life.log.kind === 'lost')
     restartWithoutLog(context);
   // The previous gateway shut the kernel down, but exited before it had ended the cells.
   if (isRetained && (kernel.running !== undefined || kernel.waiting().length > 0))
@@ -268,8 +269,8 @@ function needed(context: LifecycleContext): void {
   life.relief = undefined;
   kernel.activity.used(context.dateMs);
   // Cancel archiving: the saved copy would miss what the kernel does next.
-  if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
-  if (life.log.is === 'archived') {
+  if (life.log.kind === 'archiving') life.log = { kind: 'on-hosts' };
+  if (life.log.kind === 'archived') {
     kernel.notices.slept(kernel.cellQueue.count > 0 || !life.beginsEmpty);
     notifyScheduler(context, { kind: 'kernel-stored', session, on: false });
   } else if (!kernel.isPerCell && kernel.servingReplica() === undefined) wakeFirstReplica(context);

@@ -36,7 +36,7 @@ export function hasMajorityWithout(
 export function dropStrandedReplica(context: LifecycleContext): void {
   const { kernel } = context;
   const { isFrozen, minority, changes, log } = kernel.life;
-  if (isFrozen || minority !== undefined || changes.length > 0 || log.is !== 'on-hosts') return;
+  if (isFrozen || minority !== undefined || changes.length > 0 || log.kind !== 'on-hosts') return;
   const replica = strandedReplica(context);
   if (replica === undefined || !hasMajorityWithout(context, replica)) return;
   const hasHibernated = replica.rest.isCold && replica.rest.endingSince === undefined;
