@@ -23,8 +23,8 @@ export interface ResolvedPolicy {
    * policy
    */
   readonly hash: string;
-  /** absolute path of the policy's source file; '' for a built-in policy */
-  readonly file: string;
+  /** absolute path of the policy's source file; absent for a built-in policy */
+  readonly file?: string;
 }
 
 /**
@@ -37,10 +37,8 @@ export async function resolvePolicy(
   nameOrPath: string,
   ...cluster: readonly PartialConfig[]
 ): Promise<ResolvedPolicy> {
-  if (nameOrPath === AUTO_POLICY.name)
-    return { policy: chooseAutoPolicy(...cluster), hash: '', file: '' };
-  if (Object.hasOwn(POLICIES, nameOrPath))
-    return { policy: POLICIES[nameOrPath]!, hash: '', file: '' };
+  if (nameOrPath === AUTO_POLICY.name) return { policy: chooseAutoPolicy(...cluster), hash: '' };
+  if (Object.hasOwn(POLICIES, nameOrPath)) return { policy: POLICIES[nameOrPath]!, hash: '' };
   if (isPath(nameOrPath)) return loadPolicyFile(nameOrPath);
   if (existsSync(nameOrPath))
     throw new NbosError(

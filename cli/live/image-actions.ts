@@ -19,9 +19,9 @@ export async function buildKernelImage(given: ParsedArguments): Promise<void> {
   const tag = getString(given, 'tag') ?? (torch ? TORCH_IMAGE : DEFAULT_IMAGE);
   if (!IMAGE.test(tag))
     throw new NbosError('usage', `--tag: expected NAME:TAG in lower case, found "${tag}"`);
-  const base = getString(given, 'base') ?? '';
+  const base = getString(given, 'base') || undefined;
   const bootstrap = isFlagSet(given, 'bootstrap');
-  if (bootstrap && base !== '')
+  if (bootstrap && base !== undefined)
     throw new NbosError('usage', '--bootstrap makes the base: leave --base out');
   const { id, built } = await buildImage({
     engine: createEngineClient(getString(given, 'engine') ?? '', process.env),

@@ -58,7 +58,7 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
     trace: source,
     seed: config.seed,
     resample: false,
-    policy: file || policy.name,
+    policy: file ?? policy.name,
     policyHash: hash,
     options,
   };

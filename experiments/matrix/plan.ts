@@ -85,7 +85,7 @@ let atHand = 0;
 async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   if (typeof policy === 'string') return resolvePolicy(policy);
   const guarded = validateAndGuardPolicy(policy);
-  return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}`, file: '' };
+  return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}` };
 }
 
 async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<PlannedRun> {
@@ -134,7 +134,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
  */
 function policyToRun(named: string | Policy, { file, policy }: ResolvedPolicy): string | Policy {
   if (typeof named !== 'string') return policy;
-  return file === '' ? policy.name : file;
+  return file ?? policy.name;
 }
 
 /** The run's name in progress and error messages. */

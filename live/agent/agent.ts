@@ -418,8 +418,8 @@ class RunningAgent implements Agent {
   }
 
   #unguarded(): Pick<AgentHello, 'unguardedGpus'> {
-    const { gpuAccess } = this.#options;
-    return gpuAccess?.enforced === 'none' ? { unguardedGpus: gpuAccess.reason } : {};
+    const reason = this.#options.gpuAccess?.reason;
+    return reason === undefined ? {} : { unguardedGpus: reason };
   }
 
   #learnHosts(known: ClusterHostsInfo): void {

@@ -47,7 +47,7 @@ export async function findKernelDeaths(
   const latest = deaths.sort((a, b) => a.at - b.at).slice(-MAX_DEATHS);
   const told = latest.map(({ at, host, exit }) => {
     const when = new Date(at).toISOString();
-    return problemResult(`${when} on ${host || 'a host'}: ${exit}`, adviceForExitText(exit));
+    return problemResult(`${when} on ${host || 'a host'}: ${exit}`, adviceForExitText(exit) ?? '');
   });
   const found = `the logs in ${folder} record no crash of kernel ${id}`;
   const none =
@@ -117,5 +117,5 @@ async function containerTold(engine: ContainerEngineClient, id: string): Promise
     words,
   });
   const found = `${named}, ${state.FinishedAt}: ${cause}${words === '' ? '' : LAST_OUTPUT_SEPARATOR + words}`;
-  return state.ExitCode === 0 ? okResult(found) : problemResult(found, advice);
+  return state.ExitCode === 0 ? okResult(found) : problemResult(found, advice ?? '');
 }

@@ -80,8 +80,11 @@ export async function checkAskingForRoom(
 }
 
 /** Whether the host keeps kernels off each other's GPUs. `whyNot` is '' if it does. */
-export function checkLeaseEnforcement(whyNot: string, hasContainers: boolean): DoctorResult {
-  if (whyNot === '') return okResult('GPU leases are enforced');
+export function checkLeaseEnforcement(
+  whyNot: string | undefined,
+  hasContainers: boolean,
+): DoctorResult {
+  if (whyNot === undefined) return okResult('GPU leases are enforced');
   const cure = hasContainers
     ? 'To block it from the start, run as root on the machine of the Docker engine, with bpftool installed.'
     : 'To block it from the start, use containers: sudo nbos install --docker, or sudo nbos up --docker';

@@ -18,12 +18,10 @@ export interface HostUnderCheck {
   /** the agent's data directory, which holds the kernels' Raft logs */
   data: string;
   store: string;
-  /**
-   * Comma-separated addresses (tcp://HOST:PORT) of the gateways that this host joins; '' for none.
-   */
-  join: string;
-  /** path of the key file with which this host authenticates to the gateway; '' for none */
-  keys: string;
+  /** Comma-separated addresses (tcp://HOST:PORT) of the gateways that this host joins, if any. */
+  join: string | undefined;
+  /** path of the key file with which this host authenticates to the gateway, if any */
+  keys: string | undefined;
   gateway: GatewayAddress | undefined;
   /**
    * Paths of the gateway's TLS certificate and key, if they are on this machine. `name` is the host

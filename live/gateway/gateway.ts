@@ -131,8 +131,8 @@ export interface GatewayOptions {
   moveEveryCell?: boolean;
   /** When cells take their kernel's GPUs; by default `always`. */
   takeGpus?: TakeGpusMode;
-  /** the first admin's token; '' generates one */
-  token: string;
+  /** the first admin's token; without it, one is generated */
+  token: string | undefined;
   version: string;
   log: Logger;
   /** the file to which the logs of joined hosts are copied; none are if omitted */
@@ -145,8 +145,8 @@ export interface GatewayOptions {
 
 /** Settings for a system that acquires and releases hosts on demand. */
 export interface ElasticOptions {
-  /** absolute path of a program that starts and stops hosts; '' if they are always connected */
-  command: string;
+  /** absolute path of a program that starts and stops hosts; undefined if they stay connected */
+  command: string | undefined;
   /** Builds a rented machine's NBOS_INVITATION; undefined if the site takes no invited hosts. */
   invitationOf?: ((secret: string) => string | undefined) | undefined;
   /**
@@ -539,7 +539,7 @@ function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits:
   const { log, leadership } = options;
   const runMs = limits.provisionCommandMs;
   return (hosts: ProvisionerHostView): Provisioner =>
-    path === ''
+    path === undefined
       ? new SpareHostProvisioner(hosts)
       : new MachineRentals({
           cloud: new CommandProvisioner({ path, invitationOf, log, outer: process.env, runMs }),

@@ -60,7 +60,7 @@ export async function disabledGpuFeatureLines(
       hasContainers: docker !== undefined,
     }),
     ...(limits['askForRoom'] !== 0 ? [await checkAskingForRoom(data)] : []),
-    checkLeaseEnforcement(real.unguardedGpus ?? '', docker !== undefined),
+    checkLeaseEnforcement(real.unguardedGpus || undefined, docker !== undefined),
   ].flatMap(({ level, found, todo }) =>
     level === 'ok' ? [] : [`warning: ${found}.`, `  ${todo}`],
   );

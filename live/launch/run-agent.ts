@@ -138,7 +138,7 @@ export async function createProcessFactory(
     named: cluster.kernelEnv,
     own,
     workspace,
-    userSite: python.userSite,
+    userSite: python.userSite || undefined,
     python: python.path,
     quotaBytes: 0,
     limits: cluster.limits,

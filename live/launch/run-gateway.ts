@@ -211,6 +211,7 @@ export async function runGateway(
       settings,
       elastic: described.elastic && {
         ...described.elastic,
+        command: described.elastic.command || undefined,
         inheritsHosts: last?.areAllHostsRented === true,
         invitationOf: (secret) => site && rentedHostInvitation(http.publicUrl, tls?.cert, secret),
       },
@@ -232,7 +233,7 @@ export async function runGateway(
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
       takeGpus: described.takeGpus,
-      token,
+      token: token || undefined,
       version: version(),
       nearby,
       log,
@@ -263,7 +264,9 @@ export async function runGateway(
     };
     watchConfigFiles(given, log, reload, refused, undefined, watcher);
     const joinsAt =
-      joins === undefined ? '' : endpointOf({ ...joins, port: invitePort ?? gateway.linkPort });
+      joins === undefined
+        ? undefined
+        : endpointOf({ ...joins, port: invitePort ?? gateway.linkPort });
     return {
       ...system,
       cluster,
@@ -400,6 +403,7 @@ function leadershipOf(
   const cluster = pod ? kubernetesApiFromEnv(process.env, 'NBOS_POD') : undefined;
   const leadership: Leadership = new Leadership({
     ...second,
+    other: second.other || undefined,
     data,
     followMs,
     log,

@@ -10,26 +10,26 @@ export interface StartupInfo {
   cluster: ClusterFile;
   replicas: number;
   data: string;
-  /** gateway address at which hosts on other machines join; '' or omitted if they cannot join */
-  joins?: string;
+  /** gateway address at which hosts on other machines join; undefined if they cannot join */
+  joins?: string | undefined;
 }
 
 /** The startup message: a few facts, and one link. */
 export function startupMessage(system: StartupInfo): string {
-  const { token, cluster, replicas, data, joins = '' } = system;
+  const { token, cluster, replicas, data, joins } = system;
   const { hosts, policy } = cluster;
   const joining =
     cluster.site === undefined
       ? `hosts join by nbos agent --join ${joins} --keys ID.keys`
       : 'hosts join by the command that nbos invite prints';
   const copies =
-    replicas > 1 ? `, ${joins === '' ? '' : 'up to '}${replicas} replicas a kernel` : '';
+    replicas > 1 ? `, ${joins === undefined ? '' : 'up to '}${replicas} replicas a kernel` : '';
   const lab = findJupyterLab(jupyterLabSearchPaths(cluster).lab)
     ? 'Open JupyterLab:'
     : 'JupyterLab is not installed yet. This page says how:';
   return [
-    `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}${copies}; data in ${data}`,
-    ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
+    `${joins === undefined ? hostsText(hosts) : joining}; policy ${policy}${copies}; data in ${data}`,
+    ...(joins === undefined && hosts.some(isSimulated) ? [SIMULATED] : []),
     ...trusted(cluster),
     '',
     lab,

@@ -21,13 +21,13 @@ export interface ProcessExit {
 export interface ExitDiagnosis {
   /** the process's exit code or signal, followed by its usual meaning if that is known */
   cause: string;
-  /** how the user can fix the cause of the exit; '' if nothing is wrong or there is no advice */
-  advice: string;
+  /** how the user can fix the cause of the exit; undefined if there is no advice */
+  advice: string | undefined;
 }
 
 interface Meaning {
   means: string;
-  advice: string;
+  advice: string | undefined;
 }
 
 const NATIVE =
@@ -35,7 +35,7 @@ const NATIVE =
 
 /** Explanations by exit code. Shells and container engines report death by signal N as 128 + N. */
 const MEANINGS: Readonly<Record<number, Meaning>> = {
-  0: { means: 'ended by itself', advice: '' },
+  0: { means: 'ended by itself', advice: undefined },
   125: {
     means: 'the engine could not start it',
     advice: "Read the engine's own message; an option such as a mount or a device is wrong.",
@@ -64,7 +64,7 @@ const MEANINGS: Readonly<Record<number, Meaning>> = {
     advice: 'Look in `dmesg` and the system journal for the program or person that sent SIGKILL.',
   },
   139: { means: 'crashed with a bad memory access in native code', advice: NATIVE },
-  143: { means: 'terminated by another process', advice: '' },
+  143: { means: 'terminated by another process', advice: undefined },
 };
 
 const OUT_OF_MEMORY = {
@@ -150,7 +150,7 @@ export function diagnoseExit(exit: ProcessExit): ExitDiagnosis {
   const told = value === 0 ? undefined : TOLD.find(([pattern]) => pattern.test(words))?.[1];
   const meaning = outOfMemory ? meaningOfOom(outOfMemory) : (told ?? MEANINGS[value]);
   if (meaning === undefined)
-    return { cause: named, advice: words === '' ? '' : 'Its last words tell more.' };
+    return { cause: named, advice: words === '' ? undefined : 'Its last words tell more.' };
   return { cause: `${named}: ${meaning.means}`, advice: meaning.advice };
 }
 
@@ -170,7 +170,7 @@ export const LAST_OUTPUT_SEPARATOR = '; its last words: ';
 /**
  * Parses the one-line description of a process's exit that agents log, and returns advice for it.
  */
-export function adviceForExitText(told: string): string {
+export function adviceForExitText(told: string): string | undefined {
   const [how = '', words = ''] = told.split(LAST_OUTPUT_SEPARATOR);
   const code = /exit code (\d+)/.exec(how)?.[1];
   const signal = /signal (SIG[A-Z0-9]+)/.exec(how)?.[1] ?? null;

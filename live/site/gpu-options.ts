@@ -67,7 +67,10 @@ export async function detectHostGpus(
   const gpuAccess = new Access(inventory, log, { contained: docker !== undefined });
   const { enforced, reason } = gpuAccess;
   const names = gpus.map(({ name }) => name);
-  log.info({ kind, names, enforced, ...(reason === '' ? {} : { reason }) }, 'GPUs of this host');
+  log.info(
+    { kind, names, enforced, ...(reason === undefined ? {} : { reason }) },
+    'GPUs of this host',
+  );
   const vramMb = cellMemoryMb(inventory, gpuContextMb) || capacity.vramMb;
   return { capacity: { ...capacity, vramMb }, gpuAccess };
 }

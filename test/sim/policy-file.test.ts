@@ -46,7 +46,7 @@ async function withFiles(
 test('resolvePolicy finds a built-in policy by name, and suggests one for a misspelt name', async () => {
   const { policy, hash, file } = await resolvePolicy('notebookos');
   assert.is(policy, POLICIES['notebookos']);
-  assert.equal([hash, file], ['', '']);
+  assert.equal([hash, file], ['', undefined]);
   assert.is(
     await fault(() => resolvePolicy('notebooks')),
     'policy-unknown no policy is named "notebooks" Did you mean notebookos?',

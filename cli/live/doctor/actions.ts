@@ -219,9 +219,9 @@ function described(given: ParsedArguments, host: Settings): HostUnderCheck {
     // The gateway's own host needs no link from outside.
     join:
       data !== undefined && host.keys === undefined && given['join'] === undefined
-        ? ''
-        : (host.join?.join(',') ?? ''),
-    keys: host.keys ?? '',
+        ? undefined
+        : host.join?.join(',') || undefined,
+    keys: host.keys || undefined,
     gateway:
       gateway === undefined
         ? undefined

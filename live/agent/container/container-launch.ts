@@ -64,7 +64,7 @@ export async function buildContainerLaunch(
     ...(!account && reached[0] && { JUPYTER_DATA_DIR: jupyterDataFolder(reached[0]) }),
     PIP_BREAK_SYSTEM_PACKAGES: '1',
     PIP_NO_CACHE_DIR: '1',
-    ...kernelEnvironment({ outer, named, kernel, packages, hashSeed, userSite: '' }),
+    ...kernelEnvironment({ outer, named, kernel, packages, hashSeed }),
   };
   const home = reached[0] || TMPFS_HOME;
   const isInside =

@@ -44,8 +44,8 @@ export interface GpuAccess {
   readonly isContained?: boolean;
   /** The mechanism that keeps kernels from opening devices without a lease. */
   readonly enforced: 'cgroup-v1' | 'cgroup-v2' | 'none';
-  /** Why leases are not enforced, or '' if they are. */
-  readonly reason: string;
+  /** Why leases are not enforced; undefined if they are. */
+  readonly reason: string | undefined;
   /** Creation options for a new container. `cdi` is the result of `cdiDevices` for its engine. */
   creation(cdi?: ReadonlySet<string>): ContainerGpuSetup;
   /** Denies all devices to a container that has just started and has not run a cell. */

@@ -85,7 +85,7 @@ export class HostGpuAccess implements GpuAccess {
   #hidesMemory = false;
   #listsOwnPids: Promise<boolean> | undefined;
   #hasSeenEngine = false;
-  #reason: string;
+  #reason: string | undefined;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
 
@@ -104,15 +104,15 @@ export class HostGpuAccess implements GpuAccess {
       this.#reason = inventory.kind === 'nvidia' ? NO_NODES : 'no device is behind its GPUs';
     else
       this.#reason = contained
-        ? prepareDeviceAccess(this.#nodes, files)
+        ? prepareDeviceAccess(this.#nodes, files) || undefined
         : 'kernels are plain processes';
   }
 
   get enforced(): GpuAccess['enforced'] {
-    return this.#reason === '' ? `cgroup-v${cgroupVersion(this.#files)}` : 'none';
+    return this.#reason === undefined ? `cgroup-v${cgroupVersion(this.#files)}` : 'none';
   }
 
-  get reason(): string {
+  get reason(): string | undefined {
     return this.#reason;
   }
 
@@ -374,7 +374,7 @@ export class HostGpuAccess implements GpuAccess {
     change: 'allow' | 'deny',
     nodes: readonly DeviceNode[],
   ): Promise<void> {
-    if (this.#reason !== '') return;
+    if (this.#reason !== undefined) return;
     const cgroup = devicesCgroup(container.pid, this.#files);
     if ('reason' in cgroup) {
       // Cgroup changes have worked on this host, so a missing cgroup means the process is exiting.

@@ -79,7 +79,7 @@ export function createAccountLauncher(
       // able to write. The Python helper changes to the real directory later.
       const cwd = options.language === 'python' ? '/' : options.cwd;
       const launch = await buildKernelLaunch(
-        { ...host, outer, named, userSite: '' },
+        { ...host, outer, named, userSite: undefined },
         { ...options, cwd },
         packagesAs(account),
       );

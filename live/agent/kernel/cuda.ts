@@ -55,8 +55,8 @@ export const NO_CUDA: CudaStatus = { state: 'off', usedMb: 0, canPark: false, un
 /** A kernel's measured GPU memory, and whether it can be moved to host memory. */
 export interface GpuStateSize {
   readonly usedMb: number;
-  /** Why the kernel's GPU state cannot be moved to host memory, or '' if it can. */
-  readonly reason: string;
+  /** Why the kernel's GPU state cannot be moved to host memory; undefined if it can. */
+  readonly reason: string | undefined;
   /** A widget's callback is running, and may occupy the shell for long. */
   readonly isInCallback?: boolean;
 }
@@ -406,7 +406,11 @@ export class HelperCudaControl implements CudaControl {
     if (unsaved === 'copied')
       unsaved = UNSAVED.find((each) => each === answer['unsaved']) ?? unsaved;
     this.#facts = { ...this.#facts, usedMb, unsaved, canPark: reason === '' };
-    return { usedMb, reason, ...(answer['isInCallback'] === true && { isInCallback: true }) };
+    return {
+      usedMb,
+      reason: reason || undefined,
+      ...(answer['isInCallback'] === true && { isInCallback: true }),
+    };
   }
 
   /**

@@ -619,7 +619,7 @@ export class ProcessRuntime implements KernelRuntime {
     const answer = await this.#kernel?.ask('control', 'nbos_progress_request', {});
     const { importing, cpuMs } = answer ?? {};
     return {
-      importing: typeof importing === 'string' ? importing : '',
+      importing: typeof importing === 'string' && importing !== '' ? importing : undefined,
       cpuMs: typeof cpuMs === 'number' ? cpuMs : 0,
     };
   }

@@ -270,8 +270,8 @@ export interface StateUpdate extends Partial<VisibleGpuNumbers> {
 
 /** What a process is doing while it loads variables, to tell a slow load from a stalled one. */
 export interface LoadProgress {
-  /** the module that is being imported, '' for none */
-  readonly importing: string;
+  /** the module that is being imported, if any */
+  readonly importing: string | undefined;
   /** CPU time used so far by the loading thread. */
   readonly cpuMs: number;
 }

@@ -56,15 +56,15 @@ export class ReplicaStateTable {
     return this.#log;
   }
 
-  /** Why this kernel keeps no undo history, or ''. */
-  get whyNoHistory(): string {
+  /** Why this kernel keeps no undo history; undefined if it keeps one. */
+  get whyNoHistory(): string | undefined {
     if (this.#deps.undoStates === 0) return 'The operator has switched undo off (undoStates=0).';
-    return this.#log.meta?.visits ? 'This scheduling policy does not support undo.' : '';
+    return this.#log.meta?.visits ? 'This scheduling policy does not support undo.' : undefined;
   }
 
   get historyLimits(): HistoryLimits {
     const { undoStates, undoMb } = this.#deps;
-    const isOn = this.whyNoHistory === '' && this.#log.meta?.language === 'python';
+    const isOn = this.whyNoHistory === undefined && this.#log.meta?.language === 'python';
     return { states: isOn ? Math.floor(undoStates) : 0, bytes: Math.floor(undoMb * 2 ** 20) };
   }
 

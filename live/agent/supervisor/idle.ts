@@ -193,7 +193,7 @@ function measured(
   const reason = size === undefined ? '' : whyNotPark(context, size);
   if (reason !== '' && reason !== state.process?.parkingRefusal)
     context.effects.push({ kind: 'warn', message: 'a process was not parked', reason });
-  if (state.process) state.process.parkingRefusal = reason;
+  if (state.process) state.process.parkingRefusal = reason || undefined;
   if (reason !== '') return;
   // Beside a cell, the Python helper saves by itself, unless the cell keeps it from answering.
   if (runsWithoutGpus(state) && size === undefined) state.stuckUntil = now + limits.gpuParkMs;

@@ -45,7 +45,7 @@ export class LoadStallDetector {
   }
 
   get isImporting(): boolean {
-    return Boolean(this.#last?.importing);
+    return this.#last?.importing !== undefined;
   }
 
   /** The module that the process is importing, '' for none. */

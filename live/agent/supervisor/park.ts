@@ -20,7 +20,7 @@ export function whyNotPark(
   size: GpuStateSize,
   cell?: SupervisedCell,
 ): string {
-  if (size.reason !== '') return size.reason;
+  if (size.reason !== undefined) return size.reason;
   const roomMb = ledger.roomToSuspendMb(cell?.start.cell ?? -1);
   if (roomMb === undefined) return 'parking is off';
   return size.usedMb > roomMb ? 'parkedMb has no room for it' : '';

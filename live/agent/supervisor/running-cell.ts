@@ -167,7 +167,7 @@ function measured(
   const reason = whyNotPark(context, size, cell);
   // A shell at its prompt has nothing to park, and is only paused where the driver could not.
   const holdsNothing = context.ledger.isShared() && context.ledger.kept() === undefined;
-  if (reason !== '' && size.reason === '' && holdsNothing) suspend(context, cell, undefined);
+  if (reason !== '' && size.reason === undefined && holdsNothing) suspend(context, cell, undefined);
   else if (reason !== '') refuseToPark(context, cell, reason);
   else if (request.to === 'suspend' && usedMb > request.maxMb)
     answer(context, cell, { refused: 'large', usedMb });

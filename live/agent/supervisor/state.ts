@@ -47,8 +47,8 @@ export interface SupervisedProcessState {
    * cannot be parked and is killed.
    */
   eviction?: string | undefined;
-  /** Why the last attempt to park the process was refused, or ''. Only a new reason is logged. */
-  parkingRefusal?: string;
+  /** Why the last attempt to park the process was refused, if it was. Only a new reason is logged. */
+  parkingRefusal?: string | undefined;
 }
 
 /** The GPUs leased to a cell. The lease stays in place if the kernel's process is replaced. */

@@ -138,7 +138,7 @@ export class GpuFeatureTrials implements ParkingTrials {
     const cuda = await attempt.start();
     throwIfTrialFailed(await attempt.cell(`variables['block'] = fill(${TRIAL_GPU_MEMORY_MB})`));
     const heldMb = await attempt.heldMb();
-    throwIfTrialFailed((await attempt.step(cuda.measure(heldMb))).reason);
+    throwIfTrialFailed((await attempt.step(cuda.measure(heldMb))).reason ?? '');
     const roundTrip = (check: string) => parkAndRestore(attempt, cuda, heldMb, check);
     const parking = await this.#risk('parking', model, signal, () =>
       roundTrip("verify(variables['block']); require_threads()"),

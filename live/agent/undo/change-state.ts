@@ -17,8 +17,8 @@ export interface StateChangeDependencies {
    */
   readonly table: { readonly log: KernelLogStateMachine; readonly historyLimits: HistoryLimits };
   readonly saving: VariableSaver;
-  /** Why this kernel keeps no undo history, or '' if it keeps one. */
-  readonly whyOff: string;
+  /** Why this kernel keeps no undo history; undefined if it keeps one. */
+  readonly whyOff: string | undefined;
   /** Whether the kernel's process has GPU state, even if that was moved to host memory. */
   usesGpus(): boolean;
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
@@ -132,7 +132,8 @@ function isFinal({ table, whyOff }: StateChangeDependencies, target: TargetState
   const { history, units } = table.log;
   const named = history.named.map((state) => history.tableOf(state));
   return (
-    whyOff !== '' || !new HistoryBudget(table.historyLimits, [target.units, ...named]).admits(units)
+    whyOff !== undefined ||
+    !new HistoryBudget(table.historyLimits, [target.units, ...named]).admits(units)
   );
 }
 
@@ -148,7 +149,7 @@ function reasonsAgainst(
   const sentence = (start: string, all: readonly string[] = [], separator = '; '): string[] =>
     all.length === 0 ? [] : [`${start}: ${listText(all, separator)}.`];
   const noReturn =
-    whyOff !== ''
+    whyOff !== undefined
       ? `You could not return. ${whyOff}`
       : `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`;
   return [

@@ -44,7 +44,7 @@ export async function runUndoCommand(
   try {
     if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(UNDO_USAGE_TEXT);
     const hasShutdownState = name !== 'keep' && parts.table.log.history.ofShutdowns.length > 0;
-    if (parts.whyOff !== '' && !hasShutdownState) throw refusal(parts.whyOff);
+    if (parts.whyOff !== undefined && !hasShutdownState) throw refusal(parts.whyOff);
     if (name === 'states') return states(parts.table.log, words);
     if (name === 'keep') return await keep(parts, words);
     return await (name === 'undo' ? undo : restore)(parts, command);

@@ -26,7 +26,7 @@ export const IMAGE_CHECK: DoctorCheck = {
     if (run.code !== 0) {
       const { cause, advice } = diagnoseExit(run);
       const words = run.words === '' ? '' : `; its last words: ${run.words}`;
-      return [problemResult(`a container of ${image} ended: ${cause}${words}`, advice)];
+      return [problemResult(`a container of ${image} ended: ${cause}${words}`, advice ?? '')];
     }
     const probed = parseProbeOutput(run.output, `image ${image}`);
     const lack = checkImagePython(probed, image);

@@ -10,9 +10,9 @@ const REACH_MS = 5_000;
 /** Checks this host's key file. */
 export const HOST_KEYS_CHECK: DoctorCheck = {
   name: 'keys',
-  applies: ({ keys }) => keys !== '',
+  applies: ({ keys }) => keys !== undefined,
   async run({ keys: file }) {
-    const { host, hosts } = await readHostKeys(file);
+    const { host, hosts } = await readHostKeys(file!);
     const whose = host === '' ? 'any host' : `host ${host}`;
     return [
       okResult(
@@ -26,13 +26,13 @@ export const HOST_KEYS_CHECK: DoctorCheck = {
 export const JOIN_CHECK: DoctorCheck = {
   name: 'join',
   after: 'keys',
-  applies: ({ join }) => join !== '',
+  applies: ({ join }) => join !== undefined,
   run({ join, keys }) {
-    return Promise.all(join.split(',').map((each) => joinTold(each, keys)));
+    return Promise.all(join!.split(',').map((each) => joinTold(each, keys)));
   },
 };
 
-async function joinTold(join: string, keys: string): Promise<DoctorResult> {
+async function joinTold(join: string, keys: string | undefined): Promise<DoctorResult> {
   const address = parseAddress(join);
   if (address === undefined)
     return problemResult(`--join ${join}`, 'Write tcp://HOST:PORT, as nbos gateway prints it.');
@@ -42,7 +42,7 @@ async function joinTold(join: string, keys: string): Promise<DoctorResult> {
       `${join} cannot be reached: ${failed}`,
       'Check that nbos gateway runs there, and that no firewall blocks it.',
     );
-  if (keys === '') return okResult(`${join} can be reached`);
+  if (keys === undefined) return okResult(`${join} can be reached`);
   return admittedTold(endpointOf(address), await readHostKeys(keys));
 }
 

@@ -122,6 +122,6 @@ async function factoryOf(subject: HostUnderCheck, data: string): Promise<KernelF
   }
   const cwd = grants?.accounts === undefined ? subject.workspace : '/';
   const { path: python, userSite } = await findPython({ python: subject.python, outer, cwd });
-  const host = { ...common, outer, python, userSite };
+  const host = { ...common, outer, python, userSite: userSite || undefined };
   return new KernelFactory({ ...host, place: createAccountLauncher(host, data) });
 }

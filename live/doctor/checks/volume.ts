@@ -25,7 +25,7 @@ export const VOLUME_CHECK: DoctorCheck = {
         return [
           okResult(`${found} is ${device}${type === '' || type === 'none' ? '' : ` by ${type}`}`),
         ];
-      if (volume.Driver !== 'local' || subject.join === '') return [okResult(found)];
+      if (volume.Driver !== 'local' || subject.join === undefined) return [okResult(found)];
       return [
         warningResult(
           `${found} is on a disk of this machine, which other hosts do not see`,

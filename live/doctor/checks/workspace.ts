@@ -38,7 +38,7 @@ export const WORKSPACE_CHECK: DoctorCheck = {
     const shared = SHARED[type];
     if (shared !== undefined) return [okResult(`${workspace} is on ${shared}`)];
     // A host that joins over loopback, as under Compose, shares the gateway's machine.
-    if (join === '' || /^(tcp:\/\/)?(127\.0\.0\.1|localhost|\[::1\]):\d+$/.test(join))
+    if (join === undefined || /^(tcp:\/\/)?(127\.0\.0\.1|localhost|\[::1\]):\d+$/.test(join))
       return [okResult(`${workspace} is on a disk of this machine`)];
     return [
       warningResult(

@@ -137,7 +137,7 @@ export class JobControl {
     const missing = `the directory ${request.cwd} is not on the hosts, or is not yours`;
     // Refuse a command whose working directory is unavailable: in a fallback directory, it could
     // change the wrong files.
-    if (folder.notice !== '' && request.terminal === undefined) {
+    if (folder.notice !== undefined && request.terminal === undefined) {
       // Only a request with a path also finds the copies that `nbos cp` has made.
       const { cwd, guess } = (await locate({ ...place, path: 'job' })).folder;
       const hint = guess
@@ -177,7 +177,8 @@ export class JobControl {
     const { greeting, group } = jobRoleRulesOf(record);
     if (greeting !== undefined) job.note(greeting);
     // JupyterLab names a terminal's directory relative to the workspace.
-    const isAsAsked = group === 'terminals' ? folder.notice === '' : folder.cwd === request.cwd;
+    const isAsAsked =
+      group === 'terminals' ? folder.notice === undefined : folder.cwd === request.cwd;
     if (!isAsAsked) job.note(`the working directory is ${folder.cwd}`);
     else if (clientFolder !== '' && clientFolder !== folderId)
       job.note(

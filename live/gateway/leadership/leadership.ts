@@ -24,8 +24,8 @@ import { Voters } from './voters.ts';
 export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> {
   /** ids of the hosts that elect the leading gateway and store its state */
   voters: readonly string[];
-  /** URL of the other gateway, or '' if unknown */
-  other: string;
+  /** URL of the other gateway, if known */
+  other: string | undefined;
   /** how long a voting host's promise to accept this gateway as leader (its lease) lasts */
   followMs: number;
   /** Reports a change of leadership to the operator. */
@@ -88,7 +88,7 @@ export class Leadership {
     this.#options = options;
     const { voters, followMs, other, log } = options;
     this.#voters = new Voters(voters, followMs);
-    const where = other === '' ? 'The other one serves' : `The other one serves at ${other}`;
+    const where = other === undefined ? 'The other one serves' : `The other one serves at ${other}`;
     const why = `This gateway stands by. ${where}, or this one will in a moment`;
     this.#refusal = new HttpError(503, why, {
       headers: { 'retry-after': '1', [STANDBY_HEADER]: 'yes' },

@@ -28,8 +28,8 @@ export interface ImageBuild {
   readonly engine: ContainerEngineClient;
   /** NAME:TAG of the image to build */
   readonly tag: string;
-  /** base image; '' for the Dockerfile's default */
-  readonly base: string;
+  /** base image; undefined for the Dockerfile's default */
+  readonly base: string | undefined;
   /** whether to create the base image with debootstrap instead of pulling it from a registry */
   readonly bootstrap: boolean;
   /** whether to leave the C++ compiler out of the image */
@@ -58,7 +58,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const folder = recipeFolder();
   const base = build.bootstrap ? BOOTSTRAPPED_BASE : build.base;
   const chosen = {
-    ...(base === '' ? {} : { BASE: base }),
+    ...(base === undefined ? {} : { BASE: base }),
     ...(build.slim ? { COMPILER: '' } : {}),
     ...(build.torch ? { PACKAGES: TORCH_PACKAGES } : {}),
   };
@@ -68,9 +68,9 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
     .digest('hex');
   const before = await findImage(engine, tag);
   if (before?.recipe === recipe) return { id: before.id, built: false };
-  if (build.bootstrap && (await findImage(engine, base)) === undefined)
+  if (build.bootstrap && (await findImage(engine, BOOTSTRAPPED_BASE)) === undefined)
     await bootstrapBase(engine, note, signal);
-  const from = base === '' ? '' : ` from ${base}`;
+  const from = base === undefined ? '' : ` from ${base}`;
   const what = `container engine ${engine.place}: build of ${tag}${from}`;
   const context = await mkdtemp(join(tmpdir(), 'nbos-build-'));
   try {
@@ -103,7 +103,8 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
 }
 
 function hintFor({ bootstrap, base }: ImageBuild): string {
-  if (bootstrap || base !== '') return 'The last lines say what failed; run it again after that.';
+  if (bootstrap || base !== undefined)
+    return 'The last lines say what failed; run it again after that.';
   return 'Where no registry can be reached: --bootstrap, or --base with an image that is there.';
 }
 

@@ -11,7 +11,7 @@ function keep(flush: VariableSaver['flush']): Promise<UndoCommandResult> {
   const parts = {
     table: { log: new KernelLogStateMachine(), historyLimits: { states: 5, bytes: 1_000 } },
     saving: { flush } as VariableSaver,
-    whyOff: '',
+    whyOff: undefined,
     usesGpus: () => true,
     ensure: async () => undefined,
     select: async () => undefined,

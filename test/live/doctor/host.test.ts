@@ -166,7 +166,7 @@ test('what is wrong with credentials is said plainly', () => {
 });
 
 test('the doctor reports a missing workspace, and warns if other hosts cannot see it', async () => {
-  const at = (workspace: string, join = ''): ReturnType<typeof findingsOf> =>
+  const at = (workspace: string, join?: string): ReturnType<typeof findingsOf> =>
     findingsOf(subjectWith({ workspace, join }), 'workspace');
   const file = join(folder, 'a-file');
   writeFileSync(file, '');

@@ -53,7 +53,7 @@ function optionsOf(
     specs: async () => ({ default: '', specs: {} }),
     trustUsers: false,
     enableFaults: false,
-    token: '',
+    token: undefined,
     version: '0',
     onGivenUp,
     log: pino({ level: 'silent' }),

@@ -15,7 +15,7 @@ test('describeExit explains signals and well-known exit codes', () => {
 test('an end by the memory limit is told apart from any other kill', () => {
   const limited = diagnoseExit({ code: 137, outOfMemory: true });
   assert.match(limited.cause, /137: ended because its memory limit was reached/);
-  assert.match(limited.advice, /--memory-mb/);
+  assert.match(limited.advice!, /--memory-mb/);
   assert.not.match(diagnoseExit({ code: 137 }).cause, /memory/);
 });
 
@@ -35,15 +35,15 @@ test('diagnoseExit finds the cause of a crash in the last output of the process'
     /137: exited because it lost contact with its agent/,
   );
   assert.match(said(126, 'exec /usr/bin/python3: exec format error').cause, /another processor/);
-  assert.match(said(127, 'exec: "python3": executable file not found in $PATH').advice, /image/);
+  assert.match(said(127, 'exec: "python3": executable file not found in $PATH').advice!, /image/);
   assert.is(said(3, 'something else').cause, 'exit code 3');
-  assert.match(said(3, 'something else').advice, /last words/);
+  assert.match(said(3, 'something else').advice!, /last words/);
 });
 
 test('a kernel that ended well needs no advice, whatever it had written', () => {
   const { cause, advice } = diagnoseExit({ code: 0, words: 'No space left on device' });
   assert.match(cause, /ended by itself/);
-  assert.is(advice, '');
+  assert.is(advice, undefined);
 });
 
 test.run();

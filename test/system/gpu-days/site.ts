@@ -334,7 +334,7 @@ export class Kernel {
       isWaitingForRoom: () => this.process.isWaiting,
     });
     this.#site.counted.push('silent');
-    return (await cuda.measure()).reason === '';
+    return (await cuda.measure()).reason === undefined;
   }
 
   /** What the gateway knows from the kernel's messages and its host's heartbeat. */

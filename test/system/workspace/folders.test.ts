@@ -22,7 +22,7 @@ function folderOf(wished: string, path: string, user = ADMIN, more = {}) {
 
 async function folder(wished: string, path: string, user = ADMIN): Promise<string> {
   const { cwd, notice } = await folderOf(wished, path, user);
-  assert.is(notice, '', `${wished} ${path}`);
+  assert.is(notice, undefined, `${wished} ${path}`);
   return cwd;
 }
 
@@ -51,9 +51,9 @@ test('a missing working directory falls back to the workspace, with a hint', asy
   for (const wished of ['/home/nobody/work', join(workspace, 'file'), join(workspace, 'no')]) {
     const { cwd, notice } = await folderOf(wished, '');
     assert.is(cwd, workspace);
-    assert.match(notice, new RegExp(`${wished} is not on .*${workspace}.*--workspace`));
+    assert.match(notice!, new RegExp(`${wished} is not on .*${workspace}.*--workspace`));
   }
-  assert.match((await folderOf('', 'c/n.ipynb')).notice, /\/c is not on/);
+  assert.match((await folderOf('', 'c/n.ipynb')).notice!, /\/c is not on/);
 });
 
 test("an ordinary user's kernels start in folders of that user", async () => {
@@ -70,13 +70,13 @@ test("an ordinary user's kernels start in folders of that user", async () => {
   assert.match((await folderOf('/Users/smith/x', 'n.ipynb', ANN)).guess!, join(own, 'x'));
   mkdirSync(join(own, 'x/data'));
   assert.is(await folder('/Users/smith/x/data', 'n.ipynb', ANN), join(own, 'x/data'));
-  assert.match((await folderOf('/Users/ann/y', '', ANN)).notice, 'nbos cp FILE server:ann');
+  assert.match((await folderOf('/Users/ann/y', '', ANN)).notice!, 'nbos cp FILE server:ann');
   assert.equal((await folderOf('', '', ANN)).folders, ['ann', 'shared']);
   assert.is((await folderOf('', '', ADMIN)).folders, undefined);
   for (const wished of ['a', join(workspace, 'a'), join(own, '..', 'a'), join(workspace, 'annx')]) {
     const { cwd, notice } = await folderOf(wished, '', ANN);
     assert.is(cwd, own, wished);
-    assert.match(notice, `This kernel works in ${own}`);
+    assert.match(notice!, `This kernel works in ${own}`);
   }
   const together = { isShared: true };
   assert.is((await folderOf('a', '', ANN, together)).cwd, join(workspace, 'a'));
@@ -99,7 +99,7 @@ test('users of a system that had one folder for all get theirs, and it is said o
 test('kernels in containers start in the workspace', async () => {
   const { cwd, notice } = await folderOf(tmpdir(), '', ADMIN, { isContained: true });
   assert.is(cwd, workspace);
-  assert.match(notice, /is not on/);
+  assert.match(notice!, /is not on/);
 });
 
 test('the note about a missing working directory appears once, under the first visible cell', async () => {

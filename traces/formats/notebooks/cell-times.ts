@@ -6,8 +6,8 @@ export interface CellRunTimes {
   /** when the run began; Colab may give the earlier time at which the cell was queued */
   readonly startMs: number;
   readonly endMs: number;
-  /** id of the Colab account that ran the cell; '' for other tools */
-  readonly account: string;
+  /** id of the Colab account that ran the cell; absent for other tools */
+  readonly account?: string | undefined;
 }
 
 /** Times outside the years 2000 to 2200 are placeholders, or in another unit. */
@@ -40,7 +40,7 @@ const TIMINGS: readonly Timing[] = [
 
 function between(start: unknown, end: unknown): CellRunTimes | undefined {
   if (!start) return undefined;
-  return { startMs: parseInstant(String(start)), endMs: parseInstant(String(end)), account: '' };
+  return { startMs: parseInstant(String(start)), endMs: parseInstant(String(end)) };
 }
 
 function colabRun(member: Member): CellRunTimes | undefined {
@@ -48,7 +48,7 @@ function colabRun(member: Member): CellRunTimes | undefined {
   if (member('status') === 'aborted' || !member('timestamp')) return undefined;
   const endMs = Math.round(Number(member('timestamp')));
   const elapsedMs = Math.round(Number(member('elapsed') ?? Number.NaN));
-  const account = String(memberAt(member('user'), ['userId']) ?? '');
+  const account = String(memberAt(member('user'), ['userId']) ?? '') || undefined;
   return { startMs: endMs - elapsedMs, endMs, account };
 }
 

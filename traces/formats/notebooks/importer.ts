@@ -61,7 +61,7 @@ async function readFiles(context: ImportContext): Promise<NotebookFile[]> {
 function withoutCopiedRuns(files: readonly NotebookFile[]): NotebookFile[] {
   const seen = new Set<string>();
   const keyOf = ({ startMs, endMs, account }: NotebookRuns['runs'][number]): string =>
-    `${startMs} ${endMs} ${account}`;
+    `${startMs} ${endMs} ${account ?? ''}`;
   return files
     .toSorted((a, b) => b.runs.length - a.runs.length)
     .map((file) => {
@@ -117,7 +117,7 @@ interface Attributed {
  */
 function attributedSittings({ notes, options }: ImportContext, files: readonly NotebookFile[]) {
   const gapMs = (options.splitGapHours || DEFAULT_GAP_HOURS) * HOUR_MS;
-  const unsigned = files.filter(({ runs }) => runs.some(({ account }) => account === ''));
+  const unsigned = files.filter(({ runs }) => runs.some(({ account }) => account === undefined));
   const hasOwners = new Set(unsigned.map(({ uid }) => uid)).size > 1;
   if (unsigned.length > 1)
     notes.assume(
@@ -129,7 +129,11 @@ function attributedSittings({ notes, options }: ImportContext, files: readonly N
       const { account } = sitting[0]!;
       const fallback = hasOwners ? `owner ${uid}` : `file ${file}`;
       const notBeforeMs = sittings[at - 1]?.at(-1)?.endMs ?? 0;
-      return { sitting, userKey: account === '' ? fallback : `account ${account}`, notBeforeMs };
+      return {
+        sitting,
+        userKey: account === undefined ? fallback : `account ${account}`,
+        notBeforeMs,
+      };
     }),
   );
   return all.sort((a, b) => a.sitting[0]!.startMs - b.sitting[0]!.startMs);

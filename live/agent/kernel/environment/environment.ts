@@ -124,10 +124,10 @@ export interface EnvironmentOptions {
   packages: string;
   hashSeed: number;
   /**
-   * Python's user site-packages directory, or ''. It is added to PYTHONPATH, because setting
+   * Python's user site-packages directory, if any. It is added to PYTHONPATH, because setting
    * PYTHONUSERBASE would hide it.
    */
-  userSite: string;
+  userSite?: string | undefined;
   /** where a Python kernel's packages go; left out for other kernels */
   place?: PackageEnvironment;
 }
@@ -161,7 +161,7 @@ export function kernelEnvironment(options: EnvironmentOptions): Record<string, s
     ];
     environment['PATH'] = programs.join(delimiter);
   }
-  if (userSite !== '' && packages !== '') {
+  if (userSite !== undefined && packages !== '') {
     const path = environment['PYTHONPATH'];
     environment['PYTHONPATH'] = path ? `${path}${delimiter}${userSite}` : userSite;
   }

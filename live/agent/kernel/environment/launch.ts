@@ -21,8 +21,8 @@ export interface HostLaunchSettings {
   readonly own?: readonly string[];
   /** directory that all replicas share, '' for none */
   readonly workspace: string;
-  /** The interpreter's user site directory, or ''; see python.ts. */
-  readonly userSite: string;
+  /** The interpreter's user site directory, if any; see python.ts. */
+  readonly userSite: string | undefined;
   /** The default interpreter. Its package environment is created in advance. */
   readonly python?: string;
   readonly log: ProcessLogger;
@@ -61,7 +61,7 @@ export async function buildKernelLaunch(
     hashSeed,
     // Pass the user site-packages directory only if there is no package environment, which would
     // already include that directory.
-    userSite: place === undefined ? userSite : '',
+    userSite: place === undefined ? userSite : undefined,
     ...(place === undefined ? {} : { place }),
   });
   // Gradio's default, /tmp/gradio, belongs to the first account that uses it, and all can read it.

@@ -141,7 +141,7 @@ export class KernelControl implements KernelService {
     // A laptop's folder can have the very path of one here, and still hold other files.
     const isOther = request.notebook?.file && request.notebook.file !== seen?.file;
     const namesake =
-      isOther && folder.notice === '' ? guessedFolderText(folder.cwd, 'your folder') : '';
+      isOther && folder.notice === undefined ? guessedFolderText(folder.cwd, 'your folder') : '';
     const { notice, guess = namesake, ...place } = folder;
     // A file in a folder that was chosen by its name is only a copy of the client's notebook.
     const notebook = seen?.file === '' || guess !== '' ? (request.notebook ?? seen) : seen;
@@ -164,7 +164,10 @@ export class KernelControl implements KernelService {
     const known = findKnown();
     if (request.isGuest && known?.isRetained === false) return this.#join(known, meta);
     if (known !== undefined) return this.#reopen(known, meta, request.user, guess);
-    const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
+    const told = {
+      kind: guess ? 'guessed-folder' : 'folder',
+      text: guess || (notice ?? ''),
+    } as const;
     return this.#model(await this.#start(meta, told, request));
   }
 
@@ -700,7 +703,8 @@ export class KernelControl implements KernelService {
     if (notebook === undefined) return;
     const file = (!followsPath && before.file) || notebook.file;
     if (file !== before.file) await this.#note(kernel, { kind: 'annotated', fields: { file } });
-    if (isMoved && folder.notice === '') await this.#follow(kernel, { ...folder, folderId }, user);
+    if (isMoved && folder.notice === undefined)
+      await this.#follow(kernel, { ...folder, folderId }, user);
   }
 
   /** Without its session, the kernel goes to the notebook that `kernelToReopen` finds to fit. */

@@ -16,8 +16,8 @@ export interface KernelFolder {
   cwd: string;
   /** top-level workspace folders that the kernel's user may access; omitted for all */
   folders?: readonly string[];
-  /** warning that `cwd` is not the notebook's folder; '' if it is, or the client named none */
-  notice: string;
+  /** warning that `cwd` is not the notebook's folder; absent if it is, or none was named */
+  notice?: string;
   /** tells the user that `cwd` was chosen by its name, and may hold other files */
   guess?: string;
 }
@@ -49,13 +49,12 @@ export async function kernelFolder(
   if (path !== '' && isAbsolute(wished))
     places.push(...endsOf(folder).map((end) => join(home, end)));
   const given = folders === undefined ? {} : { folders };
-  if (folder === workspace) return { cwd: home, ...given, notice: '' };
+  if (folder === workspace) return { cwd: home, ...given };
   for (const place of places)
     if (mayStart(place) && (await isFolder(place, settings)))
       return {
         cwd: place,
         ...given,
-        notice: '',
         ...(place !== folder && isAbsolute(wished) && { guess: guessedFolderText(place, folder) }),
       };
   const advice = user.admin

@@ -26,7 +26,8 @@ export function createNotebookLocator(
   return async (request) => {
     const named = await kernelFolder(request, workspace, ofAccount);
     const name = withoutVsCodeIds(request.path);
-    const isOfVsCode = name !== request.path && request.type === 'notebook' && named.notice === '';
+    const isOfVsCode =
+      name !== request.path && request.type === 'notebook' && named.notice === undefined;
     const folder = isOfVsCode ? await findNotebookFolder(basename(name), named, workspace) : named;
     const folderId = await fileIdAt(gatewayPathOf(folder.cwd, workspace));
     return { folder, folderId, notebook: await notebookOf(request, folder, workspace) };
@@ -45,7 +46,7 @@ export async function notebookOf(
 ): Promise<NotebookIdentity | undefined> {
   if (type === 'console' || extname(path) === '') return undefined;
   const place = gatewayPathOf(join(cwd, basename(path)), settings);
-  const found = notice === '' ? await readNotebookIdentity(place) : undefined;
+  const found = notice === undefined ? await readNotebookIdentity(place) : undefined;
   if (found !== undefined)
     return {
       ...found,

@@ -26,7 +26,7 @@ export function exportRoutes(tools: PythonToolRunner, files: UserFiles): Route[]
       type: '',
       id: '',
     });
-    if (directory || folder.notice !== '')
+    if (directory || folder.notice !== undefined)
       throw new HttpError(400, `${path} is no notebook that your kernels can read`);
     const sanitize = context.req.query('sanitize_html') === 'true';
     const result = await tools.run(context, 'nbconvert', {

@@ -89,7 +89,7 @@ function launched(userId: string, cwd: string, ms: number): Promise<string> {
   const plain = createLocalLauncher({
     outer: {},
     workspace,
-    userSite: '',
+    userSite: undefined,
     log: pino({ level: 'silent' }),
   });
   const kernel = {

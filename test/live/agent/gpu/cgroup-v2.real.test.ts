@@ -34,7 +34,7 @@ async function tryLeases(cgroups: string): Promise<void> {
     const files = { proc: '/proc', cgroups };
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { files });
     await access.started(kernel);
-    assert.equal([access.enforced, access.reason], ['cgroup-v2', '']);
+    assert.equal([access.enforced, access.reason], ['cgroup-v2', undefined]);
     assert.equal(opened(cgroup), ['/dev/null']);
     assert.equal(opened(cgroups), ['/dev/null', ...devices], 'the host keeps its devices');
 

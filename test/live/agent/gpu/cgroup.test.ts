@@ -94,14 +94,14 @@ test('GPU leases are granted where cgroups cannot enforce them, with one warning
   const v2 = new HostGpuAccess(inventory, log, { files: second });
   process.env['PATH'] = PATH;
   assert.is(v2.enforced, 'none');
-  assert.match(v2.reason, /cgroup v2 needs bpftool/);
+  assert.match(v2.reason!, /cgroup v2 needs bpftool/);
   await v2.lease({ id: 'k', pid: 7 }, [0]);
 
   const blind = new HostGpuAccess(inventory, log, { files: version1('blind', `/docker/${ID}`) });
   await blind.started({ id: 'k', pid: 9 });
   assert.is(blind.enforced, 'cgroup-v1', 'it may have ended');
   await blind.lease({ id: 'k', pid: 9 }, [0]);
-  assert.match(blind.reason, /pid namespace/);
+  assert.match(blind.reason!, /pid namespace/);
   const bare = new HostGpuAccess(inventory, log, { contained: false });
   assert.is(bare.reason, 'kernels are plain processes');
   lines.length = 0;
@@ -113,7 +113,7 @@ test('GPU leases are granted where cgroups cannot enforce them, with one warning
   await inside.started({ id: 'k', pid: 7 });
   await inside.lease({ id: 'k', pid: 7 }, [0]);
   assert.is(inside.enforced, 'none');
-  assert.match(inside.reason, /the agent is in a container of its own/);
+  assert.match(inside.reason!, /the agent is in a container of its own/);
   assert.is(lines.filter((line) => line.includes('not enforced')).length, 1);
 });
 

@@ -29,7 +29,7 @@ testWithPart(
     try {
       const [gpu0, gpu1] = devices.paths;
       const access = await accessTo(devices.paths);
-      assert.is(access.reason, '');
+      assert.is(access.reason, undefined);
       const kernel = await deviceContainer(engines.all[0]!, access, engines.folder, 'k1');
       // The agent does this before a cell, and the engine must not reset the devices then.
       await kernel.prioritize();

@@ -182,7 +182,7 @@ function trialsOn(
         return { reply: { content: Buffer.from(JSON.stringify(reply)) } };
       },
       cards: {
-        measure: async () => ({ reason: '' }),
+        measure: async () => ({ reason: undefined }),
         park,
         restore: async () => ({ state: 'done' }),
       },

@@ -105,7 +105,7 @@ test('WSL2 has its GPU, and leases are not enforced', async () => {
   const nvidia = hostWith('0, GPU-a, 00000000:01:00.0, 8192, NVIDIA GeForce RTX 3070, [N/A]');
   const access = new HostGpuAccess(await findGpus(ALL, nvidia), log, { nvidia });
   assert.equal([access.count, access.enforced], [1, 'none']);
-  assert.match(access.reason, 'WSL2');
+  assert.match(access.reason!, 'WSL2');
   assert.is(access.creation().deviceRequests.length, 1);
 });
 

@@ -78,7 +78,7 @@ test('kernels inherit what is on the list, and nothing else', () => {
     kernel,
     packages: '/w/.nbos',
     hashSeed: 9,
-    userSite: '',
+    userSite: undefined,
     place,
   });
   assert.is(placed['PATH'], '/w/p/bin:/v/bin:/w/.nbos/python/bin:/bin');
@@ -97,7 +97,7 @@ test('a password reaches kernels only when the operator names its variable', () 
     PIP_EXTRA_INDEX_URL: 'https://a https://ann:secret@b',
   };
   const given = (named: string[]): string[] => {
-    const options = { outer, named, kernel: {}, packages: '', hashSeed: 1, userSite: '' };
+    const options = { outer, named, kernel: {}, packages: '', hashSeed: 1, userSite: undefined };
     return Object.keys(kernelEnvironment(options)).filter((name) => name in outer);
   };
   assert.equal(given([]), ['JAX_PLATFORMS']);

@@ -74,7 +74,7 @@ export function quietHost(workspace: string): RuntimeHost {
   const place = createLocalLauncher({
     outer: process.env,
     workspace,
-    userSite: PYTHON.userSite,
+    userSite: PYTHON.userSite || undefined,
     log,
   });
   return { place, quotaBytes: 0, log };

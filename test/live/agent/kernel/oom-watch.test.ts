@@ -36,7 +36,7 @@ for (const version of [1, 2]) {
     watch.sample();
     const { cause } = diagnoseExit({ code: 137, outOfMemory: watch.limitHit()! });
     assert.match(cause, /out of memory.*100 MB, cgroup \/job\)/);
-    assert.match(adviceForExitText(cause), /agent's service/);
+    assert.match(adviceForExitText(cause)!, /agent's service/);
     watch.sample();
     assert.is(watch.limitHit(), undefined, 'an old kill');
     count(6, 5, 4);

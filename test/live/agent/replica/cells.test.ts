@@ -236,8 +236,8 @@ const LOAD_MS = 2.5 * applyMs;
 let cpuMs = 0;
 const SLOW_LOADS = [
   { how: 'imports', isKept: true, progress: () => ({ importing: 'slowlib', cpuMs: 0 }) },
-  { how: 'computes', isKept: true, progress: () => ({ importing: '', cpuMs: ++cpuMs }) },
-  { how: 'stands still', isKept: false, progress: () => ({ importing: '', cpuMs: 0 }) },
+  { how: 'computes', isKept: true, progress: () => ({ importing: undefined, cpuMs: ++cpuMs }) },
+  { how: 'stands still', isKept: false, progress: () => ({ importing: undefined, cpuMs: 0 }) },
 ];
 
 for (const { how, isKept, progress } of SLOW_LOADS)

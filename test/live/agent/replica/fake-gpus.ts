@@ -276,6 +276,6 @@ export class GpuProcess implements CudaControl {
     await this.#call();
     const canPark = this.#canPark;
     this.facts = { ...this.facts, usedMb: this.#usedMb, canPark };
-    return { usedMb: this.#usedMb, reason: canPark ? '' : 'it cannot be parked' };
+    return { usedMb: this.#usedMb, reason: canPark ? undefined : 'it cannot be parked' };
   }
 }

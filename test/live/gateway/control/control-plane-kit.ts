@@ -165,7 +165,7 @@ export async function archive({ controlPlane }: Kit, kernel: LiveKernel): Promis
 
 /** Finds every notebook without looking at a disk. */
 export const locateNowhere: ControlPlaneOptions['locate'] = async ({ path }) => ({
-  folder: { cwd: '/', notice: '' },
+  folder: { cwd: '/' },
   notebook: { file: path, isBlank: false },
 });
 

@@ -117,7 +117,7 @@ test('an interrupt without a shutdown reaches a detached cell', async () => {
 
 test("a killed batch client's cell ends", async () => {
   kit = startKit({
-    locate: async () => ({ folder: { cwd: '/', notice: '' }, notebook: undefined }),
+    locate: async () => ({ folder: { cwd: '/' }, notebook: undefined }),
   });
   const { id, client, kernel } = await open('batch');
   client.run('hang');

@@ -37,7 +37,7 @@ async function command(log: KernelLogStateMachine, code: string, history = ROOMY
   const parts = {
     table: { log, historyLimits: history },
     saving,
-    whyOff: '',
+    whyOff: undefined,
     usesGpus: () => false,
     ensure: done,
     select: done,
