@@ -6,7 +6,7 @@ export interface MissingBlobsReply {
   missing: readonly string[];
   /** True if the host could not hard-link any offered file, as when it is on another machine. */
   far?: boolean;
-  /** The most that one save should write to the host's disk. Agents before 0.6.0 leave it out. */
+  /** The most that one save should write to the host's disk. Absent if unknown or unneeded. */
   spareBytes?: number | undefined;
 }
 

@@ -73,7 +73,7 @@ interface Peer {
   lastHeartbeat: number;
   /** When the peer last heard from the gateway, on this host's clock. */
   gatewayHeardAt: number;
-  /** Whether the peer accepts large log entries as `forward-large`, a message older agents drop. */
+  /** Whether the peer has said that it accepts large log entries as `forward-large`. */
   takesLarge?: boolean;
   /**
    * Whether the peer can send fingerprints of a standby's variables. The executor compares them

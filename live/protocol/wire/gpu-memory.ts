@@ -43,7 +43,7 @@ export const CUDA_SHIM_PENDING_TEXT = 'its trial has not ended yet';
 /** What a heartbeat says about the memory of a host's real GPUs. */
 export interface GpuReport {
   readonly gpus: readonly GpuMemoryUse[];
-  /** the largest outside programs of each GPU; absent before 0.7.0 */
+  /** the largest outside programs of each GPU */
   readonly outsiders?: readonly (readonly ForeignGpuProcess[])[];
   /** the driver does not answer, and `gpus` is its last reading */
   readonly isStale: boolean;
@@ -51,7 +51,6 @@ export interface GpuReport {
   readonly contextMb?: number | undefined;
   /** host memory that parked processes may fill, unless the option `parkedMb` fixes it */
   readonly parkableMb?: number | undefined;
-  /** absent before 0.7.0 */
   readonly parking?: ParkingStatus | undefined;
   /** why failed allocations cannot ask for room on this host; absent if they can */
   readonly whyNoRoom?: string | undefined;

@@ -322,7 +322,7 @@ export type GatewayNotification =
   /**
    * Lists all hosts and the `revoked` public keys. Sent first when an agent connects, and again on
    * every change. `grants` means that the agent can ask this gateway for a kernel process's rights
-   * and secrets, with `want-grant`. `options` are the site's options for hosts, from 0.6.0 on.
+   * and secrets, with `want-grant`. `options` are the site's options for hosts.
    */
   | {
       t: 'hosts';
@@ -439,15 +439,15 @@ export type AgentNotification =
       at: number;
       positions: readonly ReplicaHeartbeat[];
       vitals?: HostVitals;
-      /** Sent about once a second, on Linux, from version 0.5.0 on. */
+      /** Sent about once a second, on Linux. */
       memory?: HostMemoryReport;
       /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
-      /** Sent by hosts with real GPUs, from version 0.5.0 on. */
+      /** Sent by hosts with real GPUs. */
       gpuReport?: GpuReport;
       /** the GPU driver's error while the agent cannot query it; absent before 0.8.0 */
       driverError?: string;
-      /** The hosts from which this one gets no messages. Absent if none, and before 0.7.0. */
+      /** The hosts from which this one gets no messages. Absent if none. */
       unheard?: readonly string[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
@@ -544,10 +544,10 @@ export interface AgentHello {
   hasOtherGateways?: boolean;
   /**
    * Present if the agent asks the gateway for each kernel process's rights. Says whether it can run
-   * kernels as any Unix account or only as its own. Absent in version 0.1.
+   * kernels as any Unix account or only as its own.
    */
   grants?: 'any-account' | 'own-account';
-  /** False if the host runs kernels as plain processes. Absent before version 0.3.0. */
+  /** False if the host runs kernels as plain processes. */
   hasContainers?: boolean | undefined;
   /** The Docker network of kernels, if containers can reach each other on it. */
   openNetwork?: string | undefined;
@@ -556,27 +556,27 @@ export interface AgentHello {
   checksNeed?: boolean;
   /** Always true. The gateway refuses an agent without it as too old. */
   knowsAskedGpus?: boolean;
-  /** The agent answers `describe-setup`. Absent with containers, and before 0.7.0. */
+  /** The agent answers `describe-setup`. Absent with containers. */
   describesSetup?: boolean;
-  /** The agent answers `read-log`. Only joined hosts with a log file do, from 0.7.0 on. */
+  /** The agent answers `read-log`. Only joined hosts with a log file do. */
   offersLog?: boolean;
   /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */
   gpuReport?: GpuReport;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
-  /** URL of the agent's object store without secrets, or 'none'. Absent in version 0.1. */
+  /** URL of the agent's object store without secrets, or 'none'. */
   store?: string;
   gpus: number;
-  /** No real GPU is behind the host's GPUs. Absent before version 0.4.0. */
+  /** No real GPU is behind the host's GPUs. */
   hasSimulatedGpus?: boolean;
-  /** See `HostStatus`. Absent without real GPUs, and before version 0.4.0. */
+  /** See `HostStatus`. Absent without real GPUs. */
   gpuModels?: readonly string[];
-  /** Each real GPU, in the host's order. Absent before version 0.6.0. */
+  /** Each real GPU, in the host's order. */
   gpuList?: readonly { model: string; memoryMb: number }[];
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;
-  /** The measured size, whereas the figures above are nominal. Absent before version 0.4.0. */
+  /** The measured size, whereas the figures above are nominal. */
   machine?: { cpus: number; memoryMb: number };
   /** Why this host cannot keep kernels from using GPUs not assigned to them. Absent if it can. */
   unguardedGpus?: string;
@@ -602,7 +602,7 @@ export interface ReplicaHeartbeat {
   pid: number;
   /** The memory that ending the process would free. Absent if the agent cannot measure it. */
   memoryMb?: number;
-  /** The expected size of a second process that verifies the variables. Absent up to 0.5.0. */
+  /** The expected size of a second process that verifies the variables. Sent with `memoryMb`. */
   verifyMb?: number;
   /** The kernel's variables are being verified now, possibly in a second process on this host. */
   isVerifying?: true;
@@ -618,7 +618,7 @@ export interface ReplicaHeartbeat {
    * and how many bytes remain. Sent only by the Raft leader, and only if there is a store.
    */
   store?: { saved: boolean; since: number; bytes: number };
-  /** Log index of the store's newest copy. Sent with `store`, from version 0.4.0 on. */
+  /** Log index of the store's newest copy. Sent with `store`. */
   storedIndex?: number;
   /** How long the running cell's GPUs have been idle. Absent while they are busy. */
   gpuIdleMs?: number;
@@ -647,7 +647,7 @@ export interface ReplicaHeartbeat {
   isSuspended?: boolean;
   /** The GPUs that the running cell needs after all, because it called CUDA while parked. */
   lateGpus?: readonly number[];
-  /** Total time for which the running cell has been suspended. Absent in version 0.2.0. */
+  /** Total time for which the running cell has been suspended. */
   suspendedMs?: number;
   /** How long the running cell's current suspension has lasted. Included in `suspendedMs`. */
   suspensionMs?: number;

@@ -35,19 +35,17 @@ export interface HostMemoryState {
   readonly totalMb: number;
   /** Includes the memory of processes that are ending. */
   readonly availableMb: number;
-  /** The size of each kernel that will soon be loaded into a second process for verification. */
-  readonly verifyMb: readonly number[];
   /** The processes that are on GPUs while a cell waits for GPUs. */
   readonly toPark?: readonly ParkingCandidate[];
 }
 
-export function isShortOfMemory(memory: Omit<HostMemoryState, 'verifyMb'>): boolean {
+export function isShortOfMemory(memory: HostMemoryState): boolean {
   return spareMb(memory) < 0;
 }
 
 /** The candidates that should end now. */
 export function chooseEvictions<Each extends EvictionCandidate>(
-  { totalMb, availableMb, verifyMb, toPark = [] }: HostMemoryState,
+  { totalMb, availableMb, toPark = [] }: HostMemoryState,
   candidates: readonly Each[],
 ): Each[] {
   const idleFor = (ms: number): Each[] =>
@@ -63,11 +61,6 @@ export function chooseEvictions<Each extends EvictionCandidate>(
     const givers = isOnlyWay ? idle : longIdle;
     if (missingMb > 0 && missingMb <= sizeOf(givers)) return fewest(givers, missingMb);
   }
-
-  // A verification needs all of its memory at once, so make room for the largest one that can fit.
-  const goals = verifyMb.flatMap((mb) => [mb + reserveMb, mb]);
-  const goalMb = Math.max(0, ...goals.filter((mb) => mb <= availableMb + sizeOf(longIdle)));
-  if (goalMb > reserveMb) return fewest(longIdle, goalMb - availableMb);
 
   const lackingMb = reserveMb - availableMb;
   const gains = sizeOf(idle) >= Math.min(lackingMb, availableMb * MIN_GAIN_SHARE);

@@ -31,7 +31,6 @@ interface Processes extends EvictionCandidate {
 /** The memory that one or more hosts draw on, and the kernels' processes in it. */
 interface Pool extends HostMemoryState {
   availableMb: number;
-  readonly verifyMb: number[];
   /** Absent while no cell needs parking, and for a user's limit, which parking does not use. */
   readonly toPark?: ParkingCandidate[];
   readonly candidates: Processes[];
@@ -94,7 +93,6 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
     const pool = pools.get(memory!.pool) ?? {
       ...memory!,
-      verifyMb: [],
       ...(isParkingAwaited && { toPark: [] }),
       candidates: [],
     };
@@ -104,8 +102,7 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
     for (const { user, memoryMb, limits } of memory!.users ?? []) {
       const totalMb = limits.memoryMb;
       const availableMb = Math.max(0, totalMb - memoryMb);
-      if (totalMb > 0)
-        pools.set(`${id} ${user}`, { totalMb, availableMb, verifyMb: [], candidates: [] });
+      if (totalMb > 0) pools.set(`${id} ${user}`, { totalMb, availableMb, candidates: [] });
     }
   }
   for (const kernel of kernels)
@@ -153,8 +150,6 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, mome
   // A verification that is already running is included in the host's reported memory use.
   const awaitsRoom = isFront && isPending && !hasStandby && !position!.isVerifying;
   const verifyMb = position!.verifyMb ?? mb;
-  // An agent of 0.5.0 gives no size, and starts its second process whether that fits or not.
-  if (awaitsRoom && !kernel.isNeeded && position!.verifyMb === undefined) pool.verifyMb.push(mb);
 
   // Verification needs either the standbys, or room for a second process.
   if (isPending && (!isFront || (awaitsRoom && verifyMb > pool.availableMb))) return;

@@ -186,7 +186,7 @@ export class LiveKernel {
   get startFailure(): string {
     if (this.servingReplica() !== undefined || this.restoring) return '';
     for (const { host, position } of this.members.values()) {
-      // Agents of 0.2.0 give a reason only when they stop trying.
+      // An agent gives a reason only from the second failure on.
       const why = position?.startFailure ?? (position?.process === 'dead' && this.life.lastFailure);
       if (why) return `the kernel's process does not start on ${host}: ${why}`;
     }

@@ -22,12 +22,7 @@ const SOCKET = { pinned: ['s: socket'], pinKinds: ['value'] };
 const caveat = (kind: string) => ({ pinned: [`x: ${kind}`], pinKinds: [kind] });
 
 /** The places of the chosen among candidates of [MB, idle minutes, keep level], of 10,000 MB. */
-function chosen(
-  availableMb: number,
-  rows: number[][],
-  verifyMb: number[] = [],
-  parkMb: number[] = [],
-): number[] {
+function chosen(availableMb: number, rows: number[][], parkMb: number[] = []): number[] {
   const candidates = rows.map(([mb = 0, minutes = 0, keepLevel = 0], at) => ({
     at,
     mb,
@@ -35,9 +30,7 @@ function chosen(
     idleMs: minutes * MINUTE_MS,
   }));
   const toPark = parkMb.map((mb) => ({ mb, isOnlyWay: true }));
-  return chooseEvictions({ totalMb: 10_000, availableMb, verifyMb, toPark }, candidates).map(
-    ({ at }) => at,
-  );
+  return chooseEvictions({ totalMb: 10_000, availableMb, toPark }, candidates).map(({ at }) => at);
 }
 
 test('a shortage ends the longest idle kernels, and no more than it needs', () => {
@@ -57,22 +50,12 @@ test('no kernel ends for a shortage that it would hardly ease', () => {
   assert.equal(chosen(950, [[80, 90]]), [0]);
 });
 
-test('room for a verification is made early, and only if it can be made', () => {
-  const two = [30, 20].map((minutes) => [1_000, minutes]);
-  assert.equal(chosen(3_000, two, [2_000]), []);
-  assert.equal(chosen(3_000, two, [2_500]), [0]);
-  assert.equal(chosen(3_000, two, [4_500]), [0, 1]);
-  assert.equal(chosen(3_000, two, [6_000]), []);
-  assert.equal(chosen(3_000, two, [6_000, 2_500]), [0]);
-  assert.equal(chosen(3_000, [[1_000, 3]], [2_500]), [], 'its user only pauses');
-});
-
 test('idle kernels make room for parking, but only if that is enough', () => {
   const two = [3, 2].map((minutes) => [1_000, minutes]);
-  assert.equal(chosen(1_900, two, [], [800]), []);
-  assert.equal(chosen(1_900, two, [], [2_500, 1_500]), [0]);
-  assert.equal(chosen(1_900, two, [], [2_500]), [0, 1]);
-  assert.equal(chosen(1_900, two, [], [3_000]), []);
+  assert.equal(chosen(1_900, two, [800]), []);
+  assert.equal(chosen(1_900, two, [2_500, 1_500]), [0]);
+  assert.equal(chosen(1_900, two, [2_500]), [0, 1]);
+  assert.equal(chosen(1_900, two, [3_000]), []);
 });
 
 let kit: Kit;
@@ -242,16 +225,6 @@ scenario('standbys end before any kernel does', { hosts: 3, config: {} }, async 
   assert.is(kit.agents.availableMb(), 1_300);
   await leave(5_000);
   assert.is([...kernel.members.values()].filter(({ ready }) => ready).length, 1);
-});
-
-scenario('a kernel that awaits verification gets room for a second process', {}, async () => {
-  kit.agents.memory!.processMb = 2_000;
-  await notebook(60);
-  const active = await notebook(0, { verification: 'passed' });
-  await leave(2_500);
-  assert.is(asleep(), '00');
-  active.notify({ verification: 'pending' });
-  await until(() => asleep() === '10', 'the idle one makes room');
 });
 
 scenario('an operator may choose the hour', { limits: { keepAwakeDays: 0 } }, async () => {
