@@ -189,7 +189,7 @@ export function printResult(given: ParsedArguments, text: string, json: unknown)
 }
 
 /** The command that was typed, quoted so that it can be pasted into a shell. */
-export function typedCommandLine(): string {
+export function quotedCommandLine(): string {
   return `nbos ${shellJoin(process.argv.slice(2))}`;
 }
 

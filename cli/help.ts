@@ -47,7 +47,7 @@ const GROUPS = [
  * Groups the commands in yargs's top-level help by audience (users, operators, researchers).
  * Commands that are not in GROUPS are listed last.
  */
-export function groupedHelp(help: string): string {
+export function groupHelpByAudience(help: string): string {
   return help.replace(/^\S.*\n( {2}nbos .*\n(?: .*\n)*)/m, (_, list: string) => {
     const entries = new Map(
       list.split(/^(?= {2}nbos )/m).map((text) => [text.trim().split(/\s+/)[1], text]),

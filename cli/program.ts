@@ -2,13 +2,13 @@
 import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { NbosError } from '../core/errors.ts';
-import { toOutOfMemoryError, watchHeap } from '../experiments/run/memory.ts';
+import { toOutOfMemoryError, watchHeap } from '../experiments/run/heap-limits.ts';
 import { interruptController } from '../util/async/interrupt.ts';
-import { sourceMapStack } from '../util/source-stack.ts';
+import { sourceMapStack } from '../util/source-map-stack.ts';
 import { nearestWord } from '../util/text/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import type { CommandParser } from './arguments.ts';
-import { groupedHelp, SHORT_HELP } from './help.ts';
+import { groupHelpByAudience, SHORT_HELP } from './help.ts';
 
 const INTERRUPTED = 130;
 const WIDEST = 100;
@@ -228,7 +228,7 @@ const heapWatch = isOffline ? watchHeap(giveUp) : undefined;
 try {
   if (/^(--help|-h|help)$/.test(words.join(' '))) process.stdout.write(`${SHORT_HELP}\n`);
   else if (/^((--help|-h|help) --all|--all (--help|-h))$/.test(words.join(' ')))
-    process.stdout.write(`${groupedHelp(await build([]).getHelp())}\n`);
+    process.stdout.write(`${groupHelpByAudience(await build([]).getHelp())}\n`);
   else await build(words).parseAsync();
   // Report an interruption, except for offline commands such as `simulate`: if one of those returns
   // without throwing, it has finished its work despite the signal.

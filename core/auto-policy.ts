@@ -1,13 +1,13 @@
 // `auto` is a rule that picks a built-in policy for a cluster. Runs and journals record the pick.
 
-import { hostBoundsOf, resolveConfig } from './config/config.ts';
+import { hostCountBoundsOf, resolveConfig } from './config/config.ts';
 import type { PartialConfig } from './config/options.ts';
 import { aheadPolicy } from './policies/ahead.ts';
 import { fairPolicy } from './policies/fair.ts';
 import type { Policy } from './policies/policy.ts';
 import { sharedPolicy } from './policies/shared.ts';
 
-export const AUTO_POLICY = {
+export const AUTO_POLICY_DESCRIPTION = {
   name: 'auto',
   summary: 'chooses shared on a fixed cluster, and ahead on one that can grow',
 } as const;
@@ -15,7 +15,7 @@ export const AUTO_POLICY = {
 /** The policy that `auto` stands for on the cluster that these options describe. */
 export function chooseAutoPolicy(...layers: readonly PartialConfig[]): Policy {
   const config = resolveConfig(aheadPolicy.defaults, { gpuSharing: 'managed' }, ...layers);
-  const { min, max } = hostBoundsOf(config);
+  const { min, max } = hostCountBoundsOf(config);
   if (min < max && config.scaling !== 'none') return aheadPolicy;
   return config.gpuSharing === 'none' ? fairPolicy : sharedPolicy;
 }

@@ -1,7 +1,11 @@
 import type { HostType } from './config/options.ts';
 import type { JobMetadata } from './job-metadata.ts';
 import type { GpuMemory, RerunCause } from './state/gpu.ts';
-import type { EvictionFacts, GpuHandoverWork, IdleGpuState } from './state/idle-gpu-state.ts';
+import type {
+  GpuHandoverReport,
+  IdleGpuState,
+  ProcessEvictionInfo,
+} from './state/idle-gpu-state.ts';
 import type { ResourceVector } from './state/resources.ts';
 
 /**
@@ -19,7 +23,7 @@ export type SchedulerEvent =
   | HostLost
   | HostSuspected
   | HostPartitioned
-  | HostOffered
+  | UnrequestedHostOffered
   | DrainRequested
   | DeviceExcluded
   | DeviceRestored
@@ -45,7 +49,7 @@ export type SchedulerEvent =
   | SessionReset
   | KernelStored
   | KernelUnreachable
-  | KernelResized
+  | ReplicaCountChanged
   | ReplicaAdopted
   | PrewarmedProcessTaken
   | ExecutionYielded
@@ -80,7 +84,7 @@ export interface LiveSiteInfo {
   readonly rentsForStandbys: boolean;
 }
 /** Changes the number of a kernel's replicas. Ignored while one of them migrates. */
-export interface KernelResized {
+export interface ReplicaCountChanged {
   kind: 'kernel-resized';
   at: number;
   session: number;
@@ -141,7 +145,7 @@ export interface HostPartitioned {
  * Reports that a host is available which the scheduler did not request. The scheduler then requests
  * one more host, unless the cluster is at its maximum.
  */
-export interface HostOffered {
+export interface UnrequestedHostOffered {
   kind: 'host-offered';
   at: number;
   /** The host runs already, so neither a backoff nor the limit of a host type applies. */
@@ -239,7 +243,7 @@ export interface CellSubmitted {
    */
   isJob?: boolean;
   job?: JobMetadata | undefined;
-  /** the GPUs that suit this cell (see `state/gpu-types.ts`); default: those of its session */
+  /** the GPUs that suit this cell (see `state/gpu-type-matching.ts`); default: those of its session */
   gpuType?: string;
   /** the cell must not share a GPU */
   wholeGpus?: boolean | undefined;
@@ -370,7 +374,7 @@ export interface CellCancelled {
 }
 /**
  * An operator moves a replica; `host` -1 lets the scheduler choose. Without a valid target nothing
- * happens, and `whyNotMoved` gives the reason.
+ * happens, and `whyCannotMoveToHost` gives the reason.
  */
 export interface MoveRequested {
   kind: 'move-requested';
@@ -512,12 +516,12 @@ export interface ExecutionReleased {
    * what the host did to prepare the cell's GPUs; omitted if no process was restarted or had its
    * GPU state moved to or from host memory
    */
-  cards?: GpuHandoverWork | undefined;
+  cards?: GpuHandoverReport | undefined;
   /**
    * GPU memory that the process keeps after the cell, and whether it can be parked or restarted.
    * Only the simulator sets this; live hosts send a `cards-kept` event instead.
    */
-  keeps?: EvictionFacts | undefined;
+  keeps?: ProcessEvictionInfo | undefined;
   /** the part of `runMs` that neighbours on a shared GPU added; only the simulator knows it */
   slowedMs?: number;
 }
@@ -582,7 +586,7 @@ export interface ExecutionResumed {
   at: number;
   execution: number;
   ticket: number;
-  cards?: GpuHandoverWork | undefined;
+  cards?: GpuHandoverReport | undefined;
 }
 /**
  * A suspended cell cannot resume on its shared GPU, because a neighbour has grown since the plan

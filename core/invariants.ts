@@ -1,9 +1,9 @@
 import { assert } from './errors.ts';
 import { hasTooManyFailedStarts } from './kernels/kernel.ts';
 import { LazyHostView, lazyHostViews } from './policy-calls/lazy-views.ts';
-import { notebookLists } from './policy-calls/notebook-lists.ts';
-import { ContendingUsers } from './state/contenders.ts';
-import { type Execution, hostAllocationsOf, isUnderWay } from './state/execution.ts';
+import { refreshNotebookLists } from './policy-calls/notebook-lists.ts';
+import { ContendingUsers } from './state/contending-users.ts';
+import { type Execution, hasRunInProgress, hostAllocationsOf } from './state/execution.ts';
 import { isOnGpu } from './state/gpu.ts';
 import { countBits, excludedGpuMillis, type Host } from './state/host.ts';
 import {
@@ -244,7 +244,7 @@ function checkTotals(state: SchedulerState, hosts: readonly Host[]): void {
 
 function checkRunIndex({ runs, hosts, executions }: SchedulerState): void {
   if (runs === undefined) return;
-  const underWay = executions.slots.filter(isUnderWay);
+  const underWay = executions.slots.filter(hasRunInProgress);
   const indexed = hosts.reduce((sum, { id }) => sum + runs.on(id).length, 0);
   const hasAll = underWay.every((each) => runs.on(each.ranOn).includes(each));
   assert(hasAll && indexed === underWay.length, 'index of the runs on each host');
@@ -265,7 +265,7 @@ function checkHostWindows(state: SchedulerState): void {
 
 function checkNotebookLists(state: SchedulerState): void {
   if (state.changedSessions === undefined) return;
-  const { open, idleGroups } = notebookLists(state);
+  const { open, idleGroups } = refreshNotebookLists(state);
   const isOpen = open.every(({ session }) => state.sessions[session]!.state !== 'closed');
   assert(isOpen && open.length === state.totals.sessionsOpen, 'list of the open notebooks');
   let unfiled = open.filter((notebook) => notebook.state !== 'busy').length;

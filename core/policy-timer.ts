@@ -1,9 +1,9 @@
 import { NbosError } from './errors.ts';
 import { continueDraining, drainForPolicy } from './kernels/drains.ts';
-import { prefersToStay, requestMove } from './kernels/migrations.ts';
+import { mustPolicyLeaveReplica, requestMove } from './kernels/migrations.ts';
 import type { PolicyAction } from './policies/policy.ts';
 import { clusterViewForTimer } from './policy-calls/view-builders.ts';
-import { markClaimsDirty } from './state/dirty-marks.ts';
+import { markPlacementQueueDirty } from './state/dirty-marks.ts';
 import type { Session } from './state/session.ts';
 import type { SchedulerState } from './state/state.ts';
 
@@ -31,7 +31,7 @@ export function runPolicyTimer(state: SchedulerState): void {
   // `onTimer` may have changed policy state that the policy's `order` function reads.
   state.queue.sortAgain();
   // Another cell may now be first in the queue, so retry the waiting work.
-  markClaimsDirty(state);
+  markPlacementQueueDirty(state);
 }
 
 /**
@@ -50,7 +50,7 @@ function act(state: SchedulerState, action: PolicyAction): void {
         throw fault(state, `moves a replica from host ${action.from}`, 'its `hosts`');
       const isPinned = session.pinned && replica === session.lastReplica;
       const move = { session: session.id, replica, host: hostOf(state, action.to).id };
-      if (!isPinned && !prefersToStay(session, replica)) requestMove(state, move);
+      if (!isPinned && !mustPolicyLeaveReplica(session, replica)) requestMove(state, move);
       break;
     }
     case 'hibernate': {

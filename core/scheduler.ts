@@ -1,11 +1,11 @@
-import { shouldRerunOnFreeGpu } from './allocation/free-gpu.ts';
+import { shouldRerunOnFreeGpu } from './allocation/free-gpu-advice.ts';
 import { MEASURED_MEMORY_RULES } from './allocation/measured-memory-rules.ts';
 import { PLAIN_SHARING_MEMORY_RULES } from './allocation/plain-sharing-rules.ts';
 import {
   handleGpusMeasured,
   handleGpuVacated,
   handleSessionReset,
-  learnNeedFromReport,
+  learnMemoryNeedFromReport,
 } from './allocation/shared-gpu-reports.ts';
 import { buildWaitReport } from './allocation/wait-report.ts';
 import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adoption.ts';
@@ -14,7 +14,7 @@ import {
   handleDeviceExcluded,
   handleDeviceRestored,
   handleLossOfHost,
-} from './cells/losses.ts';
+} from './cells/host-and-device-loss.ts';
 import {
   handleExecutionFailed,
   handleExecutionReleased,
@@ -42,7 +42,7 @@ import type {
   SchedulerEventKind,
   SessionOpened,
 } from './events.ts';
-import { setAwaitingInput } from './fair-share/prompts.ts';
+import { setAwaitingInput } from './fair-share/awaiting-input.ts';
 import { armRankingTimer, handleRankingTimer, setUserShare } from './fair-share/ranks.ts';
 import { applyIdleGpuReport } from './gpus/processes.ts';
 import { couldEverFit } from './hosts/admission.ts';
@@ -51,17 +51,22 @@ import {
   handleHostFailed,
   handleHostReleased,
   handleHostUp,
-  retryHost,
+  retryWaitingWorkOnHost,
   setHostPartitioned,
-  suspectHost,
+  setHostSuspected,
 } from './hosts/lifecycle.ts';
+import { initLiveSite } from './hosts/live-site-hosts.ts';
 import { handlePoolContainerStarted } from './hosts/prewarm-pool.ts';
 import { addUnrequestedHost, provision } from './hosts/provisioning.ts';
-import { initLiveSite } from './hosts/site.ts';
 import { countFailedStart } from './hosts/start-failures.ts';
 import { checkInvariants } from './invariants.ts';
 import { requestDrain } from './kernels/drains.ts';
-import { closeSession, markActiveCell, openKernel, stopKernel } from './kernels/kernel.ts';
+import {
+  closeSession,
+  markActiveCellDirty,
+  requestKernelReplicas,
+  stopKernel,
+} from './kernels/kernel.ts';
 import {
   handleMigrationJoined,
   handleMigrationStarted,
@@ -69,6 +74,7 @@ import {
   requestMove,
 } from './kernels/migrations.ts';
 import { armIdleTimeout, reclaimIdleKernel } from './kernels/reclamation.ts';
+import { setKernelReplicaCount } from './kernels/replica-count.ts';
 import {
   handleReplicaContainerUp,
   handleReplicaReady,
@@ -76,7 +82,6 @@ import {
   handleStartSucceeded,
   retryStart,
 } from './kernels/replicas.ts';
-import { resizeKernel } from './kernels/resizing.ts';
 import { beginScalingRound, handleEmptyHostTimer } from './kernels/scaling.ts';
 import { setKernelUnreachable } from './kernels/unreachable.ts';
 import { PLACEMENTS } from './placements/index.ts';
@@ -85,8 +90,8 @@ import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { runSchedulingPass } from './scheduling-pass.ts';
 import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
-import { mustStayOnReplica } from './state/must-stay.ts';
 import type { WaitReport } from './state/plan.ts';
+import { mustStayOnReplica } from './state/replica-pinning.ts';
 import { ZERO_RESOURCES } from './state/resources.ts';
 import { gpuUseOf, newSession, type Session } from './state/session.ts';
 import { restoreState, type SchedulerSnapshot, takeSnapshot } from './state/snapshot.ts';
@@ -109,12 +114,12 @@ const HANDLERS: Handlers = {
   },
   'host-up': (state, event) => {
     handleHostUp(state, event);
-    if (event.isSuspect) suspectHost(state, event.host, true);
+    if (event.isSuspect) setHostSuspected(state, event.host, true);
   },
   'host-failed': (state, { host }) => handleHostFailed(state, host),
   'host-released': (state, { host }) => handleHostReleased(state, host),
   'host-lost': (state, { host }) => handleLossOfHost(state, host),
-  'host-suspected': (state, { host, on }) => suspectHost(state, host, on),
+  'host-suspected': (state, { host, on }) => setHostSuspected(state, host, on),
   'host-apart': (state, { host, on }) => setHostPartitioned(state, host, on),
   'host-offered': (state, { isRunning }) => {
     if (isRunning) addUnrequestedHost(state);
@@ -165,7 +170,7 @@ const HANDLERS: Handlers = {
   'session-adopted': (state, event) => adoptSession(state, event),
   'replica-adopted': (state, event) => adoptReturnedReplica(state, event),
   'kernel-away': (state, event) => setKernelUnreachable(state, event),
-  'kernel-resized': (state, event) => resizeKernel(state, event),
+  'kernel-resized': (state, event) => setKernelReplicaCount(state, event),
   'execution-adopted': (state, event) => adoptExecution(state, event),
   'execution-failed': (state, event) => handleExecutionFailed(state, event),
   'cell-cancelled': (state, { session, cell }) => cancelWaitingCell(state, session, cell),
@@ -173,14 +178,14 @@ const HANDLERS: Handlers = {
   'session-pinned': (state, { session, pinned, stays }) => {
     const known = state.sessions[session];
     if (known === undefined) return;
-    if (mustStayOnReplica(state, known) && stays !== known.stays) markActiveCell(state, known);
+    if (mustStayOnReplica(state, known) && stays !== known.stays) markActiveCellDirty(state, known);
     known.pinned = pinned;
     if (known.stays !== stays) known.stays = stays;
   },
   'session-limited': (state, event) => setQuota(state, event),
   'cards-kept': (state, event) => {
     applyIdleGpuReport(state, event.container, event.kept);
-    if (state.sharesGpus) learnNeedFromReport(state, event);
+    if (state.sharesGpus) learnMemoryNeedFromReport(state, event);
   },
   'gpus-measured': (state, event) => handleGpusMeasured(state, event),
   'gpu-vacated': (state, event) => handleGpuVacated(state, event),
@@ -190,7 +195,7 @@ const HANDLERS: Handlers = {
     const known = state.sessions[session];
     if (known?.state !== 'open' || known.active !== -1 || !state.keepsKernels) return;
     if (on) stopKernel(state, known);
-    else if (known.kernel === 'idle') openKernel(state, known);
+    else if (known.kernel === 'idle') requestKernelReplicas(state, known);
   },
   'execution-yielded': (state, event) => handleExecutionYielded(state, event),
   'execution-released': (state, event) => handleExecutionReleased(state, event),
@@ -209,12 +214,12 @@ const HANDLERS: Handlers = {
     if (timer === 'scaling') beginScalingRound(state);
     else if (timer === 'empty-host') handleEmptyHostTimer(state, key);
     else if (timer === 'reclaim') reclaimIdleKernel(state, key);
-    else if (timer === 'pin') markActiveCell(state, state.sessions[key]!);
+    else if (timer === 'pin') markActiveCellDirty(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
     else if (timer === 'turns') handleRankingTimer(state);
     else if (timer === 'resume') markHostDirty(state, key);
     else if (timer === 'sharing') markHostDirty(state, key, 0);
-    else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
+    else if (timer === 'host-retry') retryWaitingWorkOnHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },
 };
@@ -231,7 +236,7 @@ function openSession(state: SchedulerState, event: SessionOpened): void {
   if (neededMb) gpuUseOf(session).neededMb = neededMb;
   addSession(state, session);
   if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
-  openKernel(state, session);
+  requestKernelReplicas(state, session);
   armIdleTimeout(state, session);
 }
 
@@ -256,7 +261,7 @@ function containerStarted(state: SchedulerState, event: ContainerStarted): void 
     session.lastReplica = container.replica;
     session.lastContainer = id;
   }
-  if (container.role === 'execution') markActiveCell(state, session);
+  if (container.role === 'execution') markActiveCellDirty(state, session);
   else if (migration === undefined) handleReplicaContainerUp(state, session, container);
   else handleMigrationStarted(state, session, migration);
 }

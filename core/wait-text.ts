@@ -1,4 +1,4 @@
-import { MAX_JOBS_PER_GPU } from './allocation/sweeps.ts';
+import { MAX_USER_JOBS_PER_GPU } from './allocation/sweep-job-admission.ts';
 import type {
   GpuMemoryShortage,
   PlannerWaitCause,
@@ -31,7 +31,7 @@ const CAUSES: Readonly<Record<PlannerWaitCause, string>> = {
   crowded:
     'Notebooks in use fill the host, and no more can be parked, so further ones enter one at a time.',
   'sweep-unmeasured': 'It starts once the GPU memory of your previous job has been measured.',
-  'sweep-full': `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`,
+  'sweep-full': `At most ${MAX_USER_JOBS_PER_GPU} of your jobs share one GPU.`,
   'before-move': 'Its notebook moves to another GPU once its variables are saved.',
 };
 
@@ -72,7 +72,7 @@ const FOR_OTHERS: Readonly<Partial<Record<PlannerWaitCause | PreemptionObjection
   quota: "Its owner's other cells have all the GPUs that the owner may hold at once.",
   'sweep-unmeasured':
     "It starts once the GPU memory of its owner's previous job has been measured.",
-  'sweep-full': `At most ${MAX_JOBS_PER_GPU} jobs of one user share one GPU.`,
+  'sweep-full': `At most ${MAX_USER_JOBS_PER_GPU} jobs of one user share one GPU.`,
   'equal-use':
     'Its owner has used about as much GPU time lately as a user who is running, so they take turns.',
   'more-use': 'Its owner has used more GPU time lately than a user who is running.',

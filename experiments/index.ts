@@ -15,7 +15,7 @@ export {
   readReport,
   type Trace,
 } from '../traces/index.ts';
-export { resample, type SampleRequest, sample } from '../traces/native/sample.ts';
+export { resample, type SampleRequest, sample } from '../traces/native/trace-transforms.ts';
 export { type SynthesisRequest, synthesize, synthesizeDemo } from '../traces/synthesize/index.ts';
 export { type Matrix, parseExperiment, readExperiment } from './matrix/matrix.ts';
 export type { ComparedMeasure, ComparedPolicy } from './report/comparison.ts';

@@ -1,24 +1,24 @@
 import { NbosError } from '../core/errors.ts';
-import { ENGINE_OPTIONS } from './agent/container/limits.ts';
-import { KERNEL_OPTIONS } from './agent/kernel/limits.ts';
-import { AGENT_OPTIONS } from './agent/limits.ts';
-import { REPLICA_OPTIONS } from './agent/replica/options.ts';
-import { HTTP_OPTIONS } from './gateway/http/limits.ts';
-import { GATEWAY_OPTIONS } from './gateway/limits.ts';
-import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
-import { INBOX_OPTIONS } from './protocol/jupyter/inbox.ts';
+import { ENGINE_LIMIT_OPTIONS } from './agent/container/limits.ts';
+import { KERNEL_LIMIT_OPTIONS } from './agent/kernel/limits.ts';
+import { AGENT_LIMIT_OPTIONS } from './agent/limits.ts';
+import { REPLICA_LIMIT_OPTIONS } from './agent/replica/options.ts';
+import { HTTP_LIMIT_OPTIONS } from './gateway/http/limits.ts';
+import { GATEWAY_LIMIT_OPTIONS } from './gateway/limits.ts';
+import { WORKLOAD_LIMIT_OPTIONS } from './gateway/workloads/limits.ts';
+import { INBOX_LIMIT_OPTIONS } from './protocol/jupyter/inbox-limits.ts';
 
 /** The options that only the gateway reads. */
-const OF_GATEWAY = { ...GATEWAY_OPTIONS, ...HTTP_OPTIONS, ...WORKLOAD_OPTIONS };
+const OF_GATEWAY = { ...GATEWAY_LIMIT_OPTIONS, ...HTTP_LIMIT_OPTIONS, ...WORKLOAD_LIMIT_OPTIONS };
 
 /** All configurable limits of the gateway, hosts and kernels, by their unique option names. */
 export const LIVE_OPTIONS = {
   ...OF_GATEWAY,
-  ...AGENT_OPTIONS,
-  ...ENGINE_OPTIONS,
-  ...REPLICA_OPTIONS,
-  ...KERNEL_OPTIONS,
-  ...INBOX_OPTIONS,
+  ...AGENT_LIMIT_OPTIONS,
+  ...ENGINE_LIMIT_OPTIONS,
+  ...REPLICA_LIMIT_OPTIONS,
+  ...KERNEL_LIMIT_OPTIONS,
+  ...INBOX_LIMIT_OPTIONS,
 };
 
 /** Values that override the defaults of a live system's limits, by option name. */
@@ -30,8 +30,8 @@ export function limitsOfHosts(limits: LimitOverrides): LimitOverrides {
 }
 
 /** Whether a host reads this option whenever it opens a replica, and not only when it starts. */
-export function isReadForEachReplica(name: string): boolean {
-  return name in REPLICA_OPTIONS;
+export function isPerReplicaOption(name: string): boolean {
+  return name in REPLICA_LIMIT_OPTIONS;
 }
 
 /** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */
@@ -45,7 +45,7 @@ const MINIMUMS = [
  * defaults for those not given. Returns `given` unchanged.
  * @throws NbosError config-bad-value
  */
-export function reconcileLimits(given: LimitOverrides): LimitOverrides {
+export function checkLimitConsistency(given: LimitOverrides): LimitOverrides {
   const limitOf = (name: string): number => given[name] ?? LIVE_OPTIONS[name]!.default;
   for (const [name, times, other, harm] of MINIMUMS) {
     const min = times * limitOf(other);

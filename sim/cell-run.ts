@@ -1,5 +1,5 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../core/events.ts';
-import type { EvictionFacts, GpuHandoverWork } from '../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport, ProcessEvictionInfo } from '../core/state/idle-gpu-state.ts';
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 
@@ -21,8 +21,8 @@ export interface SimulatedCellRun {
   writeState: 'none' | 'background' | 'critical';
   /** true if the process keeps its GPU memory after the run; `keeps` then gives the details */
   staysOnGpus: boolean;
-  keeps: EvictionFacts | undefined;
-  cards: GpuHandoverWork | undefined;
+  keeps: ProcessEvictionInfo | undefined;
+  cards: GpuHandoverReport | undefined;
   executedAt: number;
   stateReadMs: number;
   electionMs: number;

@@ -9,7 +9,7 @@ import type {
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
-import { hostMbForSuspension } from '../core/gpus/parking.ts';
+import { hostMbForSuspension } from '../core/gpus/parking-budget.ts';
 import { processInContainer } from '../core/state/gpu.ts';
 import type { SchedulerState } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
@@ -17,10 +17,10 @@ import { advanceCellRun, newCellRun, type SimulatedCellRun } from './cell-run.ts
 import type { FaultPlan } from './chance/faults.ts';
 import { GpuUsageModel } from './chance/gpu-usage-model.ts';
 import { type LatencyModel, POOL_SESSION_NUMBER } from './chance/latency.ts';
-import { SessionTraits } from './chance/session-traits.ts';
+import { SessionDataSizes } from './chance/session-data-sizes.ts';
+import type { EventHeap } from './event-heap.ts';
 import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
-import { GpuCosts, handoverWorkOf } from './gpu-costs.ts';
-import type { EventHeap } from './heap.ts';
+import { GpuHandoverTimeModel, handoverWorkOf } from './gpu-handover-times.ts';
 import { SharedGpuRunSimulator } from './shared-gpu-runs.ts';
 import { SharedGpuModel } from './shared-gpus.ts';
 
@@ -47,8 +47,8 @@ export class SimCluster {
   private readonly heap: EventHeap;
   private readonly latencies: LatencyModel;
   private readonly faults: FaultPlan;
-  private readonly traits: SessionTraits;
-  private readonly cards: GpuCosts;
+  private readonly traits: SessionDataSizes;
+  private readonly cards: GpuHandoverTimeModel;
   readonly habits: GpuUsageModel;
   /** undefined unless cells share GPUs */
   readonly shared: SharedGpuRunSimulator | undefined;
@@ -94,11 +94,11 @@ export class SimCluster {
     this.heap = heap;
     this.latencies = latencies;
     this.faults = faults;
-    this.traits = new SessionTraits(trace, latencies, config);
+    this.traits = new SessionDataSizes(trace, latencies, config);
     this.habits = new GpuUsageModel(trace, config, this.traits);
     // Only kernels have state to save, and a job log may have millions of sessions.
     const kernels = state.keepsKernels ? trace.sessions.count : 0;
-    this.cards = new GpuCosts(config, kernels, latencies, this.traits, this.habits);
+    this.cards = new GpuHandoverTimeModel(config, kernels, latencies, this.traits, this.habits);
     this.shared = state.sharesGpus
       ? new SharedGpuRunSimulator({
           state,

@@ -7,13 +7,13 @@ import { SchedulerCore } from '../core/scheduler.ts';
 import { type SchedulerOptions, schedulingDependsOnUsers } from '../core/state/state.ts';
 import { type Trace, UNKNOWN_MB } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
-import { needsWholeGpus } from './chance/gpu-usage-model.ts';
+import { hasUnmeasuredBatchJobs } from './chance/gpu-usage-model.ts';
 import { LatencyModel } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
+import { EventHeap } from './event-heap.ts';
 import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
-import { EventHeap } from './heap.ts';
+import { SimulatedUsers } from './simulated-users.ts';
 import { userShareEvents } from './user-shares.ts';
-import { SimulatedUsers } from './workload.ts';
 
 /** Callbacks that see every event of a simulation and the scheduler's response, in order. */
 export interface SimulationObserver {
@@ -89,7 +89,7 @@ export class SimulationEngine {
       schedulingDependsOnUsers(this.core.state) ||
       Boolean(policy.order ?? policy.rate ?? policy.place) ||
       trace.sessions.gpuMemoryMb !== undefined;
-    if (needsWholeGpus(trace, config)) this.wholeGpus = true;
+    if (hasUnmeasuredBatchJobs(trace, config)) this.wholeGpus = true;
     const latencies = new LatencyModel(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(this.core.state, trace, this.heap, latencies, this.faults);

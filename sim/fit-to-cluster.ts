@@ -1,9 +1,13 @@
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config } from '../core/config/options.ts';
 import { hostTypeFits } from '../core/hosts/admission.ts';
-import { fewestHostsForGang } from '../core/hosts/gang-packing.ts';
+import { minimalGangHostTypes } from '../core/hosts/gang-packing.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { type ImportNoteList, percentText, totalCellWork } from '../traces/native/import-notes.ts';
+import {
+  type ImportNoteList,
+  percentText,
+  totalCellGpuMillisMs,
+} from '../traces/native/import-notes.ts';
 import { fitToHosts } from '../traces/native/oversize.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
@@ -25,7 +29,7 @@ export function fitToCluster(
 ): Trace {
   const types = hostTypesOf(config);
   const spreads = (need: Trace['shapes'][number], gpuType = ''): boolean =>
-    container !== 'session' && fewestHostsForGang(config, need, gpuType) !== undefined;
+    container !== 'session' && minimalGangHostTypes(config, need, gpuType) !== undefined;
   const trace = fitToHosts(whole, types, config.oversize, notes, spreads);
   const { sessions, cells, shapes, gpuTypes } = trace;
   const fates = new Map<number, Fate>();
@@ -57,7 +61,7 @@ export function fitToCluster(
   const { spread, rejected } = found;
   const place = (session: number): string => `session "${sessions.ids[session]}"`;
   if (spread.count > 0) {
-    const share = percentText(spread.work / Math.max(1, totalCellWork(trace)));
+    const share = percentText(spread.work / Math.max(1, totalCellGpuMillisMs(trace)));
     const message = `jobs with more GPUs than a host has, ${share} of the GPU-hours, run on several hosts; only policies with a container for each cell, such as batch-fcfs, can do that`;
     notes.add('spread', message, place(spread.session), spread.count);
   }

@@ -18,7 +18,7 @@ const READERS = new WeakSet<Policy>();
  * Records that the wrapped policy `guarded` knows the future, if the original `policy` or its
  * source file mentions such a field. Returns `guarded`.
  */
-export function inheritForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
+export function markIfPolicyReadsFuture(guarded: Policy, policy: Policy, fileText = ''): Policy {
   const code = fileText.replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, '');
   if (READ.test(code) || reads(policy)) READERS.add(guarded);
   return guarded;

@@ -2,9 +2,9 @@ import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { gpuTimeOf } from '../traces/native/measures.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { allowsSharing, GpuUsageModel, needsWholeGpus } from './chance/gpu-usage-model.ts';
+import { allowsSharing, GpuUsageModel, hasUnmeasuredBatchJobs } from './chance/gpu-usage-model.ts';
 import { LatencyModel } from './chance/latency.ts';
-import { SessionTraits } from './chance/session-traits.ts';
+import { SessionDataSizes } from './chance/session-data-sizes.ts';
 
 /** What a trace's cells ask of the GPUs under one policy. */
 export interface GpuDemand {
@@ -15,10 +15,10 @@ export interface GpuDemand {
 }
 
 export function gpuDemandOf(trace: Trace, policy: Policy, config: Config): GpuDemand {
-  if (!allowsSharing(policy, config) || needsWholeGpus(trace, config))
+  if (!allowsSharing(policy, config) || hasUnmeasuredBatchJobs(trace, config))
     return { busyGpuMs: gpuTimeOf(trace).busyGpuMs, blankLoads: 0 };
   const { sessions, cells, shapes, endMs } = trace;
-  const traits = new SessionTraits(trace, new LatencyModel(config), config);
+  const traits = new SessionDataSizes(trace, new LatencyModel(config), config);
   const habits = new GpuUsageModel(trace, config, traits);
   let busyGpuMs = 0;
   let blankLoads = 0;

@@ -1,9 +1,9 @@
-import { hostBoundsOf, hostTypesOf } from '../core/config/config.ts';
+import { hostCountBoundsOf, hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { SchedulerState } from '../core/state/state.ts';
-import { peakReservedGpus } from '../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
+import { peakReservedGpus } from '../traces/native/trace-transforms.ts';
 
 /** Most GPUs that the configuration allows at once. */
 function gpuCapacity(config: Config, hostTypes: readonly HostType[]): number {
@@ -18,7 +18,7 @@ function gpuCapacity(config: Config, hostTypes: readonly HostType[]): number {
 }
 
 /** Whether each open session has a cell that waits for GPUs or its kernel, and nothing runs. */
-export function everyoneWaits(state: SchedulerState): boolean {
+export function areAllSessionsWaiting(state: SchedulerState): boolean {
   return state.sessions.every((session) => {
     if (session === undefined || session.state === 'closed') return true;
     const active = state.executions.slots[session.active];
@@ -61,7 +61,7 @@ export function overloadWarnings(
       );
     }
   }
-  const { min, max } = hostBoundsOf(config);
+  const { min, max } = hostCountBoundsOf(config);
   if (policy.commit === 'execution' && !policy.migrates && min < max) {
     warnings.push(
       `policy ${policy.name} never moves a kernel, so no host is added for its waiting cells: ` +

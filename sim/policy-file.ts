@@ -2,16 +2,16 @@ import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
-import { AUTO_POLICY, chooseAutoPolicy } from '../core/auto-policy.ts';
+import { AUTO_POLICY_DESCRIPTION, chooseAutoPolicy } from '../core/auto-policy.ts';
 import type { PartialConfig } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { parseConfig } from '../util/config/config.ts';
 import { didYouMeanHint } from '../util/text/suggest.ts';
-import { inheritForesight } from './foresight.ts';
+import { markIfPolicyReadsFuture } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
-import { throwSite } from './policy-stack.ts';
+import { throwSite } from './policy-stack-trace.ts';
 
 export { buildRunConfig } from './run-config.ts';
 
@@ -37,7 +37,8 @@ export async function resolvePolicy(
   nameOrPath: string,
   ...cluster: readonly PartialConfig[]
 ): Promise<ResolvedPolicy> {
-  if (nameOrPath === AUTO_POLICY.name) return { policy: chooseAutoPolicy(...cluster), hash: '' };
+  if (nameOrPath === AUTO_POLICY_DESCRIPTION.name)
+    return { policy: chooseAutoPolicy(...cluster), hash: '' };
   if (Object.hasOwn(POLICIES, nameOrPath)) return { policy: POLICIES[nameOrPath]!, hash: '' };
   if (isPath(nameOrPath)) return loadPolicyFile(nameOrPath);
   if (existsSync(nameOrPath))
@@ -52,7 +53,7 @@ export async function resolvePolicy(
     `no policy is named "${nameOrPath}"`,
     file
       ? `Did you mean the file ${file}?`
-      : didYouMeanHint(nameOrPath, [...Object.keys(POLICIES), AUTO_POLICY.name]),
+      : didYouMeanHint(nameOrPath, [...Object.keys(POLICIES), AUTO_POLICY_DESCRIPTION.name]),
   );
 }
 
@@ -78,7 +79,7 @@ async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {
     throw new NbosError('policy-invalid', message, '', { cause: error });
   }
   const own = checkPolicy(unwrapDefault(loaded), path);
-  const policy = inheritForesight(guardPolicy(own, path), own, readFileSync(file, 'utf8'));
+  const policy = markIfPolicyReadsFuture(guardPolicy(own, path), own, readFileSync(file, 'utf8'));
   return { policy, hash: hashWithImports(file), file };
 }
 

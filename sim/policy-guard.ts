@@ -1,8 +1,8 @@
 import { NbosError } from '../core/errors.ts';
 import type { GpuChoice, Place, Policy } from '../core/policies/policy.ts';
 import { SHARED_POLICY_HOOK_MARK, sharedPolicy } from '../core/policies/shared.ts';
-import { inheritForesight } from './foresight.ts';
-import { throwSite } from './policy-stack.ts';
+import { markIfPolicyReadsFuture } from './foresight.ts';
+import { throwSite } from './policy-stack-trace.ts';
 
 const NAN_HINT =
   ' NaN often comes from a field that does not exist: see docs/reference/policy-api.md#views.';
@@ -15,7 +15,7 @@ const RETURNS: Readonly<
 > = {
   order: ['a number', isOrder],
   giveWay: ['a number', isOrder],
-  gpu: ["one of its offers, 'wait' or undefined", isGpuChoice],
+  gpu: ["one of its offers, 'wait' or undefined", isValidGpuChoiceResult],
   rate: ['a number above 0', (value) => Number.isFinite(value) && (value as number) > 0],
   state: ['an object', (value) => typeof value === 'object' && value !== null],
   onTimer: [
@@ -24,7 +24,7 @@ const RETURNS: Readonly<
   ],
   executor: ["a host's id, or undefined", isChoice],
   target: ["a host's id, or undefined", isChoice],
-  place: ["{ host }, { host, gpus }, 'wait' or undefined", isPlace],
+  place: ["{ host }, { host, gpus }, 'wait' or undefined", isValidPlaceResult],
   hosts: ['a whole number, or [least, most]', isHosts],
   onCell: ['nothing', () => true],
 };
@@ -44,14 +44,14 @@ function isChoice(value: unknown): boolean {
   return value === undefined || Number.isInteger(value);
 }
 
-export function isPlace(value: unknown): value is Place | 'wait' | undefined {
+export function isValidPlaceResult(value: unknown): value is Place | 'wait' | undefined {
   if (value === undefined || value === 'wait') return true;
   const { host, gpus = [], ...others } = (value ?? {}) as Place;
   const hasIds = Array.isArray(gpus) && [host, ...gpus].every(Number.isInteger);
   return hasIds && Object.keys(others).length === 0;
 }
 
-export function isGpuChoice(value: unknown): value is GpuChoice {
+export function isValidGpuChoiceResult(value: unknown): value is GpuChoice {
   if (value === undefined || value === 'wait') return true;
   const { host, gpu } = (value ?? {}) as Record<string, unknown>;
   return Number.isInteger(host) && Number.isInteger(gpu);
@@ -97,7 +97,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
       );
     };
   }
-  return inheritForesight(guarded as unknown as Policy, policy);
+  return markIfPolicyReadsFuture(guarded as unknown as Policy, policy);
 }
 
 function failure(error: unknown, name: string, where: string): NbosError {

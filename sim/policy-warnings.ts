@@ -3,7 +3,7 @@ import type { Config, PartialConfig } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { allowsSharing, needsWholeGpus } from './chance/gpu-usage-model.ts';
+import { allowsSharing, hasUnmeasuredBatchJobs } from './chance/gpu-usage-model.ts';
 
 const NO_TURNS =
   'strictOrder switches turns off: no cell is suspended for another, and an allocation fails instead of waiting for memory that running cells hold.';
@@ -13,7 +13,7 @@ export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Tra
   const config = resolveConfig(policy.defaults, given);
   const sharesGpus = allowsSharing(policy, config);
   const isManaged = sharesGpus && config.gpuSharing === 'managed';
-  const hasJobs = trace !== undefined && needsWholeGpus(trace, config);
+  const hasJobs = trace !== undefined && hasUnmeasuredBatchJobs(trace, config);
   const withoutSharing = isManaged
     ? hasJobs && ', because batch jobs get whole GPUs unless the trace gives their GPU memory'
     : '. Extend POLICIES.shared, and keep its gpuSharing, gpuMemory and deviceIds';
@@ -42,7 +42,8 @@ export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Tra
 /** Warns that plain sharing is favoured on a log of jobs whose GPU memory is only assumed. */
 export function unfairComparisonWarnings(config: Config, trace: Trace): string[] {
   const isFavoured =
-    config.gpuSharing === 'plain' && needsWholeGpus(trace, { ...config, gpuSharing: 'managed' });
+    config.gpuSharing === 'plain' &&
+    hasUnmeasuredBatchJobs(trace, { ...config, gpuSharing: 'managed' });
   if (!isFavoured) return [];
   return [
     'the log has no GPU memory, so plain sharing packs jobs of an assumed size onto GPUs, while other policies give them whole GPUs. To compare like with like, add --columns gpu_memory=COLUMN.',

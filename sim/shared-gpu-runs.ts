@@ -1,15 +1,15 @@
 import type { HandoverStep } from '../core/allocation/handover.ts';
 import type { GpuHandoverPlan, VacateGpu } from '../core/effects.ts';
 import type { SchedulerEvent } from '../core/events.ts';
-import { SHORT_CELL_MS } from '../core/gpus/booking.ts';
+import { NEIGHBOUR_CELL_WAIT_MS } from '../core/gpus/memory-booking.ts';
 import { TrimmedCacheLedger } from '../core/gpus/trimmed-caches.ts';
 import { hasCudaStarted, processInContainer, type TrackedProcess } from '../core/state/gpu.ts';
 import type { SchedulerState } from '../core/state/state.ts';
 import { advanceCellRun, type SimulatedCellRun } from './cell-run.ts';
 import type { GpuUsageModel } from './chance/gpu-usage-model.ts';
+import type { EventHeap } from './event-heap.ts';
 import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
-import type { GpuCosts } from './gpu-costs.ts';
-import type { EventHeap } from './heap.ts';
+import type { GpuHandoverTimeModel } from './gpu-handover-times.ts';
 import type { SharedGpuModel } from './shared-gpus.ts';
 
 /** A host reports a running cell's memory this long after the cell's code has begun. */
@@ -26,7 +26,7 @@ interface Parts {
   readonly heap: EventHeap;
   readonly gpus: SharedGpuModel;
   readonly habits: GpuUsageModel;
-  readonly costs: GpuCosts;
+  readonly costs: GpuHandoverTimeModel;
   /** computes when the run ends at its present speed, and schedules that event */
   readonly scheduleEnd: (run: SimulatedCellRun) => void;
 }
@@ -117,11 +117,12 @@ export class SharedGpuRunSimulator {
       const mayQueue = isShort && state.takesTurns && gpus.isWorthQueuing(run);
       // A cell that lacks more than idle neighbours have takes theirs first, block by block.
       if (steps.length > 0 && (!isShort || mayQueue)) return this.#giveWay(run, steps, now);
-      const isShortCell = ({ startAt }: SimulatedCellRun): boolean => now - startAt < SHORT_CELL_MS;
+      const isShortCell = ({ startAt }: SimulatedCellRun): boolean =>
+        now - startAt < NEIGHBOUR_CELL_WAIT_MS;
       // A host needs some time to find that a turn has not brought enough memory.
       const pauses = run.isQueued
         ? mayQueue && run.roomWaitMs === 0
-        : run.roomWaitMs < SHORT_CELL_MS && [...gpus.runsBeside(run)].some(isShortCell);
+        : run.roomWaitMs < NEIGHBOUR_CELL_WAIT_MS && [...gpus.runsBeside(run)].some(isShortCell);
       if (pauses) {
         run.roomWaitMs += ROOM_POLL_MS;
         this.#delay(run, ROOM_POLL_MS, now);

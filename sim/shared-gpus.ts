@@ -1,28 +1,28 @@
 import {
-  type HandoverHost,
+  type HandoverHostView,
   type HandoverPlan,
   type HandoverStep,
-  isWorthQueuing,
   planHandover,
+  shouldQueueFailedAllocation,
 } from '../core/allocation/handover.ts';
-import { handoverHostOf } from '../core/allocation/host-view.ts';
+import { hostViewForHandover } from '../core/allocation/handover-host-view.ts';
 import {
   cudaContextMbOf,
   DRIVER_RESERVE_MB,
   occupiedMb,
   occupiesGpu,
-} from '../core/gpus/booking.ts';
+} from '../core/gpus/memory-booking.ts';
 import { copyProcessWith } from '../core/gpus/processes.ts';
 import { hasCudaStarted, processInContainer, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
-import type { EvictionFacts } from '../core/state/idle-gpu-state.ts';
+import type { ProcessEvictionInfo } from '../core/state/idle-gpu-state.ts';
 import type { SchedulerState } from '../core/state/state.ts';
 import { pluralize } from '../core/text.ts';
 import type { SimulatedCellRun } from './cell-run.ts';
 import { sharedGpuSpeed } from './chance/gpu-load.ts';
 import type { GpuUsageModel } from './chance/gpu-usage-model.ts';
 import { RANDOM_STREAMS, uniform } from './chance/random-draws.ts';
-import type { SessionTraits } from './chance/session-traits.ts';
+import type { SessionDataSizes } from './chance/session-data-sizes.ts';
 
 /**
  * What really happens on shared GPUs: how much memory each cell takes, whether it fits, and how
@@ -30,7 +30,7 @@ import type { SessionTraits } from './chance/session-traits.ts';
  */
 export class SharedGpuModel {
   readonly #state: SchedulerState;
-  readonly #traits: SessionTraits;
+  readonly #traits: SessionDataSizes;
   readonly #habits: GpuUsageModel;
   /** by session: the number of its GPU cells that have completed */
   readonly #cells: Uint32Array;
@@ -44,7 +44,7 @@ export class SharedGpuModel {
   constructor(
     state: SchedulerState,
     sessions: number,
-    traits: SessionTraits,
+    traits: SessionDataSizes,
     habits: GpuUsageModel,
   ) {
     this.#habits = habits;
@@ -174,11 +174,14 @@ export class SharedGpuModel {
   isWorthQueuing(run: SimulatedCellRun): boolean {
     const own = processInContainer(this.#state.hosts[run.host]!, run.container);
     const { sharedGpu, needMb, isQueued } = run;
-    return own !== undefined && isWorthQueuing(this.#hostOf(run), own, sharedGpu, needMb, isQueued);
+    return (
+      own !== undefined &&
+      shouldQueueFailedAllocation(this.#hostOf(run), own, sharedGpu, needMb, isQueued)
+    );
   }
 
   /** The run's host as its agent sees it, with the present size of the running cells. */
-  #hostOf(run: SimulatedCellRun): HandoverHost<TrackedProcess> {
+  #hostOf(run: SimulatedCellRun): HandoverHostView<TrackedProcess> {
     const host = this.#state.hosts[run.host]!;
     const running = [...this.runsBeside(run)];
     const processes = host.processes.map((each) => {
@@ -187,7 +190,7 @@ export class SharedGpuModel {
         ? each
         : copyProcessWith(each, { keptMb: Math.max(each.keptMb, theirs.needMb) });
     });
-    return handoverHostOf(this.#state, host, processes);
+    return hostViewForHandover(this.#state, host, processes);
   }
 
   /** Observes the run's memory, and returns the highest that its session has shown so far. */
@@ -197,7 +200,10 @@ export class SharedGpuModel {
   }
 
   /** Counts a completed GPU cell, and returns the memory that its process keeps. */
-  completed(run: SimulatedCellRun, { canPark, canRestart }: EvictionFacts): EvictionFacts {
+  completed(
+    run: SimulatedCellRun,
+    { canPark, canRestart }: ProcessEvictionInfo,
+  ): ProcessEvictionInfo {
     const peakMb = this.observe(run);
     const usedMb = Math.max(0, this.#memoryMb(run, 1) - this.#state.config.gpuContextMb);
     const hasCache = this.#keepsCache(run) && !this.#habits.emptiesCache(run);

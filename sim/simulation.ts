@@ -6,17 +6,17 @@ import type { Policy } from '../core/policies/policy.ts';
 import { totalSuspendedMs } from '../core/state/execution.ts';
 import type { SchedulerState } from '../core/state/state.ts';
 import { pluralize } from '../core/text.ts';
-import { type IdealGpuUsage, idealGpuUsageOf } from '../traces/inspect/oracle.ts';
+import { type IdealGpuUsage, idealGpuUsageOf } from '../traces/inspect/ideal-gpu-usage.ts';
 import { ImportNoteList } from '../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { withAmpleHosts } from './ample-hosts.ts';
 import { SimulationEngine } from './engine.ts';
 import { fitToCluster } from './fit-to-cluster.ts';
 import { gpuDemandOf } from './gpu-demand.ts';
-import { everyoneWaits, overloadWarnings } from './overload.ts';
+import { areAllSessionsWaiting, overloadWarnings } from './overload.ts';
 import { policyWarnings, unfairComparisonWarnings } from './policy-warnings.ts';
-import { type ExplainedDecision, Recorder, type RecorderTargets } from './record/recorder.ts';
-import type { EndedRun } from './record/reports.ts';
+import { type ExplainedDecision, Recorder, type RecorderCsvWriters } from './record/recorder.ts';
+import type { FinishedSimulation } from './record/reports.ts';
 import { type RunSummary, summarize } from './record/summary.ts';
 
 /** Number of events between progress reports and checks of the abort signal. */
@@ -53,10 +53,10 @@ export interface SimulationOptions {
 }
 
 /** Receives what a run records: a folder of reports, or the chart of a page. */
-export interface RunOutput {
+export interface SimulationOutputSink {
   /** Returns the receivers of the rows that are produced while the run goes on. */
-  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderTargets;
-  close(run: EndedRun, summary: RunSummary): void;
+  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderCsvWriters;
+  close(run: FinishedSimulation, summary: RunSummary): void;
   finish?(outcome: Readonly<Record<string, unknown>>): void;
   abort?(): void;
 }
@@ -95,7 +95,7 @@ export interface RunResult {
  */
 export async function runSimulation(
   options: SimulationOptions,
-  createOutput: () => RunOutput,
+  createOutput: () => SimulationOutputSink,
 ): Promise<RunResult> {
   const started = performance.now();
   const { policy } = options;
@@ -252,7 +252,7 @@ async function drive(
  * ever. Checked when a whole slice of events had no submission and no reply.
  */
 function isStuck({ workload, core }: SimulationEngine): boolean {
-  return workload.isExhausted && everyoneWaits(core.state);
+  return workload.isExhausted && areAllSessionsWaiting(core.state);
 }
 
 function isAnswered(

@@ -7,10 +7,13 @@ import {
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
 import { gpusText } from '../core/text.ts';
-import { type AdminIntervention, INTERVENTION_VERBS } from '../live/protocol/api/interventions.ts';
+import {
+  type AdminIntervention,
+  INTERVENTION_VERBS,
+} from '../live/protocol/api/admin-interventions.ts';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
 import { notebookDisplayName } from './display-text.ts';
-import type { ActivityEvent, ActivityEventKind } from './model/view.ts';
+import type { ActivityEvent, ActivityEventKind } from './model/view-types.ts';
 
 /** Filters of the activity log. */
 export const ACTIVITY_FILTERS = {

@@ -1,5 +1,4 @@
 import { signal } from '@preact/signals';
-import { type UserAction, userActions } from './actions.tsx';
 import {
   ACTIVITY_FILTERS,
   type ActivityFilter,
@@ -8,9 +7,10 @@ import {
   interventionLine,
 } from './activity-log.ts';
 import { useInterventions } from './interventions.ts';
-import type { ActivityEvent } from './model/view.ts';
+import { type UserAction, userActions } from './kernel-actions.tsx';
+import type { ActivityEvent } from './model/view-types.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';
-import { clockText } from './time-format.ts';
+import { timeOfDayText } from './time-format.ts';
 
 const SHOWN_LINES = 100;
 const wanted = signal('');
@@ -74,7 +74,7 @@ export function ActivityLog({
       <ol class="activity" tabIndex={0} aria-label="Events, newest first">
         {lines.map((line) => (
           <li key={line.key} class={line.isBad ? 'bad' : ''}>
-            <time>{clockText(line.at)}</time>
+            <time>{timeOfDayText(line.at)}</time>
             <span>
               {line.user && line.user !== viewer && !line.name.startsWith(`${line.user}/`) && (
                 <b>{line.user}: </b>

@@ -10,7 +10,7 @@ import {
   STEP_LABELS,
   waitTimeText,
 } from './display-text.ts';
-import type { CellView } from './model/view.ts';
+import type { CellView } from './model/view-types.ts';
 import { CellOutputView } from './output.tsx';
 
 const PARTS: Readonly<Record<CellPhase, string>> = {

@@ -9,8 +9,8 @@ import {
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
 import type { KernelStatus } from '../live/protocol/api/admin-types.ts';
-import { withoutVsCodeIds } from '../live/protocol/api/session-path.ts';
-import type { CellView, StepView } from './model/view.ts';
+import { withoutVsCodeIds } from '../live/protocol/api/vscode-session-path.ts';
+import type { CellStepDuration, CellView } from './model/view-types.ts';
 
 /** A notebook's display name: its path, else the start of its kernel id. */
 export function notebookDisplayName({ path, id }: { path: string; id: string }): string {
@@ -57,7 +57,7 @@ export function cellViewDelayMs({ steps }: CellView): number {
   return steps.filter(isDelay).reduce((sum, { ms }) => sum + ms, 0);
 }
 
-function isDelay({ step }: StepView): boolean {
+function isDelay({ step }: CellStepDuration): boolean {
   return (DELAY_STEPS as readonly string[]).includes(step);
 }
 
@@ -75,14 +75,14 @@ const NO_CAUSE_OF_DELAY = [
 ];
 
 /** The reason of such a cell says why it has ended, not why it has waited. */
-export function hasEndedEarly({ status }: CellView): boolean {
+export function wasAbortedOrRejected({ status }: CellView): boolean {
   return status === 'aborted' || status === 'rejected';
 }
 
 /** Why a cell was late to start: the scheduler's reason, or else the step that took longest. */
 export function delayReason(cell: CellView): string {
   const { reason, steps } = cell;
-  const explains = !hasEndedEarly(cell) && !NO_CAUSE_OF_DELAY.includes(reason);
+  const explains = !wasAbortedOrRejected(cell) && !NO_CAUSE_OF_DELAY.includes(reason);
   const [longest] = steps.filter(isDelay).sort((a, b) => b.ms - a.ms);
   if (longest === undefined || explains) return reasonText(reason);
   return `most of that time went to ${STEP_LABELS[longest.step][1]}`;

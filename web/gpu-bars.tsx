@@ -1,17 +1,17 @@
 import { usedMb } from '../core/gpus/usage.ts';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import {
+  type GpuWithNamedHolders,
   holderActivityText,
   holderNameText,
-  type NamedGpu,
+  type NamedClusterGpuUsage,
   type NamedGpuHolder,
-  type NamedGpuUsage,
-  parkedText,
+  parkedHolderText,
   queuePositionText,
 } from '../live/protocol/api/gpu-usage.ts';
 import { gbText } from '../live/protocol/wire/gpu-memory.ts';
-import { selectedNotebookId, shownView } from './model/model.ts';
-import type { HostRow, HostRowState } from './rows.ts';
+import type { HostRow, HostRowState } from './host-and-notebook-rows.ts';
+import { selectedNotebookId, shownDashboardView } from './model/signals.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';
 
 const HOST_WORDS: Readonly<Record<HostRowState, string>> = {
@@ -33,12 +33,12 @@ const MAX_LISTED_HOLDERS = 12;
 
 /** A size in the GB of the run that is shown. */
 export function gpuMemorySizeText(mb: number): string {
-  return gbText(mb, shownView.value?.mbPerGb);
+  return gbText(mb, shownDashboardView.value?.mbPerGb);
 }
 
 interface BarsProps {
   hosts: readonly HostRow[];
-  usage: NamedGpuUsage;
+  usage: NamedClusterGpuUsage;
   /** a few words beside a host's name */
   summaryOf?: (host: HostRow) => string;
   /** whether a click on a segment opens its notebook's details */
@@ -104,7 +104,15 @@ function Host({ host, summary, canChoose }: HostProps) {
   );
 }
 
-function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose: boolean }) {
+function Gpu({
+  gpu,
+  note,
+  canChoose,
+}: {
+  gpu: GpuWithNamedHolders;
+  note: string;
+  canChoose: boolean;
+}) {
   const { totalMb, holders, isExcluded } = gpu;
   const place = `GPU ${gpu.gpu} of ${gpu.host}`;
   const shareOf = ({ memoryMb, leasedShare = 0 }: NamedGpuHolder): number =>
@@ -165,7 +173,7 @@ function Listed({ title, kind, holders, queued = 0, canChoose }: ListedProps) {
             holder={holder}
             kind={kind}
             place={title}
-            state={at < queued ? queuePositionText(holder, at) : parkedText(holder)}
+            state={at < queued ? queuePositionText(holder, at) : parkedHolderText(holder)}
             canChoose={canChoose}
           />
         ))}

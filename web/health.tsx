@@ -2,11 +2,16 @@ import { memoryTotals } from '../core/gpus/usage.ts';
 import { countStates, isNotebookStalled } from '../core/status/notebook-state.ts';
 import { STATE_LABELS, stateTotalsOf } from '../core/status/state-labels.ts';
 import type { SystemStatus } from '../live/protocol/api/admin-types.ts';
-import { type FullDisk, fullDiskText } from '../live/protocol/api/disks.ts';
-import type { NamedGpuUsage } from '../live/protocol/api/gpu-usage.ts';
+import { type FullDisk, fullDiskText } from '../live/protocol/api/full-disks.ts';
+import type { NamedClusterGpuUsage } from '../live/protocol/api/gpu-usage.ts';
 import { gpuMemorySizeText } from './gpu-bars.tsx';
-import type { ViewTotals } from './model/view.ts';
-import { type HealthProblem, type HostRow, healthProblemsOf, type NotebookRow } from './rows.ts';
+import {
+  type HealthProblem,
+  type HostRow,
+  healthProblemsOf,
+  type NotebookRow,
+} from './host-and-notebook-rows.ts';
+import type { ViewTotals } from './model/view-types.ts';
 
 const IN_SERVICE: readonly HostRow['state'][] = ['up', 'reserved', 'suspect'];
 
@@ -15,7 +20,7 @@ const ALWAYS_COUNTED = ['running', 'waiting', 'idle', 'hibernated'] as const;
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
-  usage: NamedGpuUsage;
+  usage: NamedClusterGpuUsage;
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   fullDisks: readonly FullDisk[];
@@ -97,7 +102,7 @@ export function HealthSummary({
 }
 
 /** How much of the GPUs' memory is in use, or how many GPUs if their sizes are unknown. */
-function InUse({ usage, totals }: { usage: NamedGpuUsage; totals: ViewTotals }) {
+function InUse({ usage, totals }: { usage: NamedClusterGpuUsage; totals: ViewTotals }) {
   const { total, running, idle, waiting, outside } = memoryTotals(usage);
   const hasSizes = total > 0;
   const used = hasSizes ? running + idle + waiting + outside : totals.boundGpus;

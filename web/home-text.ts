@@ -1,7 +1,7 @@
 import { memoryTotals, sumMb } from '../core/gpus/usage.ts';
 import type { UserUsage } from '../live/protocol/api/admin-types.ts';
 import { gbText } from '../live/protocol/wire/gpu-memory.ts';
-import type { HostRow } from './rows.ts';
+import type { HostRow } from './host-and-notebook-rows.ts';
 
 /** The wording of the home page. It leaves out figures on which nobody would act. */
 

@@ -1,17 +1,17 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
+import { interventionText } from '../live/protocol/api/admin-interventions.ts';
 import type { SystemStatus, UserUsage } from '../live/protocol/api/admin-types.ts';
-import type { NamedGpuUsage } from '../live/protocol/api/gpu-usage.ts';
-import { interventionText } from '../live/protocol/api/interventions.ts';
+import type { NamedClusterGpuUsage } from '../live/protocol/api/gpu-usage.ts';
 import { ClosedNotebooks } from './closed-notebooks.tsx';
 import { notebookDisplayName } from './display-text.ts';
 import { GpuBars } from './gpu-bars.tsx';
 import { freeGpusText, usageRows } from './home-text.ts';
+import type { HostRow, NotebookRow } from './host-and-notebook-rows.ts';
 import { useInterventions } from './interventions.ts';
 import { JobList } from './jobs.tsx';
-import type { HostRow, NotebookRow } from './rows.ts';
 import { NotebookStateBadge } from './state-badge.tsx';
-import { momentText } from './time-format.ts';
+import { dateTimeText } from './time-format.ts';
 import { usePolled } from './use-polled.ts';
 
 const SHOWN_MS = 7 * 86_400_000;
@@ -29,7 +29,7 @@ export function labUrl(path = ''): string {
 interface HomeProps {
   status: SystemStatus;
   hosts: readonly HostRow[];
-  usage: NamedGpuUsage;
+  usage: NamedClusterGpuUsage;
   notebooks: readonly NotebookRow[];
 }
 
@@ -89,7 +89,7 @@ function Interventions() {
         .map((each) => (
           <article key={each.at}>
             {interventionText(each, notebookDisplayName({ path: each.path, id: each.kernel }))}
-            <small>{momentText(each.at)}</small>
+            <small>{dateTimeText(each.at)}</small>
           </article>
         ))}
     </Card>

@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
-import type { AdminIntervention } from '../live/protocol/api/interventions.ts';
+import type { AdminIntervention } from '../live/protocol/api/admin-interventions.ts';
 import { requestGateway } from './gateway-request.ts';
 import { systemStatus } from './status-polling.ts';
 

@@ -1,11 +1,11 @@
 import { useSignal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import type { JobStatus } from '../live/protocol/api/job-types.ts';
-import { commandText, isJobListed, JobItem, jobStateText } from './jobs.tsx';
-import { selectedNotebookId } from './model/model.ts';
-import { DetailsPanel } from './panel.tsx';
+import { DetailsPanel } from './details-panel.tsx';
+import { isJobListed, JobItem, jobCommandText, jobStateText } from './jobs.tsx';
+import { selectedNotebookId } from './model/signals.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';
-import { momentText } from './time-format.ts';
+import { dateTimeText } from './time-format.ts';
 
 /** Rows shown before "Show all". */
 const MANY = 10;
@@ -54,18 +54,18 @@ function Row({ job }: { job: JobStatus }) {
           aria-pressed={isChosen}
           onClick={() => toggleNotebookSelection(job.id)}
         >
-          <span class="clipped">{commandText(job)}</span>
+          <span class="clipped">{jobCommandText(job)}</span>
         </button>
       </td>
       <td>{job.user}</td>
       <td class={job.state === 'failed' ? 'bad' : ''}>{jobStateText(job)}</td>
-      <td class="minor">{momentText(Date.parse(job.submittedAt))}</td>
+      <td class="minor">{dateTimeText(Date.parse(job.submittedAt))}</td>
     </tr>
   );
 }
 
 /** The details of the selected job, with its log. */
-export function JobPanel({ job }: { job: JobStatus }) {
+export function JobDetailsPanel({ job }: { job: JobStatus }) {
   const opened = useSignal(job.id);
   return (
     <DetailsPanel title={`Job ${job.id} of ${job.user}`}>

@@ -1,12 +1,12 @@
 import type { Signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
-import { workOutcomeOf } from '../core/status/outcome.ts';
+import { cellOrJobOutcomeOf } from '../core/status/outcome.ts';
 import { outcomeText } from '../core/status/state-labels.ts';
 import { gpusText } from '../core/text.ts';
 import type { JobLogPage, JobStatus } from '../live/protocol/api/job-types.ts';
 import { requestGateway } from './gateway-request.ts';
 import { useScrollToEnd } from './scroll-to-end.ts';
-import { momentText } from './time-format.ts';
+import { dateTimeText } from './time-format.ts';
 import { usePolled } from './use-polled.ts';
 
 /** How much of the end of a log is shown. */
@@ -56,7 +56,13 @@ function cancelQuestion({ kind, leftRunning }: JobStatus): string {
 }
 
 /** What a job runs. */
-export function commandText({ name, kind, command, leftRunning, parameters }: JobStatus): string {
+export function jobCommandText({
+  name,
+  kind,
+  command,
+  leftRunning,
+  parameters,
+}: JobStatus): string {
   return [
     name && `${name}: `,
     kind === 'shell' ? 'Terminal' : command.join(kind === 'notebook' ? ' → ' : ' '),
@@ -68,7 +74,7 @@ export function commandText({ name, kind, command, leftRunning, parameters }: Jo
 export function jobStateText({ state, cause, exitCode, endedAt }: JobStatus): string {
   return endedAt === null
     ? state
-    : outcomeText(workOutcomeOf({ of: 'job', state, cause, exitCode }));
+    : outcomeText(cellOrJobOutcomeOf({ of: 'job', state, cause, exitCode }));
 }
 
 /** One job, with its buttons and its log. */
@@ -88,9 +94,9 @@ export function JobItem({
     );
   return (
     <article>
-      <b>{commandText(job)}</b>
+      <b>{jobCommandText(job)}</b>
       <small>
-        {jobStateText(job)} · {gpusText(gpus)} · {momentText(Date.parse(submittedAt))} · {id}
+        {jobStateText(job)} · {gpusText(gpus)} · {dateTimeText(Date.parse(submittedAt))} · {id}
       </small>
       <small>{(endedAt === null && outcome) || reason}</small>
       <button

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import { notebookStateText, STATE_LABELS } from '../core/status/state-labels.ts';
-import type { NotebookRow } from './rows.ts';
+import type { NotebookRow } from './host-and-notebook-rows.ts';
 
 interface Sorting {
   readonly title: string;

@@ -4,14 +4,14 @@ import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/protocol/api/admin-types.ts';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
 import { SAVING_LABELS } from '../live/protocol/api/saving-status.ts';
-import { KernelActionButtons, LastActionResult } from './actions.tsx';
 import { CellDetails } from './cell.tsx';
+import { DetailsPanel } from './details-panel.tsx';
 import { savedSizeText, waitTimeText } from './display-text.ts';
 import { requestGateway } from './gateway-request.ts';
-import { selectedCell, shownView } from './model/model.ts';
-import type { CellView } from './model/view.ts';
-import { DetailsPanel } from './panel.tsx';
-import type { NotebookRow } from './rows.ts';
+import type { NotebookRow } from './host-and-notebook-rows.ts';
+import { KernelActionButtons, LastActionResult } from './kernel-actions.tsx';
+import { selectedCellNumber, shownDashboardView } from './model/signals.ts';
+import type { CellView } from './model/view-types.ts';
 import { NotebookStateBadge } from './state-badge.tsx';
 import { systemStatus } from './status-polling.ts';
 
@@ -28,7 +28,7 @@ export function NotebookDetails({ row, cells }: { row: NotebookRow; cells: reado
   const isKnownNow = systemStatus.value?.kernels.some((each) => each.id === id) === true;
   const newest = cells[0];
   const [isWhole, setWhole] = useState(false);
-  const chosenAt = cells.findIndex(({ cell }) => cell === selectedCell.value);
+  const chosenAt = cells.findIndex(({ cell }) => cell === selectedCellNumber.value);
   const shown = isWhole ? cells : cells.slice(0, Math.max(MANY_CELLS, chosenAt + 1));
   // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
   useEffect(() => {
@@ -116,7 +116,7 @@ function Facts({ row }: { row: NotebookRow }) {
   const { user, hosts, host, gpus, kernel, mark } = row;
   const saving = kernel?.job ? undefined : kernel?.saving;
   const size = savedSizeText(kernel);
-  const none = shownView.value?.note ? 'not recorded' : 'none';
+  const none = shownDashboardView.value?.note ? 'not recorded' : 'none';
   return (
     <dl>
       <dt>Owner</dt>

@@ -1,9 +1,10 @@
 import { signal } from '@preact/signals';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
-import { LastActionResult } from './actions.tsx';
 import { savedSizeText, waitTimeText } from './display-text.ts';
 import { gpuMemorySizeText } from './gpu-bars.tsx';
-import { selectedNotebookId } from './model/model.ts';
+import type { NotebookRow } from './host-and-notebook-rows.ts';
+import { LastActionResult } from './kernel-actions.tsx';
+import { selectedNotebookId } from './model/signals.ts';
 import {
   filterAndSortRows,
   NOTEBOOK_COLUMNS,
@@ -11,7 +12,6 @@ import {
   sortBy,
   sortOrder,
 } from './notebook-sorting.ts';
-import type { NotebookRow } from './rows.ts';
 import { NotebookStateBadge, toggleNotebookSelection } from './state-badge.tsx';
 import { systemStatus } from './status-polling.ts';
 

@@ -1,35 +1,40 @@
 import { render } from 'preact';
 import type { JobStatus } from '../live/protocol/api/job-types.ts';
-import { ActionConfirmDialog } from './actions.tsx';
 import { ActivityLog } from './activity.tsx';
-import {
-  hasJupyterLab,
-  linkPropsFor,
-  navigateTo,
-  type PageName,
-  pageAddressOf,
-  selectedPage,
-  syncWithBrowserHistory,
-} from './address.ts';
 import { HostsPage } from './admin/hosts.tsx';
 import { PeoplePage } from './admin/people.tsx';
-import { ClusterSection } from './cluster.tsx';
 import { ConfirmationDialog } from './dialog.tsx';
+import { GpuOccupancySection } from './gpu-occupancy.tsx';
 import { HealthSummary } from './health.tsx';
 import { HomePage, labUrl } from './home.tsx';
-import { JobPanel, JobTable } from './job-table.tsx';
+import {
+  closedNotebookRow,
+  hostRows,
+  notebookRows,
+  shownGpuUsage,
+} from './host-and-notebook-rows.ts';
+import { JobDetailsPanel, JobTable } from './job-table.tsx';
+import { ActionConfirmDialog } from './kernel-actions.tsx';
 import {
   isFinishedRun,
   journalError,
   selectedMoment,
   selectedNotebookId,
-  shownView,
+  shownDashboardView,
   startModelWorker,
   viewedRun,
-} from './model/model.ts';
+} from './model/signals.ts';
 import { NotebookDetails } from './notebook.tsx';
 import { NotebookTable } from './notebooks.tsx';
-import { closedRow, hostRows, notebookRows, shownGpuUsage } from './rows.ts';
+import {
+  dashboardUrlOf,
+  hasJupyterLab,
+  linkPropsFor,
+  navigateTo,
+  type PageName,
+  selectedPage,
+  syncWithBrowserHistory,
+} from './routing.ts';
 import { pollStatus, statusError, systemStatus } from './status-polling.ts';
 import { TimeSlider, UsageChart } from './usage-chart.tsx';
 import { usePolled } from './use-polled.ts';
@@ -40,7 +45,7 @@ const root = document.getElementById('page');
 
 /** The root component of the dashboard, for a live system or a finished run. */
 export function DashboardPage() {
-  const now = shownView.value;
+  const now = shownDashboardView.value;
   const told = systemStatus.value;
   const wrong = statusError.value || journalError.value;
   const isPast = isFinishedRun.value || now?.isPast === true;
@@ -54,7 +59,7 @@ export function DashboardPage() {
   const shown = (isAdmin && selectedPage.value) || 'dashboard';
   const isDashboard = !isHome && shown === 'dashboard';
   const switchPage = (): void =>
-    navigateTo(pageAddressOf({ page: isHome ? 'dashboard' : undefined }));
+    navigateTo(dashboardUrlOf({ page: isHome ? 'dashboard' : undefined }));
   const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => systemStatus.peek() !== undefined);
   const job = jobs.find(
     ({ id, kernel }) =>
@@ -63,7 +68,8 @@ export function DashboardPage() {
   const closed =
     job === undefined && now?.closed?.id === selectedNotebookId.value ? now.closed : undefined;
   const open =
-    notebooks.find(({ id }) => id === selectedNotebookId.value) ?? (closed && closedRow(closed));
+    notebooks.find(({ id }) => id === selectedNotebookId.value) ??
+    (closed && closedNotebookRow(closed));
   return (
     <>
       <header>
@@ -140,7 +146,9 @@ export function DashboardPage() {
             isStale={wrong !== ''}
           />
           <div class="column">
-            {!now?.unrecorded.includes('hosts') && <ClusterSection hosts={hosts} usage={usage} />}
+            {!now?.unrecorded.includes('hosts') && (
+              <GpuOccupancySection hosts={hosts} usage={usage} />
+            )}
             <UsageChart hasWhatIf={told?.user?.admin !== false} />
             <LongestWaits seesAll={told?.user?.admin !== false} />
             {!now?.unrecorded.includes('notebooks') && (
@@ -154,7 +162,9 @@ export function DashboardPage() {
               {open !== undefined && (
                 <NotebookDetails key={open.id} row={open} cells={now?.cells ?? []} />
               )}
-              {open === undefined && job !== undefined && <JobPanel key={job.id} job={job} />}
+              {open === undefined && job !== undefined && (
+                <JobDetailsPanel key={job.id} job={job} />
+              )}
               <ActivityLog
                 viewer={told?.user?.id}
                 happenings={now?.happenings}
@@ -194,7 +204,7 @@ function Tabs({ shown }: { shown: PageName }) {
         <a
           key={name}
           aria-current={name === shown ? 'page' : undefined}
-          {...linkPropsFor(pageAddressOf({ page: name === 'dashboard' ? undefined : name }))}
+          {...linkPropsFor(dashboardUrlOf({ page: name === 'dashboard' ? undefined : name }))}
         >
           {title}
         </a>

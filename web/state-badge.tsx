@@ -1,6 +1,6 @@
 import { stateLabel } from '../core/status/state-labels.ts';
-import { selectedCell, selectedNotebookId } from './model/model.ts';
-import type { NotebookRow } from './rows.ts';
+import type { NotebookRow } from './host-and-notebook-rows.ts';
+import { selectedCellNumber, selectedNotebookId } from './model/signals.ts';
 
 /** A notebook's state. A symbol precedes the word, because colour alone is not accessible. */
 export function NotebookStateBadge({ state }: Pick<NotebookRow, 'state'>) {
@@ -10,6 +10,6 @@ export function NotebookStateBadge({ state }: Pick<NotebookRow, 'state'>) {
 
 /** Selects a notebook and opens its details, or deselects it if it is already selected. */
 export function toggleNotebookSelection(id: string): void {
-  selectedCell.value = undefined;
+  selectedCellNumber.value = undefined;
   selectedNotebookId.value = selectedNotebookId.value === id ? '' : id;
 }

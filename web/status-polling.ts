@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import type { SystemStatus } from '../live/protocol/api/admin-types.ts';
-import { clockText } from './time-format.ts';
+import { timeOfDayText } from './time-format.ts';
 
 const EVERY_MS = 1_000;
 const LIMIT_MS = 5_000;
@@ -20,7 +20,7 @@ export async function pollStatus(): Promise<void> {
       const answer = await ask();
       if (answer === undefined) return;
       if (typeof answer === 'string')
-        statusError.value = `${answer} Last updated at ${clockText(since.getTime())}.`;
+        statusError.value = `${answer} Last updated at ${timeOfDayText(since.getTime())}.`;
       else {
         systemStatus.value = answer;
         statusError.value = '';

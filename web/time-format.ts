@@ -6,20 +6,20 @@ export function isCalendarTime(atMs: number): boolean {
 }
 
 /** Formats a time as a date with its zone, or as an offset from the start of a simulated run. */
-export function momentText(atMs: number): string {
+export function dateTimeText(atMs: number): string {
   if (isCalendarTime(atMs))
     return new Date(atMs).toLocaleString([], { dateStyle: 'medium', timeStyle: 'long' });
   return `day ${1 + Math.floor(atMs / 86_400_000)}, ${new Date(atMs).toISOString().slice(11, 19)}`;
 }
 
 /** Formats a time of day with its zone, or an offset from the start of a simulated run. */
-export function clockText(atMs: number): string {
-  if (!isCalendarTime(atMs)) return momentText(atMs);
+export function timeOfDayText(atMs: number): string {
+  if (!isCalendarTime(atMs)) return dateTimeText(atMs);
   return new Date(atMs).toLocaleTimeString([], { timeStyle: 'long' });
 }
 
 /** The name of the browser's time zone at that time, such as "PST". */
-export function zoneText(atMs: number): string {
+export function timeZoneText(atMs: number): string {
   const parts = new Intl.DateTimeFormat([], { timeZoneName: 'short' }).formatToParts(atMs);
   return parts.find(({ type }) => type === 'timeZoneName')!.value;
 }

@@ -1,19 +1,24 @@
 import { useSignalEffect } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import UPlot from 'uplot';
-import { CHART_RANGES, currentAddress } from './address.ts';
-import { CopyButton } from './copy.tsx';
-import { type ChartData, defaultSpanMs, MEMORY_LAYERS, type MemoryLayer } from './model/chart.ts';
+import { CopyButton } from './copy-button.tsx';
+import {
+  type ChartData,
+  defaultChartSpanMs,
+  GPU_MEMORY_CHART_LAYERS,
+  type GpuMemoryChartLayer,
+} from './model/chart-types.ts';
 import {
   chartData,
   chartSpanMs,
   isFinishedRun,
   selectedMoment,
-  shownView,
+  shownDashboardView,
   viewedRun,
   whatIfAnswer,
-} from './model/model.ts';
-import { isCalendarTime, momentText, zoneText } from './time-format.ts';
+} from './model/signals.ts';
+import { CHART_RANGES, currentPageUrl } from './routing.ts';
+import { dateTimeText, isCalendarTime, timeZoneText } from './time-format.ts';
 import { WhatIfForm } from './what-if.tsx';
 
 const HEIGHT = 220;
@@ -30,13 +35,13 @@ export function TimeSlider() {
       <span role="status">
         {at === undefined && (isFinishedRun.value ? 'Viewing the end of this run' : 'Live')}
         {at !== undefined && (isFinishedRun.value ? 'Viewing this run at ' : 'Viewing the past: ')}
-        {at !== undefined && <b>{momentText(at)}</b>}
+        {at !== undefined && <b>{dateTimeText(at)}</b>}
       </span>
       {now !== undefined && <Slider {...now} />}
       <button type="button" disabled={at === undefined} onClick={() => go(undefined)}>
         {isFinishedRun.value ? 'Go to end' : 'Back to now'}
       </button>
-      <CopyButton text={currentAddress.value} title="Copy link" />
+      <CopyButton text={currentPageUrl.value} title="Copy link" />
     </div>
   );
 }
@@ -56,7 +61,7 @@ export function UsageChart({ hasWhatIf }: { hasWhatIf: boolean }) {
       <h2>{showsMemory ? 'GPU memory over time' : 'Usage over time'}</h2>
       <p class="help">
         Click the chart or move the slider at the top to see the dashboard at an earlier time.
-        {isCalendarTime(endMs) && ` Times are in ${zoneText(endMs)}.`}
+        {isCalendarTime(endMs) && ` Times are in ${timeZoneText(endMs)}.`}
       </p>
       <fieldset class="spans">
         <legend class="hidden">Time range</legend>
@@ -65,7 +70,7 @@ export function UsageChart({ hasWhatIf }: { hasWhatIf: boolean }) {
             <input
               type="radio"
               name="span"
-              checked={(chartSpanMs.value ?? defaultSpanMs(isFinishedRun.value)) === ms}
+              checked={(chartSpanMs.value ?? defaultChartSpanMs(isFinishedRun.value)) === ms}
               onChange={() => {
                 chartSpanMs.value = ms;
               }}
@@ -93,7 +98,7 @@ function Slider({ times, reachesEnd }: ChartData) {
     <input
       type="range"
       aria-label="Time shown"
-      aria-valuetext={selectedMoment.value === undefined ? 'now' : momentText(at)}
+      aria-valuetext={selectedMoment.value === undefined ? 'now' : dateTimeText(at)}
       min={first}
       max={last}
       step={(last - first) / (times.length - 1)}
@@ -155,7 +160,7 @@ const DELAY: Line = {
   values: ({ delay }) => delay,
 };
 
-const LAYER_LABELS: Readonly<Record<MemoryLayer, string>> = {
+const LAYER_LABELS: Readonly<Record<GpuMemoryChartLayer, string>> = {
   running: 'running',
   waiting: 'held by waiting cells',
   idle: 'idle',
@@ -165,11 +170,11 @@ const LAYER_LABELS: Readonly<Record<MemoryLayer, string>> = {
 };
 
 function inGb(mb: number): number {
-  return mb / (shownView.peek()?.mbPerGb ?? 1024);
+  return mb / (shownDashboardView.peek()?.mbPerGb ?? 1024);
 }
 
-function layerOf(layer: MemoryLayer, at: number): Line {
-  const stack = MEMORY_LAYERS.slice(0, at + 1);
+function layerOf(layer: GpuMemoryChartLayer, at: number): Line {
+  const stack = GPU_MEMORY_CHART_LAYERS.slice(0, at + 1);
   return {
     label: LAYER_LABELS[layer],
     colour: `--memory-${layer}`,
@@ -185,7 +190,7 @@ function layerOf(layer: MemoryLayer, at: number): Line {
 
 /** The top layer comes first, because each layer is painted over the one above it. */
 const MEMORY_LINES: readonly Line[] = [
-  ...MEMORY_LAYERS.map(layerOf).reverse(),
+  ...GPU_MEMORY_CHART_LAYERS.map(layerOf).reverse(),
   {
     label: 'all GPUs',
     colour: '--line-there',
@@ -300,7 +305,7 @@ function newPlot(place: HTMLElement, width: number, { lines, unit }: LinesProps)
         },
       ],
       series: [
-        { value: (_, at) => (at === null ? '' : momentText(at * 1000)) },
+        { value: (_, at) => (at === null ? '' : dateTimeText(at * 1000)) },
         ...lines.map(
           ({ label, colour: name, dash, scale = 'y', ownValue }): UPlot.Series => ({
             label,
@@ -341,7 +346,7 @@ const range: UPlot.Range.Function = (_, __, max) => [0, Math.max(1, (max ?? 0) *
 /** An axis label, with only as much precision as the tick interval needs. */
 function shortMoment(atMs: number, stepMs: number): string {
   if (!isCalendarTime(atMs)) {
-    const [day = '', time = ''] = momentText(atMs).split(', ');
+    const [day = '', time = ''] = dateTimeText(atMs).split(', ');
     return stepMs >= 86_400_000 || time.startsWith('00:00') ? day : time.slice(0, 5);
   }
   const date = new Date(atMs);

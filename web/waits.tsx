@@ -2,19 +2,19 @@ import { useState } from 'preact/hooks';
 import { reasonText } from '../core/reasons.ts';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import { notebookStateText } from '../core/status/state-labels.ts';
-import { CHART_RANGES, hasJupyterLab, linkPropsFor, pageAddressOf } from './address.ts';
 import {
   cellViewDelayMs,
   delayReason,
-  hasEndedEarly,
   notebookDisplayName,
   STEP_LABELS,
   waitTimeText,
+  wasAbortedOrRejected,
 } from './display-text.ts';
-import type { LongWait } from './model/chart.ts';
-import { chartData, chartSpanMs, selectedCell, selectedNotebookId } from './model/model.ts';
-import type { CellView } from './model/view.ts';
-import { momentText } from './time-format.ts';
+import type { LongWait } from './model/chart-types.ts';
+import { chartData, chartSpanMs, selectedCellNumber, selectedNotebookId } from './model/signals.ts';
+import type { CellView } from './model/view-types.ts';
+import { CHART_RANGES, dashboardUrlOf, hasJupyterLab, linkPropsFor } from './routing.ts';
+import { dateTimeText } from './time-format.ts';
 
 /** Rows shown at first. More would push the notebooks down. */
 const FEW = 5;
@@ -55,14 +55,14 @@ function Row(wait: LongWait) {
   const { id, user, cell, waitedMs, at } = wait;
   const name = notebookDisplayName(wait);
   const range = CHART_RANGES.find(({ ms }) => ms === chartSpanMs.value)?.key;
-  const href = pageAddressOf({
+  const href = dashboardUrlOf({
     page: hasJupyterLab ? 'dashboard' : undefined,
     at,
     range,
     notebook: id,
     cell: cell.cell,
   });
-  const isChosen = selectedNotebookId.value === id && selectedCell.value === cell.cell;
+  const isChosen = selectedNotebookId.value === id && selectedCellNumber.value === cell.cell;
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td>
@@ -75,7 +75,7 @@ function Row(wait: LongWait) {
         </a>
         <small>{whyText(cell)}</small>
       </td>
-      <td class="minor help">{momentText(at)}</td>
+      <td class="minor help">{dateTimeText(at)}</td>
     </tr>
   );
 }
@@ -85,5 +85,5 @@ function whyText(cell: CellView): string {
   if (cell.state && isNotebookStalled(cell.state)) return notebookStateText(cell.state);
   const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
   if (pausedMs <= cellViewDelayMs(cell)) return delayReason(cell);
-  return hasEndedEarly(cell) ? STEP_LABELS.suspended[1] : reasonText(cell.reason);
+  return wasAbortedOrRejected(cell) ? STEP_LABELS.suspended[1] : reasonText(cell.reason);
 }

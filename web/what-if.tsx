@@ -4,8 +4,13 @@ import { POLICIES } from '../core/policies/index.ts';
 import { pluralize } from '../core/text.ts';
 import { workRemarks } from '../sim/record/completed-work.ts';
 import type { RunSummary } from '../sim/record/summary.ts';
-import type { WhatIfAnswer } from './model/chart.ts';
-import { isFinishedRun, requestedWhatIf, shownView, whatIfAnswer } from './model/model.ts';
+import type { WhatIfAnswer } from './model/chart-types.ts';
+import {
+  isFinishedRun,
+  requestedWhatIf,
+  shownDashboardView,
+  whatIfAnswer,
+} from './model/signals.ts';
 
 /**
  * The options that the what-if form offers. Each has a label, and the factor that converts the
@@ -30,7 +35,7 @@ const value = signal('');
 
 function start(event: Event): void {
   event.preventDefault();
-  const now = shownView.value;
+  const now = shownDashboardView.value;
   requestedWhatIf.value = {
     policy: policy.value || (now?.policy ?? 'notebookos'),
     hosts: Number(hosts.value),

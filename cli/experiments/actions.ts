@@ -1,15 +1,19 @@
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { AUTO_POLICY, autoPolicyChoiceText, chooseAutoPolicy } from '../../core/auto-policy.ts';
+import {
+  AUTO_POLICY_DESCRIPTION,
+  autoPolicyChoiceText,
+  chooseAutoPolicy,
+} from '../../core/auto-policy.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import { parseWidthInPoints, writePdfs } from '../../experiments/figures/drawing/pdf.ts';
 import type { PolicyDisplayNames } from '../../experiments/figures/index.ts';
-import { pointCount } from '../../experiments/matrix/matrix.ts';
+import { countMatrixRuns } from '../../experiments/matrix/matrix.ts';
 import { distinctRunsOf, planMatrices } from '../../experiments/matrix/plan.ts';
 import { loadTraceFile } from '../../experiments/matrix/trace-source.ts';
-import { withoutRevenueMeasures } from '../../experiments/report/overview.ts';
+import { withoutRevenueMeasures } from '../../experiments/report/comparison-tables.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import type { Study } from '../../experiments/report/study.ts';
 import {
@@ -17,7 +21,7 @@ import {
   type CompareOptions,
   compare,
 } from '../../experiments/run/compare.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
+import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
@@ -33,24 +37,29 @@ import {
   parseCommaList,
   printNote,
   printResult,
+  quotedCommandLine,
   requireString,
-  typedCommandLine,
 } from '../arguments.ts';
-import { configLayers, requestedReports } from '../run-flags.ts';
-import { briefComparisonText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
+import { configLayersFromFlags, requestedReports } from '../simulation-flags.ts';
+import {
+  briefComparisonText,
+  comparisonText,
+  cullingBaselineHint,
+  demoText,
+} from '../text/compare.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { printImportNotes, withReadProgressBar } from '../trace/actions.ts';
 import { printModelSizeNote, warnOfModelSize } from '../trace/model-size.ts';
-import { clusterOptions, siteNote } from '../trace/site.ts';
-import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
+import { clusterOptionsForTrace, recordedServersNote } from '../trace/recorded-cluster.ts';
+import { loadTraceFromSpec, traceSpecFromFlags } from '../trace/trace-spec.ts';
 import { runDemo } from './demo.ts';
 
 /** `nbos compare`: runs one trace under several policies, and prints them side by side. */
 export async function runCompareCommand(given: ParsedArguments): Promise<void> {
   const policies = parseCommaList('policies', requireString(given, 'policies'));
-  const layers = await configLayers(given);
+  const layers = await configLayersFromFlags(given);
   const source = traceSpecFromFlags(given, requireString(given, 'trace'));
-  const loaded = await loadTraceSpec(given, source);
+  const loaded = await loadTraceFromSpec(given, source);
   const { notes, site, trace } = loaded;
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
   // trace's work that they affect) are printed later, above the result table.
@@ -58,11 +67,11 @@ export async function runCompareCommand(given: ParsedArguments): Promise<void> {
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  const config = clusterOptions(loaded, layers);
-  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
+  const config = clusterOptionsForTrace(loaded, layers);
+  if (site !== undefined) printNote(given, `note: ${recordedServersNote(site)}`);
   printModelSizeNote(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
-  if (policies.includes(AUTO_POLICY.name))
+  if (policies.includes(AUTO_POLICY_DESCRIPTION.name))
     printNote(given, `note: ${autoPolicyChoiceText(chooseAutoPolicy(config).name)}`);
   const out = getString(given, 'out');
   const seeds = getNumber(given, 'seeds')!;
@@ -77,7 +86,7 @@ export async function runCompareCommand(given: ParsedArguments): Promise<void> {
     replace: isFlagSet(given, 'replace'),
     names: namesOf(given),
     jobs: getNumber(given, 'jobs') ?? comparisonJobs(source.path, policies.length * seeds),
-    command: typedCommandLine(),
+    command: quotedCommandLine(),
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const isOwned = config.fixed === true || site !== undefined;
@@ -87,12 +96,12 @@ export async function runCompareCommand(given: ParsedArguments): Promise<void> {
         isOwned ? withoutRevenueMeasures(compared) : compared,
         compared.differingOptions,
       );
-  printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
+  printResult(given, text + cullingBaselineHint(policies) + where, plainComparison(compared));
 }
 
 /** The default number of workers. It is 0 if one would do, or if only we can read the trace. */
 function comparisonJobs(tracePath: string, runs: number): number {
-  const jobs = Math.min(runs, defaultJobs());
+  const jobs = Math.min(runs, defaultWorkerCount());
   const found = statSync(tracePath);
   const isShared = (found.isFile() || found.isDirectory()) && !/^\/(dev|proc)\//.test(tracePath);
   return jobs > 1 && isShared ? jobs : 0;
@@ -170,7 +179,7 @@ export async function validateExperiment(given: ParsedArguments): Promise<void> 
   const study = studyFor(given);
   await noteTraces(given, study);
   const runs = distinctRunsOf(await planMatrices(study.matrices)).length;
-  const points = pointCount(study.matrices);
+  const points = countMatrixRuns(study.matrices);
   printResult(given, `${study.name}: valid, ${points} points, ${runs} distinct runs`, {
     name: study.name,
     points,
@@ -210,7 +219,7 @@ export async function runExperimentCommand(given: ParsedArguments): Promise<void
   try {
     outcome = await runExperiment(study, {
       out,
-      jobs: getNumber(given, 'jobs') ?? defaultJobs(),
+      jobs: getNumber(given, 'jobs') ?? defaultWorkerCount(),
       resume: isFlagSet(given, 'resume'),
       shard,
       names: namesOf(given),
@@ -264,7 +273,7 @@ export async function runDemoCommand(given: ParsedArguments): Promise<void> {
   const { sessions, cells, endMs } = trace;
   const seconds = ((performance.now() - started) / 1000).toFixed(1);
   const text = (isFlagSet(given, 'all') ? comparisonText : demoText)(compared);
-  const names = [AUTO_POLICY.name, ...Object.keys(POLICIES)].join(', ');
+  const names = [AUTO_POLICY_DESCRIPTION.name, ...Object.keys(POLICIES)].join(', ');
   printResult(
     given,
     `${formatShortNumber(sessions.count)} sessions, ${formatShortNumber(cells.count)} cells in ` +

@@ -1,4 +1,4 @@
-import { MAX_JOBS, MAX_SEEDS } from '../../experiments/matrix/limits.ts';
+import { MAX_SEEDS, MAX_WORKER_PROCESSES } from '../../experiments/matrix/limits.ts';
 import {
   addCommand,
   addCommandGroup,
@@ -12,8 +12,8 @@ import {
   type ParsedArguments,
   stringOption,
 } from '../arguments.ts';
-import { RUN_FLAGS } from '../run-flags.ts';
-import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
+import { SIMULATION_FLAGS } from '../simulation-flags.ts';
+import { TRACE_FLAGS, TRACE_SAMPLING_FLAGS } from '../trace/flags.ts';
 
 type Action =
   | 'runCompareCommand'
@@ -97,10 +97,10 @@ export function addExperimentCommands(program: CommandParser): void {
         },
       ),
       resample: booleanOption('resample the sessions for each seed, for intervals over workloads'),
-      ...RUN_FLAGS,
+      ...SIMULATION_FLAGS,
       jobs: boundedIntegerOption(
         'jobs',
-        [0, MAX_JOBS],
+        [0, MAX_WORKER_PROCESSES],
         'worker processes at once; 0: all runs in this one (default: one for each core, as memory allows)',
       ),
       out: stringOption('folder of results: CSV files, report.html and a folder for each run'),
@@ -108,7 +108,7 @@ export function addExperimentCommands(program: CommandParser): void {
       events: booleanOption('write events.csv too'),
       brief: booleanOption('print only the main measures and one finding'),
       ...NAMES,
-      ...WINDOW_FLAGS,
+      ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },
     run('runCompareCommand'),
@@ -189,7 +189,7 @@ function addExperimentGroup(program: CommandParser): void {
         out: stringOption('folder of results (default results/NAME), shared by shards'),
         jobs: boundedIntegerOption(
           'jobs',
-          [1, MAX_JOBS],
+          [1, MAX_WORKER_PROCESSES],
           'worker processes at once; by default one per core, as memory allows',
         ),
         resume: booleanOption(

@@ -1,5 +1,5 @@
 // A worker of `nbos demo --server`, which simulates one day for each order.
-import { serverConfig } from '../../experiments/builtin/one-server.ts';
+import { serverConfig } from '../../experiments/builtin/one-server-setup.ts';
 import type { ServerVariant } from '../../experiments/builtin/server-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { simulate } from '../../experiments/run/simulate.ts';

@@ -7,17 +7,20 @@ import {
   DEFAULT_DAY_COUNT,
   DEFAULT_SERVER,
   heldOutSeeds,
-} from '../../experiments/builtin/one-server.ts';
+} from '../../experiments/builtin/one-server-setup.ts';
 import {
   type DemoServer,
   type VariantResult,
   variantsOf,
 } from '../../experiments/builtin/server-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
+import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import type { SerializedError } from '../../experiments/run/worker-loop.ts';
-import { isPeopleProfileName, PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
+import {
+  isPeopleProfileName,
+  PEOPLE_PROFILE_NAMES,
+} from '../../traces/synthesize/lab-and-class-traces.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
 import { textTable } from '../../util/text/text-table.ts';
 import {
@@ -80,7 +83,7 @@ async function simulateVariants(
   const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
   let failure: SerializedError | undefined;
   await runPool<ServerDayRequest, ComparedRun[]>(orders, {
-    jobs: defaultJobs(),
+    jobs: defaultWorkerCount(),
     timeoutMs: MAX_DAY_MS,
     worker: new URL(`./server-day.${ending}`, import.meta.url),
     signal: interruptController.signal,

@@ -1,5 +1,5 @@
-import type { LiveRunWriter } from '../../live/client/replay/live-run.ts';
-import type { PolicyLoader } from '../../live/site/system-options.ts';
+import type { ReplayResultsWriter } from '../../live/client/replay/replay-results.ts';
+import type { PolicyLoader } from '../../live/site/resolve-cluster-settings.ts';
 import {
   addCommand,
   addCommandGroup,
@@ -12,7 +12,7 @@ import {
   stringOption,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor/flags.ts';
-import { addExecCommands, OUTPUT_FLAGS } from './exec/commands.ts';
+import { addExecCommands, CELL_OUTPUT_FLAGS } from './exec/commands.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import { addLaptopCommands } from './laptop/commands.ts';
@@ -21,9 +21,9 @@ import { addReplayCommand } from './replay/commands.ts';
 import { UP_FLAGS } from './serve/up-flags.ts';
 import {
   AGENT_FLAGS,
-  CLUSTER_FLAGS,
   DOCKER_FLAGS,
   GATEWAY_FLAGS,
+  MULTI_HOST_FLAGS,
   SHARED_FLAGS,
   SITE_FILE_FLAG,
 } from './setting-flags.ts';
@@ -33,7 +33,7 @@ export interface LiveCommandDependencies {
   /**
    * Writes a folder of reports for `nbos replay` from the gateway's journal of scheduler events.
    */
-  writeRun: LiveRunWriter;
+  writeRun: ReplayResultsWriter;
   loadPolicy: PolicyLoader;
 }
 
@@ -107,7 +107,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
     'start a gateway; it resumes from an existing data directory',
     {
       ...GATEWAY_FLAGS,
-      ...CLUSTER_FLAGS,
+      ...MULTI_HOST_FLAGS,
       ...SHARED_FLAGS,
       ...DOCKER_FLAGS,
       'one-time-link': booleanOption(
@@ -184,7 +184,7 @@ function addInspecting(program: CommandParser): void {
         "with drain or remove: wait at most so long until the host's agent can stop without losing work (remove: 1h)",
       ),
     },
-    async (given) => (await import('./inspect/host-actions.ts')).showHosts(given),
+    async (given) => (await import('./inspect/host-actions.ts')).runHostsCommand(given),
     {
       change: {
         type: 'string',
@@ -211,7 +211,7 @@ function addInspecting(program: CommandParser): void {
       follow: booleanOption('keep printing until the cell or job ends'),
       tail: integerOption('tail', 0, "begin with this many last lines of a job's log"),
       id: stringOption('the cell to which nbos exec gave this id, printed as nbos exec prints it'),
-      ...OUTPUT_FLAGS,
+      ...CELL_OUTPUT_FLAGS,
     },
     async (given) => (await import('./jobs/actions.ts')).showJobOrKernelLogs(given),
     KERNEL,
@@ -412,7 +412,7 @@ function addKernelspecGroup(program: CommandParser): void {
         'run <file> [ignored..]',
         'the program that the kernelspec starts',
         { spec: stringOption('kernelspec of the gateway') },
-        async (given) => (await import('./kernelspec/actions.ts')).runRelay(given),
+        async (given) => (await import('./kernelspec/actions.ts')).runKernelspecRelay(given),
         { file: { type: 'string', describe: 'connection file', demandOption: true } },
       );
     },

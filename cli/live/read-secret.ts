@@ -4,7 +4,7 @@ import { text } from 'node:stream/consumers';
 import { NbosError } from '../../core/errors.ts';
 
 /** Asks for a value without echoing it, or reads it from a pipe. */
-export async function readSecret(prompt: string): Promise<string> {
+export async function promptForSecret(prompt: string): Promise<string> {
   if (!process.stdin.isTTY) return text(process.stdin);
   const output = new Writable({ write: (_piece, _encoding, done) => done() });
   const reader = createInterface({ input: process.stdin, output, terminal: true });

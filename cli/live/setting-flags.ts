@@ -1,10 +1,10 @@
 import type { Options } from 'yargs';
-import type { GatewayCommand } from '../../live/launch/run-gateway.ts';
+import type { RunGatewayOptions } from '../../live/launch/run-gateway.ts';
 import {
   AGENT_SETTINGS,
   ALL_GATEWAY_SETTINGS,
   ALL_HOST_SETTINGS,
-  DOCKER_SETTINGS,
+  DOCKER_SETTING_DEFINITIONS,
   GATEWAY_SETTINGS,
   MULTI_HOST_SETTINGS,
   NONE_VALUE,
@@ -60,9 +60,9 @@ function flagsOf(table: SettingTable): FlagTable {
 }
 
 export const SHARED_FLAGS = flagsOf(SHARED_SETTINGS);
-export const DOCKER_FLAGS = flagsOf(DOCKER_SETTINGS);
+export const DOCKER_FLAGS = flagsOf(DOCKER_SETTING_DEFINITIONS);
 export const GATEWAY_FLAGS = flagsOf(GATEWAY_SETTINGS);
-export const CLUSTER_FLAGS = flagsOf(MULTI_HOST_SETTINGS);
+export const MULTI_HOST_FLAGS = flagsOf(MULTI_HOST_SETTINGS);
 export const AGENT_FLAGS = flagsOf(AGENT_SETTINGS);
 
 /**
@@ -85,7 +85,7 @@ export function dataFolderFromFlags(given: ParsedArguments): string | undefined 
 }
 
 /** A host's settings: those of the site file (--config), overridden by command-line flags. */
-export function hostSettings(given: ParsedArguments): Settings {
+export function resolveHostSettings(given: ParsedArguments): Settings {
   const flags = settingsFromFlags(given);
   if (flags.config === undefined) return flags;
   const { hosts } = readSiteFile(flags.config);
@@ -110,7 +110,7 @@ export function settingsToArguments(settings: Settings): string[] {
   });
 }
 
-export function gatewayCommandOf(given: ParsedArguments): GatewayCommand {
+export function gatewayCommandFromFlags(given: ParsedArguments): RunGatewayOptions {
   return {
     flags: settingsFromFlags(given),
     hasOneTimeLink: isFlagSet(given, 'one-time-link'),

@@ -1,16 +1,20 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { AUTO_POLICY, autoPolicyChoiceText, chooseAutoPolicy } from '../../core/auto-policy.ts';
+import {
+  AUTO_POLICY_DESCRIPTION,
+  autoPolicyChoiceText,
+  chooseAutoPolicy,
+} from '../../core/auto-policy.ts';
 import { DURATION_FORMAT_HINT } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import type { RunSource } from '../../experiments/run/execute.ts';
+import type { RunReproductionInfo } from '../../experiments/run/execute.ts';
 import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
-import { OPERATOR_OPTIONS } from '../../live/site/operator-options.ts';
+import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/operator-options.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
+import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
 import { configTable } from '../../util/config/config.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
@@ -22,27 +26,27 @@ import {
   printResult,
   requireString,
 } from '../arguments.ts';
-import { configLayers, requestedReports } from '../run-flags.ts';
+import { configLayersFromFlags, requestedReports } from '../simulation-flags.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
 import { printModelSizeNote, warnOfModelSize } from '../trace/model-size.ts';
-import { clusterOptions, siteNote } from '../trace/site.ts';
-import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
+import { clusterOptionsForTrace, recordedServersNote } from '../trace/recorded-cluster.ts';
+import { loadTraceFromSpec, traceSpecFromFlags } from '../trace/trace-spec.ts';
 import { explainSimulatedCell } from './explain.ts';
 import type { Explanation } from './explanation.ts';
 
 /** `nbos simulate`: runs one trace under one policy, and prints a summary. */
 export async function runSimulateCommand(given: ParsedArguments): Promise<void> {
   const name = requireString(given, 'policy');
-  const layers = await configLayers(given);
+  const layers = await configLayersFromFlags(given);
   const { policy: named, hash, file } = await resolvePolicy(name, ...layers);
   buildRunConfig(named, ...layers);
   const source = traceSpecFromFlags(given, requireString(given, 'trace'));
-  const loaded = await loadTraceSpec(given, source);
+  const loaded = await loadTraceFromSpec(given, source);
   const { trace, notes, site } = loaded;
-  const options = clusterOptions(loaded, layers);
-  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
+  const options = clusterOptionsForTrace(loaded, layers);
+  if (site !== undefined) printNote(given, `note: ${recordedServersNote(site)}`);
   printModelSizeNote(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
@@ -51,10 +55,11 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  const policy = name === AUTO_POLICY.name ? chooseAutoPolicy(options) : named;
-  if (name === AUTO_POLICY.name) printNote(given, `note: ${autoPolicyChoiceText(policy.name)}`);
+  const policy = name === AUTO_POLICY_DESCRIPTION.name ? chooseAutoPolicy(options) : named;
+  if (name === AUTO_POLICY_DESCRIPTION.name)
+    printNote(given, `note: ${autoPolicyChoiceText(policy.name)}`);
   const config = buildRunConfig(policy, options);
-  const repeated: RunSource = {
+  const repeated: RunReproductionInfo = {
     trace: source,
     seed: config.seed,
     resample: false,
@@ -91,7 +96,7 @@ export async function runSimulateCommand(given: ParsedArguments): Promise<void> 
       given,
       result.notes.filter(({ share }) => share === undefined),
     );
-    const aboutWork = byShare([...notes, ...result.notes]).filter(
+    const aboutWork = sortNotesByShare([...notes, ...result.notes]).filter(
       ({ share }) => share !== undefined,
     );
     const first = aboutWork.map((note) => `${importNoteText(note)}\n`).join('');
@@ -145,7 +150,7 @@ export function listPolicies(given: ParsedArguments): Promise<void> {
     );
   printResult(
     given,
-    `${table('policy', [AUTO_POLICY, ...policies])}\n${own.join('')}\n${table('placement', placements)}\n` +
+    `${table('policy', [AUTO_POLICY_DESCRIPTION, ...policies])}\n${own.join('')}\n${table('placement', placements)}\n` +
       'A .ts or .js file of your own can be used in place of a policy name: --policy ./mine.ts',
     { policies, placements },
   );
@@ -170,7 +175,7 @@ export async function showConfig(given: ParsedArguments): Promise<void> {
     return internal ? 'internal: ' : live === shown(usual) ? '' : `(nbos up: ${live}) `;
   };
   const listed = rows.filter(({ internal }) => !internal || isFlagSet(given, 'all'));
-  const leading = Object.values(OPERATOR_OPTIONS).flat();
+  const leading = Object.values(COMMON_OPTIONS_BY_GOAL).flat();
   const first = leading.flatMap((name) => listed.filter(({ option }) => option === name));
   const text = textTable(
     ['option', 'unit', 'default', 'source', 'meaning; values'],

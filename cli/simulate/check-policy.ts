@@ -1,7 +1,7 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
-import { type ConformanceResult, policyChecks } from '../../sim/policy-suite.ts';
+import { type ConformanceResult, policyCheckNames } from '../../sim/policy-conformance.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
 import {
   getNumber,
@@ -47,7 +47,7 @@ export async function checkPolicyFile(given: ParsedArguments): Promise<void> {
   let warnings: readonly string[] = [];
   let endless = 0;
   let unusable: NbosError | undefined;
-  const orders = policyChecks().map((check): PolicyCheckRequest => ({ file, check }));
+  const orders = policyCheckNames().map((check): PolicyCheckRequest => ({ file, check }));
   await runPool<PolicyCheckRequest, PolicyCheckResult>(orders, {
     jobs: 1,
     timeoutMs: getNumber(given, 'timeout')!,

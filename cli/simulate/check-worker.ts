@@ -1,6 +1,6 @@
 import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';
+import { runPolicyCheck } from '../../sim/policy-conformance.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import { runPolicyCheck } from '../../sim/policy-suite.ts';
 import { policyWarnings } from '../../sim/policy-warnings.ts';
 import type { PolicyCheckRequest, PolicyCheckResult } from './check-policy.ts';
 

@@ -13,8 +13,8 @@ import {
   portOption,
   stringOption,
 } from '../arguments.ts';
-import { RUN_FLAGS } from '../run-flags.ts';
-import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
+import { SIMULATION_FLAGS } from '../simulation-flags.ts';
+import { TRACE_FLAGS, TRACE_SAMPLING_FLAGS } from '../trace/flags.ts';
 
 type Action = 'runSimulateCommand' | 'runExplainCommand' | 'listPolicies' | 'showConfig';
 
@@ -34,12 +34,12 @@ export function addSimulationCommands(program: CommandParser): void {
       policy: stringOption('name of a policy, or the path of a .ts or .js file', {
         default: 'notebookos',
       }),
-      ...RUN_FLAGS,
+      ...SIMULATION_FLAGS,
       check: booleanOption('check the scheduler invariants after every step'),
       out: stringOption('output folder for the run, with a CSV for each report'),
       replace: booleanOption('overwrite a finished run in that folder'),
       events: booleanOption('write events.csv too'),
-      ...WINDOW_FLAGS,
+      ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },
     run('runSimulateCommand'),
@@ -110,7 +110,7 @@ export function addSimulationCommands(program: CommandParser): void {
 }
 
 function addStep(program: CommandParser): void {
-  const { reports: _, ...runFlags } = RUN_FLAGS;
+  const { reports: _, ...runFlags } = SIMULATION_FLAGS;
   addCommand(
     program,
     'step',
@@ -122,7 +122,7 @@ function addStep(program: CommandParser): void {
         { default: 'batch-fcfs' },
       ),
       ...runFlags,
-      ...WINDOW_FLAGS,
+      ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },
     async (given) => (await import('./step.ts')).runStepCommand(given),
@@ -146,7 +146,7 @@ async function plan(given: ParsedArguments): Promise<void> {
     const message = `--${stray} has no meaning ${hasTrace ? 'with' : 'without'} --trace`;
     throw new NbosError('usage', message, hasTrace ? 'Leave one out.' : 'Add --trace FILE.');
   }
-  if (hasTrace) return (await import('./plan-site.ts')).planFromExports(given);
+  if (hasTrace) return (await import('./plan-site.ts')).planCapacityFromSiteLogs(given);
   if (isFlagSet(given, 'users')) return (await import('./plan-users.ts')).planUserCapacity(given);
   return (await import('./plan.ts')).planCapacity(given);
 }
@@ -179,11 +179,11 @@ function addPlan(program: CommandParser): void {
         1,
         'most hosts to try (default 1000); with --users or --trace, the cluster size',
       ),
-      'gpus-per-host': RUN_FLAGS['gpus-per-host']!,
-      config: RUN_FLAGS['config']!,
-      set: RUN_FLAGS['set']!,
-      'gpu-gb': RUN_FLAGS['gpu-gb']!,
-      'model-gb': RUN_FLAGS['model-gb']!,
+      'gpus-per-host': SIMULATION_FLAGS['gpus-per-host']!,
+      config: SIMULATION_FLAGS['config']!,
+      set: SIMULATION_FLAGS['set']!,
+      'gpu-gb': SIMULATION_FLAGS['gpu-gb']!,
+      'model-gb': SIMULATION_FLAGS['model-gb']!,
       ...SITE_FLAGS,
     },
     plan,

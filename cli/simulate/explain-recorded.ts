@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import type { PastCell, RecordedHistory } from '../../core/record/history.ts';
+import type { PastCell, RecordedRunHistory } from '../../core/record/recorded-run-history.ts';
 import {
   type JournalPart,
   journalPartHistory,
@@ -8,12 +8,12 @@ import {
   replayJournalPart,
   whyReplayDiverges,
 } from '../../experiments/fidelity/journal.ts';
-import { readHistory } from '../../experiments/fidelity/run-history.ts';
+import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
 import { AdminClient, findKernelByName } from '../../live/client/admin-client.ts';
-import { findSystem } from '../../live/client/running-systems.ts';
+import { findGatewayAddress } from '../../live/client/running-systems.ts';
 import { JOB_ID_PATTERN, type JobStatus } from '../../live/protocol/api/job-types.ts';
-import { withoutVsCodeIds } from '../../live/protocol/api/session-path.ts';
-import { notebookName, recordedWork } from '../../sim/recorded/work.ts';
+import { withoutVsCodeIds } from '../../live/protocol/api/vscode-session-path.ts';
+import { mergeRecordings, stripReplayPathAffixes } from '../../sim/recorded/merge-recordings.ts';
 import { getNumber, getString, type ParsedArguments, requireString } from '../arguments.ts';
 import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';
 import { explainFromRecord, readCellEvents } from './explanation-from-record.ts';
@@ -32,7 +32,7 @@ interface Wanted {
  * @throws NbosError system-not-found, kernel-unknown, usage for an unknown cell
  */
 export async function explainLiveCell(given: ParsedArguments): Promise<Explanation> {
-  const client = new AdminClient(findSystem());
+  const client = new AdminClient(findGatewayAddress());
   const { kernels, user } = await client.status();
   const name = requireString(given, 'run');
   if (
@@ -154,7 +154,7 @@ async function explained(
 
 /** The cell's latest state in the journal. `parts[0]` must contain the cell's submission. */
 function inJournal(parts: readonly JournalPart[], session: number, cell: number) {
-  let found: { history: RecordedHistory; past: PastCell } | undefined;
+  let found: { history: RecordedRunHistory; past: PastCell } | undefined;
   for (const part of parts) {
     const history = journalPartHistory(part);
     const past = history.cells.findLast((each) => each.session === session && each.cell === cell);
@@ -169,13 +169,13 @@ function inJournal(parts: readonly JournalPart[], session: number, cell: number)
  * Finds a journal's cell in the run's CSV reports. Undefined if it is not there: the reports cover
  * only the time since the gateway's last start.
  */
-async function inReports(folder: string, journal: RecordedHistory, wanted: PastCell) {
-  const history = await readHistory(folder);
+async function inReports(folder: string, journal: RecordedRunHistory, wanted: PastCell) {
+  const history = await readHistoryFromReports(folder);
   if (history.epochMs !== journal.epochMs || history.hosts.length === 0) return undefined;
   // Try both names that the session can have in the reports: the kernel id, which a gateway uses,
   // and the notebook's name, which `nbos replay` uses.
   const kernel = journal.sessions.find(({ session }) => session === wanted.session)?.id;
-  const names = [kernel, recordedWork([journal]).sessions.get(wanted.session)?.id];
+  const names = [kernel, mergeRecordings([journal]).sessions.get(wanted.session)?.id];
   for (const past of history.cells) {
     const { id } = history.sessions[past.session]!;
     if (past.cell === wanted.cell && past.submittedAt === wanted.submittedAt && names.includes(id))
@@ -192,7 +192,7 @@ function placeOf(parts: readonly JournalPart[], { kernel, cell: wanted }: Wanted
   for (let at = parts.length - 1; at >= 0; at--) {
     const part = parts[at]!;
     const isIt = (each: { kernel: string; path: string; name: string }): boolean =>
-      [each.kernel, each.path, each.name, notebookName(each.path)].includes(kernel);
+      [each.kernel, each.path, each.name, stripReplayPathAffixes(each.path)].includes(kernel);
     const sessions = new Set([...part.sessions.values()].filter(isIt).map((each) => each.session));
     const event = part.events.findLast(
       (each) =>

@@ -1,7 +1,10 @@
 import type { SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { type RunHistory, readHistory } from '../../experiments/fidelity/run-history.ts';
+import {
+  type HistoryFromReports,
+  readHistoryFromReports,
+} from '../../experiments/fidelity/run-history.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { type ParsedArguments, requireString } from '../arguments.ts';
 import { CellEventCollector, type Explanation, formatExplanation } from './explanation.ts';
@@ -11,11 +14,11 @@ import { loadRepeatableRun, type RepeatableRun, repeatRun } from './repeat-run.t
 /**
  * Explains one cell of a simulated run. If rerunning the simulation reproduces the recorded cells,
  * the explanation includes why each host was refused. Otherwise it uses only the reports.
- * @throws NbosError as `readHistory`; usage for an unknown cell
+ * @throws NbosError as `readHistoryFromReports`; usage for an unknown cell
  */
 export async function explainSimulatedCell(given: ParsedArguments): Promise<Explanation> {
   const folder = requireString(given, 'run');
-  const history = await readHistory(folder);
+  const history = await readHistoryFromReports(folder);
   const id = requireString(given, 'session');
   const cell = Number(requireString(given, 'cell'));
   const about = {
@@ -54,7 +57,7 @@ export async function explainSimulatedCell(given: ParsedArguments): Promise<Expl
 async function repeatCell(
   given: ParsedArguments,
   run: RepeatableRun,
-  history: RunHistory,
+  history: HistoryFromReports,
   id: string,
   cell: number,
 ): Promise<{ why: string; watch?: CellEventCollector }> {
@@ -70,7 +73,7 @@ async function repeatCell(
   return { why: await repeatRun(given, run, history, { explain, watch: () => after }), watch };
 }
 
-function recordedCell({ sessions, cells }: RunHistory, id: string, cell: number) {
+function recordedCell({ sessions, cells }: HistoryFromReports, id: string, cell: number) {
   const ids = sessions.map((each) => each.id);
   const session = ids.indexOf(id);
   if (session < 0) throw noSession(id, ids);

@@ -1,10 +1,10 @@
 import {
-  existsAt,
+  cellRunInterval,
+  isWithinLifetime,
   notReplayedText,
   type PastCell,
-  type RecordedHistory,
-  runSpan,
-} from '../../core/record/history.ts';
+  type RecordedRunHistory,
+} from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { readReportIfPresent } from '../../experiments/fidelity/run-history.ts';
 import {
@@ -20,7 +20,7 @@ import {
  */
 export function explainFromRecord(
   about: ExplainedCellInfo,
-  history: RecordedHistory,
+  history: RecordedRunHistory,
   cell: PastCell,
   why: string,
   events: readonly CellHistoryEvent[] = [],
@@ -63,7 +63,7 @@ function hopsOfSteps(cell: PastCell): CellHistoryEvent[] {
     const at = cell.submittedAt + steps[CELL_STEP_INDEX.gateway]!;
     hops.push({ at, fact: 'wait', host: -1, gpuMillis, detail: reason });
   }
-  const span = runSpan(cell);
+  const span = cellRunInterval(cell);
   if (span !== undefined) hops.push({ at: span[0], fact: 'bind', host, gpuMillis, detail: '' });
   if (span !== undefined && endedAt !== -1)
     hops.push({ at: span[1], fact: 'unbind', host, gpuMillis, detail: '' });
@@ -78,15 +78,15 @@ function hopsOfSteps(cell: PastCell): CellHistoryEvent[] {
  * the cells' requests, so the count is omitted if cells shared GPUs, or if suspended cells make the
  * count exceed the number of GPUs.
  */
-function heldAt({ config, hosts, cells }: RecordedHistory, at: number): CellHistoryEvent[] {
+function heldAt({ config, hosts, cells }: RecordedRunHistory, at: number): CellHistoryEvent[] {
   if (config.gpuSharing === 'managed' || config.gpuSharing === 'plain') return [];
   const held = new Map<number, number>();
   for (const cell of cells) {
-    const span = runSpan(cell);
-    if (span !== undefined && existsAt(...span, at))
+    const span = cellRunInterval(cell);
+    if (span !== undefined && isWithinLifetime(...span, at))
       held.set(cell.ranOn, (held.get(cell.ranOn) ?? 0) + cell.need.gpuMillis);
   }
-  const up = hosts.filter(({ upAt, endAt }) => existsAt(upAt, endAt, at));
+  const up = hosts.filter(({ upAt, endAt }) => isWithinLifetime(upAt, endAt, at));
   const hop = (host: number, capacity: number): CellHistoryEvent[] => {
     const gpuMillis = held.get(host) ?? 0;
     const detail = `of ${capacity / 1000}`;

@@ -4,7 +4,7 @@ import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { reasonText, refusalText } from '../../core/reasons.ts';
 import { taskCompletionMs } from '../../core/record/cell-row.ts';
-import type { PastCell } from '../../core/record/history.ts';
+import type { PastCell } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';
 

@@ -8,34 +8,38 @@ import { pluralize } from '../../core/text.ts';
 import {
   type FixedCluster,
   fixedConfig,
-  isOversize,
+  isTraceOversizeError,
   workThatFitsCluster,
 } from '../../experiments/capacity/fixed-hosts.ts';
-import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
 import {
-  largestCluster,
+  type SiteCapacityReport,
+  siteCapacityHtml,
+  siteCapacityText,
+} from '../../experiments/capacity/site-capacity-report.ts';
+import {
+  largestClusterToSearch,
   planSite,
   type SitePlan,
   type SitePlanRequest,
 } from '../../experiments/capacity/site-plan.ts';
 import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
 import {
-  LOCK_OUT_TEXT,
+  LOCKOUT_RULE_TEXT,
   parseTarget,
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
+import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
-import type { RecordedSite } from '../../traces/formats/site.ts';
+import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { TraceCopy } from '../../traces/native/copy.ts';
-import { importNoteText, totalCellWork } from '../../traces/native/import-notes.ts';
+import { importNoteText, totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
-import { makeFolder, writeWholeFile } from '../../util/files/output.ts';
+import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
 import {
   getNumber,
   getString,
@@ -43,14 +47,18 @@ import {
   type ParsedArguments,
   parseCommaList,
   printResult,
+  quotedCommandLine,
   requireString,
-  typedCommandLine,
 } from '../arguments.ts';
-import { configLayers } from '../run-flags.ts';
+import { configLayersFromFlags } from '../simulation-flags.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { modelSizeText, modelSizeWarning } from '../trace/model-size.ts';
-import { clusterOptions, serversText } from '../trace/site.ts';
-import { loadTraceSpec, type TraceWithOrigin, traceSpecFromFlags } from '../trace/source.ts';
+import { clusterOptionsForTrace, serversByGpuCountText } from '../trace/recorded-cluster.ts';
+import {
+  loadTraceFromSpec,
+  type TraceWithOrigin,
+  traceSpecFromFlags,
+} from '../trace/trace-spec.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -72,20 +80,20 @@ const ROUTINE_NOTES = ['interval-inferred', 'sessions'];
 /**
  * `nbos plan --trace`: reports how many servers a site needs, from its exported logs and metrics.
  */
-export async function planFromExports(given: ParsedArguments): Promise<void> {
+export async function planCapacityFromSiteLogs(given: ParsedArguments): Promise<void> {
   const out = outputFolder(given);
   const wanted = getString(given, 'target');
   const target = wanted === undefined ? TARGET : parseTarget(wanted);
   const named = getString(given, 'policies');
   for (const name of parseCommaList('policies', named ?? POLICIES)) await resolvePolicy(name);
-  const layers = await configLayers(given);
-  const loaded = await loadTraceSpec(
+  const layers = await configLayersFromFlags(given);
+  const loaded = await loadTraceFromSpec(
     given,
     traceSpecFromFlags(given, requireString(given, 'trace')),
   );
   const { site } = loaded;
   const chosen = mergeOptions(loaded.recordedOn, ...layers);
-  const known = clusterOptions(loaded, layers);
+  const known = clusterOptionsForTrace(loaded, layers);
   const owned = demandHosts(known);
   const { trace, cpuWork } = withoutCpuWork(loaded.trace);
   const config = { ...SCENARIOS.fixed, ...known };
@@ -105,10 +113,10 @@ export async function planFromExports(given: ParsedArguments): Promise<void> {
   const otherWork = otherWorkOf(loaded, servers);
   const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), getNumber(given, 'seeds')!];
   const fits = clusters.map((cluster) => fitOf(trace, { ...cluster, hosts }));
-  const refusal = fits.find(isOversize);
-  const main = fits.findIndex((fit) => !isOversize(fit));
+  const refusal = fits.find(isTraceOversizeError);
+  const main = fits.findIndex((fit) => !isTraceOversizeError(fit));
   if (refusal !== undefined && (named !== undefined || main === -1)) throw refusal;
-  const policies = names.filter((_, at) => !isOversize(fits[at]));
+  const policies = names.filter((_, at) => !isTraceOversizeError(fits[at]));
   const usual = fixedConfig(clusters[main]!);
   const question = { trace, policies, hosts, config, target, seeds };
   const search = (): Promise<SitePlan> => {
@@ -117,7 +125,7 @@ export async function planFromExports(given: ParsedArguments): Promise<void> {
       quiet: isFlagSet(given, 'quiet'),
     });
     const options = {
-      jobs: defaultJobs(),
+      jobs: defaultWorkerCount(),
       signal: interruptController.signal,
       onProgress: bar.update,
     };
@@ -136,11 +144,13 @@ export async function planFromExports(given: ParsedArguments): Promise<void> {
     plan = await search();
   }
   const spanMs = site?.spanMs ?? trace.endMs;
-  const fitNotes = fits.flatMap((fit) => (isOversize(fit) ? [] : fit));
+  const fitNotes = fits.flatMap((fit) => (isTraceOversizeError(fit) ? [] : fit));
   const notes = [...loaded.notes, ...fitNotes];
-  const unable = clusters.filter((_, at) => isOversize(fits[at])).map(({ policy }) => policy.name);
+  const unable = clusters
+    .filter((_, at) => isTraceOversizeError(fits[at]))
+    .map(({ policy }) => policy.name);
   const oversize = (fits[main] as ImportNote[]).find(({ code }) => code.startsWith('oversize-'));
-  const report: SiteReport = {
+  const report: SiteCapacityReport = {
     ...plan,
     hosts,
     otherWork,
@@ -158,13 +168,13 @@ export async function planFromExports(given: ParsedArguments): Promise<void> {
     ],
   };
   if (out !== undefined) {
-    const command = typedCommandLine();
+    const command = quotedCommandLine();
     makeFolder(out);
-    writeWholeFile(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
-    writeWholeFile(join(out, 'report.html'), sitePage(report, command));
+    writeFileAtomicallySync(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
+    writeFileAtomicallySync(join(out, 'report.html'), siteCapacityHtml(report, command));
   }
   const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
-  printResult(given, siteText(report) + where, report);
+  printResult(given, siteCapacityText(report) + where, report);
 }
 
 /**
@@ -203,9 +213,9 @@ function withoutCpuWork(whole: Trace): { trace: Trace; cpuWork: string | undefin
 /** The notes on fitting the work to a policy's largest cluster, or why that cannot be done. */
 function fitOf(trace: Trace, today: FixedCluster): readonly ImportNote[] | NbosError {
   try {
-    return workThatFitsCluster(trace, largestCluster(today)).notes;
+    return workThatFitsCluster(trace, largestClusterToSearch(today)).notes;
   } catch (error) {
-    if (isOversize(error)) return error;
+    if (isTraceOversizeError(error)) return error;
     throw error;
   }
 }
@@ -243,7 +253,10 @@ function serversOf(config: Config): number[] {
  * its log, enough for that work's peak. Undefined if that work is less than the fraction
  * MIN_OTHER_SHARE of all work.
  */
-function otherWorkOf({ notes, site }: TraceWithOrigin, servers: number[]): SiteReport['otherWork'] {
+function otherWorkOf(
+  { notes, site }: TraceWithOrigin,
+  servers: number[],
+): SiteCapacityReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
   const gpus = site?.otherGpus ?? 0;
   if (share < MIN_OTHER_SHARE) return undefined;
@@ -255,7 +268,11 @@ function otherWorkOf({ notes, site }: TraceWithOrigin, servers: number[]): SiteR
   return { gpus, gpuHours, servers: count, isCovered: taken >= gpus };
 }
 
-function gpuHoursOf(trace: Trace, servers: number[], spanMs: number): SiteReport['gpuHours'] {
+function gpuHoursOf(
+  trace: Trace,
+  servers: number[],
+  spanMs: number,
+): SiteCapacityReport['gpuHours'] {
   const { count, shape, startMs, endMs } = trace.sessions;
   let held = 0;
   for (let s = 0; s < count; s++)
@@ -263,7 +280,7 @@ function gpuHoursOf(trace: Trace, servers: number[], spanMs: number): SiteReport
   return {
     owned: (servers.reduce((sum, gpus) => sum + gpus) * spanMs) / HOUR_MS,
     held: held / 1000 / HOUR_MS,
-    used: totalCellWork(trace) / 1000 / HOUR_MS,
+    used: totalCellGpuMillisMs(trace) / 1000 / HOUR_MS,
   };
 }
 
@@ -288,8 +305,8 @@ function assumptionsOf(
     site?.intervalMs &&
     ` A cell is a run of busy samples, taken every ${formatDuration(site.intervalMs)}; shorter cells are missed or merged.`;
   return [
-    `The target: ${goal} (--target), in each of ${pluralize(seeds, 'simulation')}. ${LOCK_OUT_TEXT} The tables show the worst values.`,
-    `You have ${serversText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
+    `The target: ${goal} (--target), in each of ${pluralize(seeds, 'simulation')}. ${LOCKOUT_RULE_TEXT} The tables show the worst values.`,
+    `You have ${serversByGpuCountText(servers)}, ${origin}.${mixed}${cores} No server is set aside for failures.${floor}`,
     `The record is taken to be typical: ${pluralize(trace.sessions.count, 'session')} with ${pluralize(trace.cells.count, 'cell')}.${sampling || ''}`,
     `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
@@ -324,7 +341,7 @@ function doubtsOf(
     );
   if (site?.hasUnassigned === false && chosen.hosts === undefined)
     doubts.push(
-      `the metrics show ${serversText(site.servers)}, and may lack GPUs that nobody took. If you have more, add --hosts and --gpus-per-host.`,
+      `the metrics show ${serversByGpuCountText(site.servers)}, and may lack GPUs that nobody took. If you have more, add --hosts and --gpus-per-host.`,
     );
   if (site !== undefined && site.gpuModels.length > 1)
     doubts.push(`these GPUs are taken to be interchangeable: ${site.gpuModels.join(', ')}.`);

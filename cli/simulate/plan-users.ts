@@ -1,16 +1,16 @@
 import { formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
+import { planUsers, type UserCapacityPlan } from '../../experiments/capacity/plan-users.ts';
 import {
-  NO_OVERLAP_TEXT,
+  NO_NOTEBOOK_OVERLAP_WARNING,
   notebooksNeverOverlap,
   smallWorkloadWarning,
 } from '../../experiments/capacity/small-workload.ts';
-import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
-import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
+import { LOCKOUT_RULE_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
+import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
-import { sessionsByUser } from '../../traces/native/population.ts';
+import { sessionsByUser } from '../../traces/native/resample-users.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
@@ -21,7 +21,7 @@ import {
   parseCommaList,
   printResult,
 } from '../arguments.ts';
-import { configLayers } from '../run-flags.ts';
+import { configLayersFromFlags } from '../simulation-flags.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecordedWorkload } from './recorded-workload.ts';
@@ -45,7 +45,7 @@ export async function planUserCapacity(given: ParsedArguments): Promise<void> {
     getString(given, 'policies') ?? 'auto,reservation,notebookos,fair',
   );
   for (const policy of policies) await resolvePolicy(policy);
-  const layers = await configLayers(flags);
+  const layers = await configLayersFromFlags(flags);
   warnOfModelSize(given, layers);
   const { trace, options } = await loadRecordedWorkload(given, getString(given, 'from'));
   const bar = startProgressBar('planning', { unit: 'searches', quiet: isFlagSet(given, 'quiet') });
@@ -58,7 +58,7 @@ export async function planUserCapacity(given: ParsedArguments): Promise<void> {
     maxWaitHours: waitMs / HOUR_MS,
     config: overrideOptions(options, mergeOptions(...layers)),
     signal: interruptController.signal,
-    jobs: defaultJobs(),
+    jobs: defaultWorkerCount(),
     onProgress: bar.update,
   }).finally(bar.end);
   const recorded = sessionsByUser(trace).length;
@@ -67,7 +67,7 @@ export async function planUserCapacity(given: ParsedArguments): Promise<void> {
     usersText(plans),
     `Users fit if they wait at most ${formatDuration(waitMs)} a week each${also}, for cells to start ` +
       `or to go on. Figures are means of ${seeds} workloads, with users drawn from the recorded ones.`,
-    LOCK_OUT_TEXT,
+    LOCKOUT_RULE_TEXT,
   ];
   const isApart = notebooksNeverOverlap(trace);
   const text = [
@@ -77,12 +77,12 @@ export async function planUserCapacity(given: ParsedArguments): Promise<void> {
   ];
   const seen = { notebooks: trace.sessions.count, cells: trace.cells.count, ms: trace.endMs };
   const lacks = smallWorkloadWarning(seen, target ?? parseTarget('delay.p99<1h'));
-  const warnings = [lacks, isApart ? NO_OVERLAP_TEXT : ''].filter(Boolean);
+  const warnings = [lacks, isApart ? NO_NOTEBOOK_OVERLAP_WARNING : ''].filter(Boolean);
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { hosts, waitMs, target, seeds, plans, warnings });
 }
 
-function usersText(plans: readonly UsersPlan[]): string {
+function usersText(plans: readonly UserCapacityPlan[]): string {
   const rows = plans.map(({ policy, users, isAtLimit, tried }) => {
     const [fitting, more] = [users, users + 1].map((n) => tried.find((each) => each.users === n));
     return [

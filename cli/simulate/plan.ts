@@ -1,17 +1,17 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { type HostCountPlan, planHosts } from '../../experiments/capacity/plan.ts';
+import { type HostCountPlan, planHosts } from '../../experiments/capacity/plan-hosts.ts';
 import {
-  NO_OVERLAP_TEXT,
+  NO_NOTEBOOK_OVERLAP_WARNING,
   notebooksNeverOverlap,
   smallWorkloadWarning,
 } from '../../experiments/capacity/small-workload.ts';
 import {
   formatTargetValue,
-  LOCK_OUT_TEXT,
+  LOCKOUT_RULE_TEXT,
   parseTarget,
   type ServiceLevelTarget,
 } from '../../experiments/capacity/target.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
+import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
@@ -26,7 +26,7 @@ import {
   printResult,
   requireString,
 } from '../arguments.ts';
-import { configLayers } from '../run-flags.ts';
+import { configLayersFromFlags } from '../simulation-flags.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecordedWorkload } from './recorded-workload.ts';
@@ -40,7 +40,7 @@ export async function planCapacity(given: ParsedArguments): Promise<void> {
   );
   for (const policy of policies) await resolvePolicy(policy);
   const { hosts: max = 1000, ...flags } = given;
-  const layers = await configLayers(flags);
+  const layers = await configLayersFromFlags(flags);
   warnOfModelSize(given, layers);
   const { trace, options } = await loadRecordedWorkload(given, getString(given, 'from'));
   const seeds = getNumber(given, 'seeds')!;
@@ -53,7 +53,7 @@ export async function planCapacity(given: ParsedArguments): Promise<void> {
     config: overrideOptions(options, mergeOptions(...layers)),
     max: Number(max),
     signal: interruptController.signal,
-    jobs: defaultJobs(),
+    jobs: defaultWorkerCount(),
     onProgress: bar.update,
   }).finally(bar.end);
   const { count } = trace.sessions;
@@ -62,13 +62,15 @@ export async function planCapacity(given: ParsedArguments): Promise<void> {
   text.push(
     `Each line is the fewest hosts that meet the target in ${seeds} of ${seeds} workloads: the ` +
       'recorded one, and others with its notebooks resampled.',
-    LOCK_OUT_TEXT,
+    LOCKOUT_RULE_TEXT,
   );
   const lacks = smallWorkloadWarning(
     { notebooks: count, cells: trace.cells.count, ms: trace.endMs },
     target,
   );
-  const warnings = [lacks, notebooksNeverOverlap(trace) ? NO_OVERLAP_TEXT : ''].filter(Boolean);
+  const warnings = [lacks, notebooksNeverOverlap(trace) ? NO_NOTEBOOK_OVERLAP_WARNING : ''].filter(
+    Boolean,
+  );
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { target, seeds, plans, warnings });
 }

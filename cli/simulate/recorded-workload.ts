@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { recordedConfig } from '../../core/config/config.ts';
+import { resolveRecordedConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
@@ -9,26 +9,29 @@ import {
   fittedLatencies,
   noTransferTimeOptions,
 } from '../../experiments/fidelity/fitted-latencies.ts';
-import { samplesOfRecord } from '../../experiments/fidelity/from-record.ts';
 import {
   type JournalPart,
   journalPartHistory,
   parseJournal,
   whyReplayDiverges,
 } from '../../experiments/fidelity/journal.ts';
+import { stepSamplesFromHistory } from '../../experiments/fidelity/metrics-from-history.ts';
 import {
-  recordedPeakCluster,
-  sharedGpuMemoryOf,
+  measuredGpuMemoryOfPart,
+  peakClusterOptions,
 } from '../../experiments/fidelity/recorded-site.ts';
-import { readHistory } from '../../experiments/fidelity/run-history.ts';
-import { stepSamples } from '../../experiments/fidelity/step-samples.ts';
+import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
+import { collectStepDurations } from '../../experiments/fidelity/step-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
-import { findSystem } from '../../live/client/running-systems.ts';
+import { findGatewayAddress } from '../../live/client/running-systems.ts';
 import { listJournalFiles } from '../../live/gateway/index.ts';
 import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
+import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
+import {
+  recordedWorkToTrace,
+  type TraceWithOptions,
+} from '../../sim/recorded/recording-to-trace.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { recordedWork } from '../../sim/recorded/work.ts';
-import { recordedWorkToTrace, type TraceWithOptions } from '../../sim/recorded/workload.ts';
 import { mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { type ParsedArguments, printNote } from '../arguments.ts';
@@ -61,14 +64,14 @@ export async function loadRecordedWorkload(
     );
   const memories = parts.map((part) =>
     part.config.gpuSharing === 'managed' && whyReplayDiverges(part) === ''
-      ? sharedGpuMemoryOf(part)
+      ? measuredGpuMemoryOfPart(part)
       : undefined,
   );
   const recordings = histories.map((each, at) => ({
     ...each,
     gpuMemoryMb: memories[at]?.sessionMb,
   }));
-  const workload = recordedWorkToTrace(recordedWork(recordings), from ?? 'the running system');
+  const workload = recordedWorkToTrace(mergeRecordings(recordings), from ?? 'the running system');
   if (workload === undefined)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
   // Fit the simulator's latencies to the durations measured in the journal part with the most
@@ -77,13 +80,16 @@ export async function loadRecordedWorkload(
   const why = whyReplayDiverges(longest);
   if (why !== '')
     printNote(given, `latencies are fitted to the recorded cells alone, because ${why}`);
-  const samples = why === '' ? stepSamples(longest) : samplesOfRecord(journalPartHistory(longest));
+  const samples =
+    why === ''
+      ? collectStepDurations(longest)
+      : stepSamplesFromHistory(journalPartHistory(longest));
   const fitted = fittedLatencies(samples);
   const memory = memories[parts.indexOf(longest)];
   const { gpusPerHost, gpuSizeMb, hostPricePerHour } = longest.config;
   // A site whose hosts describe themselves has no `gpusPerHost`.
   const hosts = [
-    ...parts.flatMap((part) => recordedPeakCluster(part).hostTypes ?? []),
+    ...parts.flatMap((part) => peakClusterOptions(part).hostTypes ?? []),
     ...histories.flatMap((each) => each.hosts.map(({ gpuMillis }) => ({ gpus: gpuMillis / 1000 }))),
     { gpus: gpusPerHost },
   ];
@@ -109,13 +115,13 @@ export async function loadSimulatedWhatIfBasis(
   const record = readRun(folder);
   const source = parseRunSource(record['source']);
   const policy = source?.policy ?? String(record['policy']);
-  const config = recordedConfig(record['config'] as PartialConfig);
+  const config = resolveRecordedConfig(record['config'] as PartialConfig);
   const options = source?.options ?? nonDefaultOptions(config, POLICIES[policy]);
-  const history = await readHistory(folder);
+  const history = await readHistoryFromReports(folder);
   const about = { policy, epochMs: history.epochMs, recorded: history.summary };
   const trace = source ? await loadRunTrace(given, record, source) : 'it names no trace';
   if (typeof trace !== 'string') return { trace, options, ...about };
-  const workload = recordedWorkToTrace(recordedWork([history]), folder);
+  const workload = recordedWorkToTrace(mergeRecordings([history]), folder);
   if (workload === undefined)
     throw new NbosError(
       'trace-empty',
@@ -133,7 +139,7 @@ function longer(a: JournalPart, b: JournalPart): JournalPart {
 
 /** The journal of the running system. */
 export async function fetchLiveJournal(): Promise<JournalPart[]> {
-  const system = findSystem();
+  const system = findGatewayAddress();
   return parseJournal(await new AdminClient(system).journal(), system.url);
 }
 

@@ -5,12 +5,12 @@ import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { taskCompletionMs } from '../../core/record/cell-row.ts';
-import type { PastCell } from '../../core/record/history.ts';
+import type { PastCell } from '../../core/record/recorded-run-history.ts';
 import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import { startDelayMs } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import type { RunHistory } from '../../experiments/fidelity/run-history.ts';
-import type { RunSource } from '../../experiments/run/execute.ts';
+import type { HistoryFromReports } from '../../experiments/fidelity/run-history.ts';
+import type { RunReproductionInfo } from '../../experiments/run/execute.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
@@ -21,7 +21,7 @@ import { interruptController } from '../../util/async/interrupt.ts';
 import { dropRemovedOptionsAndWarn } from '../../util/config/removed-options.ts';
 import { getString, isFlagSet, type ParsedArguments } from '../arguments.ts';
 import { startProgressBar } from '../text/progress.ts';
-import { loadTraceSpec } from '../trace/source.ts';
+import { loadTraceFromSpec } from '../trace/trace-spec.ts';
 
 const SLICE = 20_000;
 
@@ -63,12 +63,12 @@ export async function loadRepeatableRun(
 export async function loadRunTrace(
   given: ParsedArguments,
   record: RunMetadata,
-  source: RunSource,
+  source: RunReproductionInfo,
 ): Promise<Trace | string> {
   const moved = getString(given, 'trace');
   const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
   try {
-    const { trace: whole } = await loadTraceSpec(given, spec, source);
+    const { trace: whole } = await loadTraceFromSpec(given, spec, source);
     const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
     if (whole.hash === traceHash) return whole;
     return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
@@ -82,10 +82,12 @@ export async function loadRunTrace(
  * Parses the field `source` of run.json, which says where the run's trace and policy came from.
  * Returns undefined if either was an in-memory object, and so cannot be loaded again.
  */
-export function parseRunSource(value: unknown): RunSource | undefined {
-  const source = value as Partial<RunSource> | undefined;
+export function parseRunSource(value: unknown): RunReproductionInfo | undefined {
+  const source = value as Partial<RunReproductionInfo> | undefined;
   const isAtHand = source?.trace === undefined || 'atHand' in source.trace;
-  return !isAtHand && typeof source?.policy === 'string' ? (source as RunSource) : undefined;
+  return !isAtHand && typeof source?.policy === 'string'
+    ? (source as RunReproductionInfo)
+    : undefined;
 }
 
 /** What the caller wants to observe while a finished run is simulated again. */
@@ -108,7 +110,7 @@ export interface RepeatRunOptions {
 export async function repeatRun(
   given: ParsedArguments,
   run: RepeatableRun,
-  history: RunHistory,
+  history: HistoryFromReports,
   { explain, watch }: RepeatRunOptions,
 ): Promise<string> {
   const { trace, policy, config } = run;
@@ -167,14 +169,14 @@ export async function repeatRun(
  */
 class RecordCheck {
   hasFailed = false;
-  readonly #history: RunHistory;
+  readonly #history: HistoryFromReports;
   readonly #trace: Trace;
   readonly #cells: Iterator<PastCell, undefined>;
   #completed = 0;
   #delayMs = 0;
   #tctMs = 0;
 
-  constructor(history: RunHistory, trace: Trace) {
+  constructor(history: HistoryFromReports, trace: Trace) {
     this.#history = history;
     this.#trace = trace;
     this.#cells = history.cells[Symbol.iterator]();

@@ -9,15 +9,15 @@ import type {
   Place,
   Policy,
 } from '../../core/policies/policy.ts';
-import { inheritForesight } from '../../sim/foresight.ts';
+import { markIfPolicyReadsFuture } from '../../sim/foresight.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
-import { isGpuChoice, isPlace } from '../../sim/policy-guard.ts';
+import { isValidGpuChoiceResult, isValidPlaceResult } from '../../sim/policy-guard.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { type ParsedArguments, requireString } from '../arguments.ts';
-import { configLayers } from '../run-flags.ts';
+import { configLayersFromFlags } from '../simulation-flags.ts';
 import { printImportNotes } from '../trace/actions.ts';
-import { clusterOptions } from '../trace/site.ts';
-import { loadTraceSpec, traceSpecFromFlags } from '../trace/source.ts';
+import { clusterOptionsForTrace } from '../trace/recorded-cluster.ts';
+import { loadTraceFromSpec, traceSpecFromFlags } from '../trace/trace-spec.ts';
 
 const MAX_WAITING = 100;
 const MAX_ANSWER_BYTES = 4096;
@@ -30,11 +30,11 @@ export async function runStepCommand(given: ParsedArguments): Promise<void> {
   // Let Ctrl-C and SIGTERM kill the process at once. Our handlers could not run during the blocking
   // reads of stdin, and this command has no files to clean up.
   for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
-  const layers = await configLayers(given);
+  const layers = await configLayersFromFlags(given);
   const source = traceSpecFromFlags(given, requireString(given, 'trace'));
-  const loaded = await loadTraceSpec(given, source);
+  const loaded = await loadTraceFromSpec(given, source);
   const { trace, notes } = loaded;
-  const options = clusterOptions(loaded, layers);
+  const options = clusterOptionsForTrace(loaded, layers);
   printImportNotes(given, notes);
   const { policy: base } = await resolvePolicy(requireString(given, 'policy'), options);
   const sharesGpus = base.container === 'session';
@@ -64,12 +64,17 @@ export async function runStepCommand(given: ParsedArguments): Promise<void> {
   };
   const place: Policy['place'] = (offered, cell, view) => {
     const line = ask('place', { cell, offered: offered.map(({ id }) => id) }, view);
-    const answer = parseAnswer(line, step, isPlace, ANSWERS);
+    const answer = parseAnswer(line, step, isValidPlaceResult, ANSWERS);
     if (typeof answer === 'object') checkPlace(answer, offered, cell.gpuMillis, step);
     return answer;
   };
   const gpu: Policy['gpu'] = (offers, cell, view, state) => {
-    const answer = parseAnswer(ask('gpu', { cell, offers }, view), step, isGpuChoice, GPU_ANSWERS);
+    const answer = parseAnswer(
+      ask('gpu', { cell, offers }, view),
+      step,
+      isValidGpuChoiceResult,
+      GPU_ANSWERS,
+    );
     checkGpu(answer, offers, step);
     return answer ?? base.gpu?.(offers, cell, view, state);
   };
@@ -82,7 +87,11 @@ export async function runStepCommand(given: ParsedArguments): Promise<void> {
     },
   };
   const config = buildRunConfig(policy, options);
-  const result = await simulateToFolder({ trace, policy: inheritForesight(policy, base), config });
+  const result = await simulateToFolder({
+    trace,
+    policy: markIfPolicyReadsFuture(policy, base),
+    config,
+  });
   printImportNotes(given, result.notes);
   send({ type: 'done', completed, summary: result.summary, warnings: result.warnings });
 }

@@ -1,12 +1,12 @@
 import type { Comparison } from '../../experiments/report/comparison.ts';
-import type { ResultTable } from '../../experiments/report/findings.ts';
 import {
   comparisonFootnotes,
+  comparisonTablesOf,
   HEADLINE_MEASURES,
-  overviewOf,
   traceNotesOf,
-  workRemarksOf,
-} from '../../experiments/report/overview.ts';
+  unfinishedWorkRemarks,
+} from '../../experiments/report/comparison-tables.ts';
+import type { ResultTable } from '../../experiments/report/findings.ts';
 import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { isChangedWorkNote } from '../../traces/native/import-notes.ts';
@@ -18,10 +18,14 @@ import { textTable } from '../../util/text/text-table.ts';
  * from the first policy, paired by seed.
  */
 export function comparisonText(comparison: Comparison, differingOptions?: ResultTable): string {
-  const { values, differences } = overviewOf(comparison);
+  const { values, differences } = comparisonTablesOf(comparison);
   const tables = [values, differences, differingOptions].filter((table) => table !== undefined);
   const all = [comparison];
-  const notes = [...workRemarksOf(all), ...traceNotesOf(all), ...comparisonFootnotes(comparison)];
+  const notes = [
+    ...unfinishedWorkRemarks(all),
+    ...traceNotesOf(all),
+    ...comparisonFootnotes(comparison),
+  ];
   const lines = (texts: readonly string[]): string => texts.map((text) => `${text}\n`).join('');
   const below = lines(notes.filter((note) => !isChangedWorkNote(note)));
   return lines(notes.filter(isChangedWorkNote)) + [...tables.map(tableText), below].join('\n');
@@ -31,7 +35,7 @@ export function comparisonText(comparison: Comparison, differingOptions?: Result
  * Suggests adding the culling policies when the baseline is `reservation`. Savings against that
  * baseline alone overstate the gain for a site that already stops idle kernels.
  */
-export function cullingHint(policies: readonly string[]): string {
+export function cullingBaselineHint(policies: readonly string[]): string {
   if (policies[0] !== 'reservation' || policies.some((name) => name.startsWith('culling')))
     return '';
   return `To compare with stopping idle kernels: --policies ${policies.join(',')},culling,culling-saved\n`;
@@ -47,9 +51,9 @@ function mainMeasures({ policies }: Comparison): Comparison['policies'] {
 /** A comparison's main measures, the finding that opens its report, and any caveats. */
 export function briefComparisonText(comparison: Comparison): string {
   const all = [comparison];
-  const { values } = overviewOf({ ...comparison, policies: mainMeasures(comparison) });
+  const { values } = comparisonTablesOf({ ...comparison, policies: mainMeasures(comparison) });
   const { findings, caveats } = summarizeVerdicts(verdictsOf(all));
-  const remarks = [...workRemarksOf(all), ...traceNotesOf(all).filter(isChangedWorkNote)];
+  const remarks = [...unfinishedWorkRemarks(all), ...traceNotesOf(all).filter(isChangedWorkNote)];
   return [tableText(values), ...findings.slice(0, 1), ...caveats, ...remarks, ''].join('\n');
 }
 
@@ -62,7 +66,7 @@ export function demoText(comparison: Comparison): string {
   return (
     `${summarizeVerdicts(verdictsOf([comparison])).findings[0]!.replace(/([;.]) /g, '$1\n')}\n` +
     `${DEMO_CAVEAT}\n\n` +
-    `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
+    `${tableText(comparisonTablesOf({ ...comparison, policies }).values)}\n` +
     'The table shows savings against reservation, which holds GPUs for whole sessions.\n' +
     'batch-fcfs starts a container for each cell, lcp takes one from a warm pool, and culling stops idle kernels.\n'
   );

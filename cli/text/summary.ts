@@ -2,9 +2,9 @@ import type { Config } from '../../core/config/options.ts';
 import { workRemarks } from '../../sim/record/completed-work.ts';
 import {
   formatMeasure,
-  hasLowerBound,
   isLowerBoundMeasure,
   isRevenueMeasure,
+  lowerBoundApplies,
   MEASURES,
 } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
@@ -21,7 +21,7 @@ export function summaryText(summary: RunSummary, config: Config): string {
       ({ needsSameWork, isRare, of }) => !needsSameWork && (!isRare || of(summary) > 0),
     )
       .filter(({ name }) => !(config.fixed && isRevenueMeasure(name)))
-      .filter(({ name }) => !isLowerBoundMeasure(name) || hasLowerBound(summary, config))
+      .filter(({ name }) => !isLowerBoundMeasure(name) || lowerBoundApplies(summary, config))
       .map(({ name, label, of }) => [label, formatMeasure(of(summary), name)]),
   ];
   const remarks = workRemarks(summary).map(({ text }) => `${summary['policy']} ${text}.\n`);

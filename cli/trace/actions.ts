@@ -5,11 +5,11 @@ import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace, type TraceFinding } from '../../traces/inspect/check.ts';
 import { describeTrace } from '../../traces/inspect/describe.ts';
 import { importNoteText } from '../../traces/native/import-notes.ts';
-import { peakReservedGpus, sample } from '../../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
+import { peakReservedGpus, sample } from '../../traces/native/trace-transforms.ts';
 import { type NativeWriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
 import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
-import { isPeopleProfileName } from '../../traces/synthesize/people.ts';
+import { isPeopleProfileName } from '../../traces/synthesize/lab-and-class-traces.ts';
 import { interruptController } from '../../util/async/interrupt.ts';
 import type { OnProgress } from '../../util/files/input.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
@@ -23,13 +23,13 @@ import {
   printResult,
   requireString,
 } from '../arguments.ts';
-import { traceDescriptionText } from '../text/describe.ts';
 import { startProgressBar } from '../text/progress.ts';
+import { traceDescriptionText } from '../text/trace-description.ts';
 import { createHostFitCheck } from './cluster-fit.ts';
-import { importOptionsFromFlags, tracePath, windowOptionsFromFlags } from './flags.ts';
+import { importOptionsFromFlags, samplingOptionsFromFlags, tracePathArgument } from './flags.ts';
 
 /** Loads a trace while showing a progress bar. */
-export function loadWithProgress(
+export function loadTraceWithProgress(
   given: ParsedArguments,
   path: string,
   request: ParsedArguments,
@@ -85,9 +85,9 @@ function save(given: ParsedArguments, trace: Trace, about: NativeWriteOptions): 
 
 /** `nbos trace import`: converts a trace of any format into a native folder. */
 export async function importTrace(given: ParsedArguments): Promise<void> {
-  const { trace, notes, seed, site } = await loadWithProgress(
+  const { trace, notes, seed, site } = await loadTraceWithProgress(
     given,
-    tracePath(given),
+    tracePathArgument(given),
     requestOf(given),
   );
   printImportNotes(given, notes);
@@ -96,7 +96,7 @@ export async function importTrace(given: ParsedArguments): Promise<void> {
 
 /** `nbos trace check`: prints a trace's errors and warnings, and fails if there is an error. */
 export async function runTraceCheck(given: ParsedArguments): Promise<void> {
-  const path = tracePath(given);
+  const path = tracePathArgument(given);
   const { usable, findings, trace } = await checkTrace(path, requestOf(given), {
     hosts: getNumber(given, 'hosts'),
     gpusPerHost: getNumber(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default,
@@ -137,7 +137,11 @@ function findingLine(finding: TraceFinding): string {
 
 /** `nbos trace describe`: prints a trace's statistics. */
 export async function runTraceDescribe(given: ParsedArguments): Promise<void> {
-  const { trace, notes } = await loadWithProgress(given, tracePath(given), requestOf(given));
+  const { trace, notes } = await loadTraceWithProgress(
+    given,
+    tracePathArgument(given),
+    requestOf(given),
+  );
   printImportNotes(given, notes);
   const hosts = getNumber(given, 'hosts');
   const gpusPerHost = getNumber(given, 'gpus-per-host') ?? OPTIONS.gpusPerHost.default;
@@ -179,11 +183,15 @@ export function runTraceSynthesize(given: ParsedArguments): Promise<void> {
 /** `nbos trace sample`: writes a time window or a subset of a trace's sessions to `--out`. */
 export async function runTraceSample(given: ParsedArguments): Promise<void> {
   const seed = getNumber(given, 'seed')!;
-  const { trace, notes, site } = await loadWithProgress(given, tracePath(given), requestOf(given));
+  const { trace, notes, site } = await loadTraceWithProgress(
+    given,
+    tracePathArgument(given),
+    requestOf(given),
+  );
   printImportNotes(given, notes);
   if (getString(given, 'window') === undefined && getString(given, 'peak') === undefined)
     throw new NbosError('usage', 'sample: expected --window, --peak or both, found neither');
-  const part = sample(trace, windowOptionsFromFlags(given, seed));
+  const part = sample(trace, samplingOptionsFromFlags(given, seed));
   save(given, part, { seed, notes, site: site && { ...site, spanMs: part.endMs } });
 }
 

@@ -3,9 +3,9 @@ import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { withAmpleHosts } from '../../sim/ample-hosts.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
-import type { CheckedCluster } from '../../traces/inspect/check.ts';
+import type { ClusterToCheckAgainst } from '../../traces/inspect/check.ts';
 import { getString, type ParsedArguments } from '../arguments.ts';
-import { configLayers } from '../run-flags.ts';
+import { configLayersFromFlags } from '../simulation-flags.ts';
 
 /**
  * Simulator options for the cluster on which a trace was recorded: its host types, and a host limit
@@ -23,10 +23,10 @@ export function recordedClusterOptions(hostTypes: readonly HostType[] | undefine
  */
 export async function createHostFitCheck(
   given: ParsedArguments,
-): Promise<NonNullable<CheckedCluster['fit']>> {
+): Promise<NonNullable<ClusterToCheckAgainst['fit']>> {
   const name = getString(given, 'policy');
   const policy = name === undefined ? batchFcfsPolicy : (await resolvePolicy(name)).policy;
-  const layers = await configLayers(given);
+  const layers = await configLayersFromFlags(given);
   return ({ trace, hostTypes }, notes) => {
     const config = buildRunConfig(policy, recordedClusterOptions(hostTypes), ...layers);
     return fitToCluster(trace, policy, withAmpleHosts(config, trace), notes);

@@ -9,7 +9,7 @@ import {
   type ParsedArguments,
   stringOption,
 } from '../arguments.ts';
-import { TRACE_FLAGS, TRACE_PATH_ARGUMENT, WINDOW_FLAGS } from './flags.ts';
+import { TRACE_FLAGS, TRACE_PATH_ARGUMENT, TRACE_SAMPLING_FLAGS } from './flags.ts';
 
 const OUT: FlagTable = {
   out: stringOption('output folder for the trace', { demandOption: true }),
@@ -115,7 +115,7 @@ export function addTraceCommands(program: CommandParser): void {
         'sample <path>',
         'cut a window out of a trace, with sessions up to a peak of reserved GPUs',
         {
-          ...WINDOW_FLAGS,
+          ...TRACE_SAMPLING_FLAGS,
           seed: integerOption('seed', 0, 'random seed', { default: '1' }),
           ...OUT,
           ...TRACE_FLAGS,

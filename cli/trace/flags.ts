@@ -74,13 +74,13 @@ export function importOptionsFromFlags(
 }
 
 /** Flags that cut a window out of a trace or draw sessions from it. */
-export const WINDOW_FLAGS: FlagTable = {
+export const TRACE_SAMPLING_FLAGS: FlagTable = {
   window: durationOption('window', 'length of the window cut out of the trace, such as 17.5h'),
   from: durationOption('from', 'start of the window (default: drawn from the seed)'),
   peak: numberOption('peak', 0, 'most GPUs that the sessions drawn may reserve at one moment'),
 };
 
-export function windowOptionsFromFlags(given: ParsedArguments, seed: number) {
+export function samplingOptionsFromFlags(given: ParsedArguments, seed: number) {
   if (given['from'] !== undefined && given['window'] === undefined)
     throw new NbosError(
       'usage',
@@ -100,6 +100,6 @@ export const TRACE_PATH_ARGUMENT: FlagTable = {
   path: { type: 'string', describe: 'file or folder of the trace', demandOption: true },
 };
 
-export function tracePath(given: ParsedArguments): string {
+export function tracePathArgument(given: ParsedArguments): string {
   return requireString(given, 'path');
 }

@@ -1,8 +1,8 @@
 import { resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { assumedModelSizeOptions } from '../../sim/scenarios.ts';
-import type { RecordedSite } from '../../traces/formats/site.ts';
-import { gpuMemoryText, knownGpuMemory } from '../../traces/native/gpu-memory.ts';
+import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
+import { gpuMemoryText, sortedSessionGpuMemoryMb } from '../../traces/native/gpu-memory.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';
 import { type ParsedArguments, printNote } from '../arguments.ts';
@@ -34,7 +34,7 @@ export function modelSizeText(
   const isMedian = sizes.join() === formatShortNumber((site?.modelMb ?? Number.NaN) / 1000);
   const assumed = `${others} (${isMedian ? 'the median of peak GPU memory' : 'a guess'})`;
   if (traced === '') return assumed;
-  const isComplete = knownGpuMemory(trace).length === trace.sessions.count;
+  const isComplete = sortedSessionGpuMemoryMb(trace).length === trace.sessions.count;
   return `${traced} (each session's own peak GPU memory)${isComplete ? '' : `, and ${assumed} in the others`}`;
 }
 

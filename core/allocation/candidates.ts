@@ -1,6 +1,6 @@
-import { UNUSABLE_MB, withMarginMb } from '../gpus/booking.ts';
-import { blocksDrain } from '../gpus/own-gpu.ts';
-import { isOffGpu, newProcess } from '../gpus/processes.ts';
+import { isStuckOnDrainingHost } from '../gpus/gpu-affinity.ts';
+import { UNALLOCATABLE_GPU_MB, withMarginMb } from '../gpus/memory-booking.ts';
+import { isLongCellWithoutGpuMemory, newTrackedProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import {
@@ -11,9 +11,9 @@ import {
   processInContainer,
   type TrackedProcess,
 } from '../state/gpu.ts';
-import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
-import { canShare, devicesOf, type Host } from '../state/host.ts';
-import { gpusReservedForOthers } from '../state/nominations.ts';
+import { ALL_GPU_BITS, allowedGpuBits } from '../state/gpu-type-matching.ts';
+import { type Host, isGpuOpenForSharing, leasedDeviceBits } from '../state/host.ts';
+import { gpuBitsReservedForOthers } from '../state/nominations.ts';
 import type { CellPlan } from '../state/plan.ts';
 import { gpuUseOf, isReplicaAvailable, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -42,7 +42,7 @@ export function gpuCandidatesForCell(
   if (execution.state === 'suspended') {
     const { replica, ranOn, container, turn } = execution;
     const host = state.hosts[ranOn]!;
-    const proc = processInContainer(host, container) ?? newProcess(container, session.id);
+    const proc = processInContainer(host, container) ?? newTrackedProcess(container, session.id);
     return deviceIdsInBits(turn!.pause!.devices).map((gpu) => ({
       replica,
       host,
@@ -54,7 +54,7 @@ export function gpuCandidatesForCell(
   return reachableGpuCandidates(state, session, execution).filter(
     ({ replica, host }) =>
       (execution.yielded & (1 << replica)) === 0 &&
-      (host.state === 'up' || blocksDrain(state, execution, session.replicas[replica]!)),
+      (host.state === 'up' || isStuckOnDrainingHost(state, execution, session.replicas[replica]!)),
   );
 }
 
@@ -77,9 +77,9 @@ export function reachableGpuCandidates(
     if (!isReplicaAvailable(session, replica)) continue;
     const host = state.hosts[id]!;
     if (host.isSuspect || (isTied && host !== lastHost)) continue;
-    const proc = processInContainer(host, container) ?? newProcess(container, session.id);
+    const proc = processInContainer(host, container) ?? newTrackedProcess(container, session.id);
     const isPortable = proc.state === 'parked' && state.config.parkedMoves;
-    const allowed = cell === undefined ? ANY_GPU : allowedGpus(state, host, cell);
+    const allowed = cell === undefined ? ALL_GPU_BITS : allowedGpuBits(state, host, cell);
     for (let gpu = 0; gpu < host.gpus.length; gpu++) {
       if (((host.excludedDevices | ~allowed) & (1 << gpu)) !== 0) continue;
       const isMove = hasCudaStarted(proc)
@@ -100,7 +100,7 @@ export function reachableGpuCandidates(
   // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
   // onto a GPU needs a margin. A process that already uses the GPU has shown that it fits.
   const neededMb = ({ proc, isMove }: PlacementCandidate): number =>
-    rules.sizeMb(use) + (hasCudaStarted(proc) && !isMove ? 0 : UNUSABLE_MB);
+    rules.sizeMb(use) + (hasCudaStarted(proc) && !isMove ? 0 : UNALLOCATABLE_GPU_MB);
   return candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
 }
 
@@ -144,7 +144,10 @@ export function isGpuOpenToCell(
   cell: Execution,
   { host, gpu, proc }: PlacementCandidate,
 ): boolean {
-  if (!canShare(host, gpu) || (gpusReservedForOthers(state, host, cell) & (1 << gpu)) !== 0)
+  if (
+    !isGpuOpenForSharing(host, gpu) ||
+    (gpuBitsReservedForOthers(state, host, cell) & (1 << gpu)) !== 0
+  )
     return false;
   // A process may use a GPU that it already holds on a host that a starving cell has reserved,
   // because that cell may need the process to finish.
@@ -154,7 +157,7 @@ export function isGpuOpenToCell(
 /** The cells that run on the GPU, or are suspended and will return to it. */
 export function cellsOnGpu(state: SchedulerState, host: Host, gpu: number): Execution[] {
   return state.runs!.on(host.id).filter((each) => {
-    const devices = each.state === 'suspended' ? each.turn!.pause!.devices : devicesOf(each);
+    const devices = each.state === 'suspended' ? each.turn!.pause!.devices : leasedDeviceBits(each);
     return (devices & (1 << gpu)) !== 0;
   });
 }
@@ -166,7 +169,7 @@ export function expectedRemainingMs({ now, sessions }: SchedulerState, cell: Exe
 
 export function countLongCellsOnGpu(state: SchedulerState, host: Host, gpu: number): number {
   const isLong = (cell: Execution): boolean =>
-    expectedRemainingMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
+    expectedRemainingMs(state, cell) >= LONG_CELL_MS && !isLongCellWithoutGpuMemory(state, cell);
   return cellsOnGpu(state, host, gpu).filter(isLong).length;
 }
 

@@ -3,14 +3,14 @@ import {
   cudaContextMbOf,
   occupiedMb,
   occupiesGpu,
-  UNUSABLE_MB,
-} from '../gpus/booking.ts';
+  UNALLOCATABLE_GPU_MB,
+} from '../gpus/memory-booking.ts';
 import { byTerminationLoss } from '../gpus/termination-order.ts';
 import { sharedPolicy } from '../policies/shared.ts';
 import {
   type GpuMemoryDemand,
-  type GpuOccupancy,
   type GpuProcess,
+  type HostGpusAndProcesses,
   hasCudaStarted,
   isShareable,
   type MemoryClaim,
@@ -46,7 +46,7 @@ const TO_PARK: readonly HandoverStepKind[] = ['copy', 'park', 'save'];
 const TO_END: readonly HandoverStepKind[] = ['copy', 'save', 'end'];
 
 /** A host as `planHandover` needs it. */
-export interface HandoverHost<P> extends GpuOccupancy<P> {
+export interface HandoverHostView<P> extends HostGpusAndProcesses<P> {
   /** host memory that parked processes may fill; -1 if the host cannot park */
   readonly parkedBudgetMb: number;
   /** whether a parked process can be restored on other GPUs */
@@ -56,7 +56,7 @@ export interface HandoverHost<P> extends GpuOccupancy<P> {
 }
 
 function demandOf(
-  { gpus }: GpuOccupancy,
+  { gpus }: HostGpusAndProcesses,
   own: GpuProcess,
   gpu: number,
   { needMb, spareMb }: MemoryClaim,
@@ -66,7 +66,7 @@ function demandOf(
   if (occupiesGpu(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, minMb: -Infinity };
   const minMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, cudaContextMbOf(gpus[gpu]!));
   // A restore cannot ask for more room, and destroys the process if it finds too little.
-  const neededMb = Math.max(needMb, minMb + (own.state === 'parked' ? UNUSABLE_MB : 0));
+  const neededMb = Math.max(needMb, minMb + (own.state === 'parked' ? UNALLOCATABLE_GPU_MB : 0));
   return { wantedMb: Math.max(wantedMb, neededMb), neededMb, minMb };
 }
 
@@ -88,7 +88,7 @@ export interface HandoverPlan<P> {
  * idle processes give way only until the claim fits: by the cheapest step, in the host's order.
  */
 export function planHandover<P extends GpuProcess>(
-  host: HandoverHost<P>,
+  host: HandoverHostView<P>,
   own: P,
   gpus: readonly number[],
   claim?: MemoryClaim,
@@ -111,8 +111,8 @@ export function planHandover<P extends GpuProcess>(
  * memory, and `needMb` fits without them. After a turn that was not enough, only running cells are
  * waited for. Of two waiting cells that cannot be parked, one thus fails and frees the other.
  */
-export function isWorthQueuing<P extends GpuProcess>(
-  host: HandoverHost<P>,
+export function shouldQueueFailedAllocation<P extends GpuProcess>(
+  host: HandoverHostView<P>,
   own: P,
   gpu: number,
   needMb: number,
@@ -131,10 +131,10 @@ class HandoverBuilder<P extends GpuProcess> {
   readonly steps: HandoverStep<P>[] = [];
   readonly blockers: P[] = [];
   isShort = false;
-  readonly #host: HandoverHost<P>;
+  readonly #host: HandoverHostView<P>;
   readonly #own: P;
 
-  constructor(host: HandoverHost<P>, own: P) {
+  constructor(host: HandoverHostView<P>, own: P) {
     this.#host = host;
     this.#own = own;
   }

@@ -4,24 +4,24 @@ import {
   memoryBookingOf,
   occupiesGpu,
   withMarginMb,
-} from '../gpus/booking.ts';
-import { loadEstimateMs } from '../gpus/costs.ts';
+} from '../gpus/memory-booking.ts';
+import { loadEstimateMs } from '../gpus/time-estimates.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { neededMbOf } from '../state/idle-gpu-state.ts';
-import type { MemoryRules } from '../state/memory-rules.ts';
+import type { MemoryBookingRules } from '../state/memory-rules.ts';
 import { gpuUseOf, type ObservedGpuUse } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { largestSweepJobMb, MAX_MEASURING_MS } from './sweeps.ts';
+import { largestSweepJobMb, MAX_SWEEP_MEASURING_MS } from './sweep-job-admission.ts';
 
 /** Decides how much memory a cell gets on a shared GPU, from what hosts have measured. */
 
 /** The time that a cell has to take the memory which it was promised. */
 const PROMISE_MS = 60_000;
 
-export const MEASURED_MEMORY_RULES: MemoryRules<SchedulerState> = {
+export const MEASURED_MEMORY_RULES: MemoryBookingRules<SchedulerState> = {
   claimOf,
   sizeMb: ({ neededMb = 0 }) => neededMb,
   wantsLargest: (_state, _use, cell) => cell?.sharing?.repeat === 'lacked-memory',
@@ -71,7 +71,7 @@ function claimOf(
   if (askedMb > knownMb) return { needMb: askedMb, spareMb: spareFor(askedMb) };
   if (hasCudaStarted(proc) || knownMb > 0) return promise(knownMb);
   const siblingMb = Math.min(usableMb, largestSweepJobMb(state, cell));
-  if (siblingMb > 0) return promise(siblingMb, MAX_MEASURING_MS);
+  if (siblingMb > 0) return promise(siblingMb, MAX_SWEEP_MEASURING_MS);
   // Unless a newcomer books its context, a cell that was suspended for it returns at once.
   return promise(cudaContextMbOf(host.gpus[gpu]!));
 }

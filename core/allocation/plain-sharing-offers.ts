@@ -1,12 +1,12 @@
-import { availableGpuMb } from '../gpus/booking.ts';
-import { endProcess } from '../gpus/processes.ts';
+import { availableGpuMb } from '../gpus/memory-booking.ts';
+import { recordProcessEnded } from '../gpus/processes.ts';
 import { minBy } from '../min-by.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { candidateGpuSizeMb, isGpuOpenToCell, type PlacementCandidate } from './candidates.ts';
-import { eligibleCandidates, type GpuStartOffer, sharedGpuPlan } from './offers.ts';
+import { eligibleCandidates, type GpuStartOffer, sharedGpuPlan } from './gpu-start-offers.ts';
 
 /**
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
@@ -44,12 +44,16 @@ export function plainSharingOffers(
  * After an out-of-memory error, a person knows how much the cell needs. If the GPU still lacks
  * that, the person restarts the kernel, so that nobody waits while holding memory.
  */
-export function reactToOutOfMemory(state: SchedulerState, cell: Execution, neededMb: number): void {
+export function simulateUserOomReaction(
+  state: SchedulerState,
+  cell: Execution,
+  neededMb: number,
+): void {
   const use = gpuUseOf(state.sessions[cell.session]!);
   use.peakMb = neededMb;
   use.roomyRuns = 1;
   const host = state.hosts[cell.ranOn]!;
   const proc = processInContainer(host, cell.container);
   if (proc?.cards.some((gpu) => availableGpuMb(host, gpu, proc) < neededMb))
-    endProcess(proc, 'ended');
+    recordProcessEnded(proc, 'ended');
 }

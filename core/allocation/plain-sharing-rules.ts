@@ -1,5 +1,5 @@
 import type { IdleGpuState } from '../state/idle-gpu-state.ts';
-import type { MemoryRules } from '../state/memory-rules.ts';
+import type { MemoryBookingRules } from '../state/memory-rules.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 
@@ -12,7 +12,7 @@ function peakMbOf({ peakMb = 0, keptMb, cards }: IdleGpuState): number {
   return Math.max(peakMb, Math.ceil(keptMb / Math.max(1, cards.length)));
 }
 
-export const PLAIN_SHARING_MEMORY_RULES: MemoryRules<SchedulerState> = {
+export const PLAIN_SHARING_MEMORY_RULES: MemoryBookingRules<SchedulerState> = {
   claimOf({ sessions }, cell) {
     const { peakMb, roomyRuns } = gpuUseOf(sessions[cell.session]!);
     return { needMb: roomyRuns > 0 ? peakMb : 0, spareMb: 0 };

@@ -1,29 +1,29 @@
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
-import { canShare } from '../state/host.ts';
-import { CELL_WAITS, type CellPlan, type CellWait } from '../state/plan.ts';
+import { isGpuOpenForSharing } from '../state/host.ts';
+import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/plan.ts';
 import { canKernelRunCell } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { gpuCandidatesForCell, type PlacementCandidate } from './candidates.ts';
-import { isGpuFreeForMove } from './free-gpu.ts';
+import { isGpuFreeForMove } from './free-gpu-advice.ts';
+import { offerForCandidate } from './gpu-start-offers.ts';
 import { planHandover } from './handover.ts';
-import { handoverHostOf, hostWithoutVictims } from './host-view.ts';
-import { offerForCandidate } from './offers.ts';
-import { planSharedGpu } from './shared-gpus.ts';
+import { hostViewForHandover, hostWithoutVictims } from './handover-host-view.ts';
+import { planSharedGpu } from './plan-shared-gpu.ts';
 import {
   isHostUpAndResponsive,
   planWholeGpus,
   planWholeGpusAt,
   wholeGpuCandidates,
   wholeGpusFit,
-} from './whole-gpus.ts';
+} from './plan-whole-gpus.ts';
 
 /** Decides where a waiting cell can run. Nothing here changes the state or sets a timer. */
 
 export function planFor(state: SchedulerState, cell: Execution): CellPlan | CellWait {
   if (cell.state === 'suspended' && !mayResume(state, cell))
-    return cell.isOverQuota ? CELL_WAITS.quota : CELL_WAITS.paused;
+    return cell.isOverQuota ? CELL_WAIT_PRESETS.quota : CELL_WAIT_PRESETS.paused;
   const candidates = sharesGpu(state, cell) ? sharedPlaces(state, cell) : undefined;
   return candidates?.length ? planSharedGpu(state, cell, candidates) : planWholeGpus(state, cell);
 }
@@ -83,8 +83,8 @@ export function planStillFits(
 ): boolean {
   if (plan.claim === undefined) return wholeGpusFit(state, cell, place, plan.devices);
   const { host, gpu, proc } = place;
-  const { blockers } = planHandover(handoverHostOf(state, host), proc, [gpu], plan.claim);
-  return canShare(host, gpu) && blockers.length === 0;
+  const { blockers } = planHandover(hostViewForHandover(state, host), proc, [gpu], plan.claim);
+  return isGpuOpenForSharing(host, gpu) && blockers.length === 0;
 }
 
 /**

@@ -1,6 +1,6 @@
 import { isSmallGpu } from '../gpus/gpu-choice.ts';
-import { isOffGpu } from '../gpus/processes.ts';
-import { gpuView, sessionGpuLoad } from '../gpus/views.ts';
+import { gpuView, sessionGpuLoad } from '../gpus/policy-gpu-views.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
 import type { GpuOffer, GpuRequest } from '../policies/views.ts';
 import { askPolicyForGpu } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';
@@ -13,9 +13,14 @@ import {
   countLongCellsOnGpu,
   type PlacementCandidate,
 } from './candidates.ts';
+import {
+  type GpuStartOffer,
+  gpuBusyForMs,
+  gpuMoveCostMs,
+  isMemoryNeedUnknown,
+} from './gpu-start-offers.ts';
 import type { HandoverStepKind } from './handover.ts';
-import { type GpuStartOffer, gpuBusyForMs, gpuMoveCostMs, isMemoryNeedUnknown } from './offers.ts';
-import { uncommittedMb } from './thrashing.ts';
+import { uncommittedMb } from './thrashing-prevention.ts';
 
 /** Lets the policy choose among the shared GPUs that the scheduler's rules allow. */
 
@@ -89,7 +94,7 @@ function likelyFreeMb(state: SchedulerState, candidate: PlacementCandidate): num
     (each) =>
       isMemoryNeedUnknown(candidate, each.claim) &&
       !hasCudaStarted(processInContainer(host, each.container)) &&
-      !isOffGpu(state, each),
+      !isLongCellWithoutGpuMemory(state, each),
   );
   return (
     uncommittedMb(candidate) - newcomers.length * NEWCOMER_SHARE * candidateGpuSizeMb(candidate)

@@ -1,24 +1,24 @@
-import { priorityOf, weightedUsageOf } from '../fair-share/ranks.ts';
+import { userPriorityOfCell, weightedUsageOf } from '../fair-share/ranks.ts';
 import {
   isPreemptibleAtOnce,
   preemptionVerdictFor,
   type WeakestUsefulVerdict,
 } from '../fair-share/time-slices.ts';
-import { awaitedGpus } from '../gpus/gpu-choice.ts';
-import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking.ts';
+import { gpuBitsAwaitedBySuspended } from '../gpus/gpu-choice.ts';
+import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking-budget.ts';
 import { minBy } from '../min-by.ts';
 import { activeRunMs, type Execution, holdsGpus } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
-import { ANY_GPU } from '../state/gpu-types.ts';
-import { countBits, devicesOf, type Host } from '../state/host.ts';
-import { gpusReservedForOthers } from '../state/nominations.ts';
+import { ALL_GPU_BITS } from '../state/gpu-type-matching.ts';
+import { countBits, type Host, leasedDeviceBits } from '../state/host.ts';
+import { gpuBitsReservedForOthers } from '../state/nominations.ts';
 import type { CellPlan } from '../state/plan.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { URGENCY } from '../state/user-share.ts';
 import { countSuspendedOnGpu, type PlacementCandidate } from './candidates.ts';
-import { eligibleCandidates } from './offers.ts';
+import { eligibleCandidates } from './gpu-start-offers.ts';
 import { planAtCandidate } from './plan.ts';
-import { awaitsLastExecutor, requiredGpuBits } from './whole-gpus.ts';
+import { awaitsLastExecutor, requiredGpuBits } from './plan-whole-gpus.ts';
 
 /** Finds running cells whose suspension gives a waiting cell a plan. Changes nothing. */
 
@@ -63,7 +63,7 @@ export function preemptionCandidates(
 ): PlacementCandidate[] {
   // Two cells that gather whole GPUs on one host could deadlock, so any reservation closes it.
   const isFree = (place: PlacementCandidate): boolean =>
-    (gpusReservedForOthers(state, place.host, cell) & gpuBits(place)) === 0;
+    (gpuBitsReservedForOthers(state, place.host, cell) & gpuBits(place)) === 0;
   if (places[0]?.gpu !== -1) return eligibleCandidates(state, cell, places).filter(isFree);
   if (cell.state === 'suspended' || !awaitsLastExecutor(state, cell)) return places.filter(isFree);
   return places.filter((each) => effortAt(state, cell, each) === 0 && isFree(each));
@@ -71,11 +71,11 @@ export function preemptionCandidates(
 
 /** The GPUs of the place's host on which the cell could run, as a bit set. */
 function gpuBits({ gpu }: PlacementCandidate): number {
-  return gpu === -1 ? ANY_GPU : 1 << gpu;
+  return gpu === -1 ? ALL_GPU_BITS : 1 << gpu;
 }
 
-export function runsOnCandidate(cell: Execution, place: PlacementCandidate): boolean {
-  return holdsGpus(cell) && (devicesOf(cell) & gpuBits(place)) !== 0;
+export function holdsCandidateGpus(cell: Execution, place: PlacementCandidate): boolean {
+  return holdsGpus(cell) && (leasedDeviceBits(cell) & gpuBits(place)) !== 0;
 }
 
 /** A preemption in one place: with victims that must leave now if possible, or else in advance. */
@@ -86,11 +86,11 @@ function preemptionAt(
   consent: WeakestUsefulVerdict,
 ): Preemption | undefined {
   const needed = place.gpu === -1 ? requiredGpuBits(state, cell, place) : 1 << place.gpu;
-  const isOnNeeded = (each: Execution): number => Number((devicesOf(each) & needed) !== 0);
+  const isOnNeeded = (each: Execution): number => Number((leasedDeviceBits(each) & needed) !== 0);
   const willing: Execution[] = [];
   const due: Execution[] = [];
   for (const each of state.runs!.on(place.host.id)) {
-    if (!runsOnCandidate(each, place)) continue;
+    if (!holdsCandidateGpus(each, place)) continue;
     const verdict = preemptionVerdictFor(state, each, cell, consent);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
@@ -99,7 +99,7 @@ function preemptionAt(
     isOnNeeded(b) - isOnNeeded(a) || bySacrifice(state, a, b);
   const reserve = ({ plan, victims }: Trial, isDue: boolean): Preemption | undefined => {
     const planned = (plan.devices || place.host.freeDevices) | needed;
-    const gpus = victims.reduce((bits, each) => bits | devicesOf(each), planned);
+    const gpus = victims.reduce((bits, each) => bits | leasedDeviceBits(each), planned);
     return victims.length === 0 ? undefined : { plan, victims, isDue, gpus };
   };
 
@@ -131,11 +131,11 @@ export function fewestVictims(
   cells: readonly Execution[],
 ): Trial | undefined {
   const isWhole = place.gpu === -1;
-  const lacking = isWhole ? lackingGpuMillis(cell, place.host) : 0;
-  const taken = isWhole ? resumeGpusTakenByOthers(cell, place.host) : 0;
+  const lacking = isWhole ? minGpuMillisToFree(cell, place.host) : 0;
+  const taken = isWhole ? takenResumeGpuBits(cell, place.host) : 0;
   const planWithout = (victims: readonly Execution[]): CellPlan | undefined => {
-    const freed = victims.reduce((sum, each) => sum + freedGpuMillis(each), 0);
-    const gpus = victims.reduce((bits, each) => bits | devicesOf(each), 0);
+    const freed = victims.reduce((sum, each) => sum + gpuMillisFreedByVictim(each), 0);
+    const gpus = victims.reduce((bits, each) => bits | leasedDeviceBits(each), 0);
     return freed < lacking || (taken & ~gpus) !== 0
       ? undefined
       : planAtCandidate(state, cell, place, victims);
@@ -157,17 +157,17 @@ export function fewestVictims(
 }
 
 /** A lower bound on the whole GPUs that victims must free. It saves most trials on a large cluster. */
-export function lackingGpuMillis({ need }: Execution, host: Host): number {
+export function minGpuMillisToFree({ need }: Execution, host: Host): number {
   return need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
 }
 
 /** The whole GPUs on which a suspended cell must resume and that others have, as a bit set. */
-export function resumeGpusTakenByOthers({ state, need, turn }: Execution, host: Host): number {
+export function takenResumeGpuBits({ state, need, turn }: Execution, host: Host): number {
   if (state !== 'suspended' || need.gpuMillis < 1000) return 0;
   return turn!.pause!.devices & ~(host.freeDevices | host.heldDevices);
 }
 
-export function freedGpuMillis({ claim, need }: Execution): number {
+export function gpuMillisFreedByVictim({ claim, need }: Execution): number {
   return claim === undefined ? need.gpuMillis : 1000;
 }
 
@@ -198,7 +198,7 @@ function bySacrifice(state: SchedulerState, a: Execution, b: Execution): number 
   return (
     Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
     Number(isPreemptibleAtOnce(b)) - Number(isPreemptibleAtOnce(a)) ||
-    priorityOf(state, a) - priorityOf(state, b) ||
+    userPriorityOfCell(state, a) - userPriorityOfCell(state, b) ||
     weightedUsageOf(state, b) - weightedUsageOf(state, a) ||
     a.id - b.id
   );
@@ -219,7 +219,7 @@ function costOf(
   const harmed = victims.filter((each) => harmOf(state, each) > 0);
   const harm = harmed.reduce((sum, each) => sum + harmOf(state, each), 0);
   const effort = effortAt(state, cell, place);
-  const isAwaited = (awaitedGpus(state, place.host) & gpuBits(place)) !== 0;
+  const isAwaited = (gpuBitsAwaitedBySuspended(state, place.host) & gpuBits(place)) !== 0;
   const inLine =
     place.gpu === -1 ? Number(isAwaited) : countSuspendedOnGpu(state, place.host, place.gpu);
   return [
@@ -256,11 +256,14 @@ function harmOf(state: SchedulerState, victim: Execution): number {
 
 /** A cheap lower bound on the harm in this place, so that most hosts need no trial. */
 function minHarmAt(state: SchedulerState, cell: Execution, place: PlacementCandidate): number {
-  const lacking = place.gpu === -1 ? lackingGpuMillis(cell, place.host) : 0;
+  const lacking = place.gpu === -1 ? minGpuMillisToFree(cell, place.host) : 0;
   if (lacking <= 0) return 0;
   let min = Number.POSITIVE_INFINITY;
   for (const each of state.runs!.on(place.host.id))
     if (holdsGpus(each))
-      min = Math.min(min, harmOf(state, each) * Math.max(1, lacking / freedGpuMillis(each)));
+      min = Math.min(
+        min,
+        harmOf(state, each) * Math.max(1, lacking / gpuMillisFreedByVictim(each)),
+      );
   return min * (1 + effortAt(state, cell, place) / 2);
 }

@@ -1,13 +1,17 @@
 import { hasCudaStarted, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { chargeProcess } from '../state/user-share.ts';
+import { setProcessUsageCharge } from '../state/user-share.ts';
 
 /**
  * The thousandths of a GPU that a process is charged for shared GPUs. Each GPU is split equally
  * among the processes that work on it, also between cells. The charge is 0 until CUDA has started.
  */
-export function sharedGpuMillis(state: SchedulerState, host: Host, proc: TrackedProcess): number {
+export function sharedGpuChargeMillis(
+  state: SchedulerState,
+  host: Host,
+  proc: TrackedProcess,
+): number {
   // A cell has all of a GPU that cannot be shared, whether it uses it or not.
   if (proc.claim !== undefined && !isShareable(host.gpus[proc.cards[0]!])) return 1000;
   if (!isAtWork(state, proc)) return 0;
@@ -33,10 +37,10 @@ export function chargeSharedGpuUsers(state: SchedulerState, host: Host): void {
   for (const proc of host.processes) {
     if (!proc.charged && proc.claim === undefined && !proc.isWorking) continue;
     const session = state.sessions[proc.session]!;
-    const gpuMillis = sharedGpuMillis(state, host, proc);
+    const gpuMillis = sharedGpuChargeMillis(state, host, proc);
     const isBackground =
       gpuMillis > 0 && state.executions.slots[session.active]?.turn?.isBackground;
-    chargeProcess(
+    setProcessUsageCharge(
       state,
       session,
       proc,

@@ -4,7 +4,7 @@ import type {
   GpuVacated,
   IdleGpuStateReported,
 } from '../events.ts';
-import { endProcess } from '../gpus/processes.ts';
+import { recordProcessEnded } from '../gpus/processes.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
@@ -25,7 +25,7 @@ export function handleGpusMeasured(
 }
 
 /** Learns a notebook's need from a report on its process. */
-export function learnNeedFromReport(
+export function learnMemoryNeedFromReport(
   state: SchedulerState,
   { container, kept }: IdleGpuStateReported,
 ): void {
@@ -37,7 +37,7 @@ export function learnNeedFromReport(
 }
 
 /** Learns from the end of a cell with GPUs. */
-export function learnFromCellEnd(
+export function learnGpuUseFromCellEnd(
   state: SchedulerState,
   cell: Execution,
   { keeps, runMs }: ExecutionReleased,
@@ -57,7 +57,7 @@ export function handleGpuVacated(state: SchedulerState, { container }: GpuVacate
   const host = state.hosts[state.containers.get(container)?.host ?? -1];
   const proc = host && processInContainer(host, container);
   if (proc === undefined || proc.isBusy) return;
-  endProcess(proc, 'ended');
+  recordProcessEnded(proc, 'ended');
   state.totals.gpuMoves++;
   markHostDirty(state, host!.id);
 }

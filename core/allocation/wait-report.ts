@@ -1,31 +1,31 @@
 import { preemptionObjection } from '../fair-share/time-slices.ts';
-import { processBlockedFromItsGpus } from '../gpus/own-gpu.ts';
+import { processBlockedFromItsGpus } from '../gpus/gpu-affinity.ts';
 import { countOthersStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minBy } from '../min-by.ts';
 import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
-import { devicesOf } from '../state/host.ts';
-import { gpusReservedForOthers } from '../state/nominations.ts';
+import { leasedDeviceBits } from '../state/host.ts';
+import { gpuBitsReservedForOthers } from '../state/nominations.ts';
 import {
-  CELL_WAITS,
+  CELL_WAIT_PRESETS,
   PREEMPTION_OBJECTIONS,
   type PreemptionObjection,
   type WaitReport,
 } from '../state/plan.ts';
 import { mayPreempt, type SchedulerState } from '../state/state.ts';
 import type { PlacementCandidate } from './candidates.ts';
-import { offerForCandidate } from './offers.ts';
+import { offerForCandidate } from './gpu-start-offers.ts';
 import { candidateWithoutVictims, placementCandidates, planFor } from './plan.ts';
 import {
   fewestVictims,
+  holdsCandidateGpus,
   preemptionCandidates,
-  runsOnCandidate,
   victimsFitHostMemory,
 } from './preempt.ts';
 
 /** Asks the planner why a cell is waiting, in order to tell users. Does not change the state. */
 export function buildWaitReport(state: SchedulerState, cell: Execution): WaitReport {
   if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
-  const wait = isDeferredByPolicy(cell) ? CELL_WAITS.policy : planFor(state, cell);
+  const wait = isDeferredByPolicy(cell) ? CELL_WAIT_PRESETS.policy : planFor(state, cell);
   if (wait.kind === 'plan') return { cause: 'in-line' };
   if (wait.reason !== 'memory' && wait.cause !== 'no-gpus') return wait;
   const places = placementCandidates(state, cell);
@@ -50,12 +50,12 @@ export function buildWaitReport(state: SchedulerState, cell: Execution): WaitRep
   if (objection !== undefined) return { cause: 'no-gpus', objection, ...ties };
   if (places.some(({ host }) => countOthersStuckGpus(host, cell.session) > 0))
     return { cause: 'stuck', ...ties };
-  const isReserved = places.some(({ host }) => gpusReservedForOthers(state, host, cell) !== 0);
+  const isReserved = places.some(({ host }) => gpuBitsReservedForOthers(state, host, cell) !== 0);
   return { cause: isReserved ? 'reserved' : 'no-gpus', ...ties };
 }
 
 function runningAt({ runs }: SchedulerState, place: PlacementCandidate): Execution[] {
-  return runs?.on(place.host.id).filter((each) => runsOnCandidate(each, place)) ?? [];
+  return runs?.on(place.host.id).filter((each) => holdsCandidateGpus(each, place)) ?? [];
 }
 
 /**
@@ -93,7 +93,7 @@ function tiesOf(state: SchedulerState, cell: Execution, awaitsProcess: boolean) 
   const own = processBlockedFromItsGpus(state, last, cell.need.gpuMillis);
   const isBound = own?.canRestart === false;
   const isInUse = state.executions.slots.some(
-    (each) => each.host === last.host && (devicesOf(each) & (own?.devices ?? 0)) !== 0,
+    (each) => each.host === last.host && (leasedDeviceBits(each) & (own?.devices ?? 0)) !== 0,
   );
   const hasRoom = (host: number): boolean =>
     state.hosts[host]!.idle.gpuMillis >= cell.need.gpuMillis;

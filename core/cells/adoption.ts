@@ -1,14 +1,14 @@
 import { NbosError } from '../errors.ts';
 import type { ExecutionAdopted, ReplicaAdopted, SessionAdopted } from '../events.ts';
-import { newProcess } from '../gpus/processes.ts';
-import { placeContainer, stopContainer } from '../hosts/containers.ts';
+import { newTrackedProcess } from '../gpus/processes.ts';
+import { addContainerToHost, stopContainer } from '../hosts/containers.ts';
 import {
   assignReplicaToHost,
-  markActiveCell,
-  missingReplicas,
-  openKernel,
+  markActiveCellDirty,
+  newMissingReplicaSlots,
+  removeFromPlacementQueue,
   removeReplicaFromHost,
-  stopAwaitingHosts,
+  requestKernelReplicas,
 } from '../kernels/kernel.ts';
 import { armIdleTimeout } from '../kernels/reclamation.ts';
 import { isInService } from '../state/adoption-capacity.ts';
@@ -16,7 +16,7 @@ import { newContainer } from '../state/container.ts';
 import { markHostDirty, markKernelDirty } from '../state/dirty-marks.ts';
 import { allocateExecution, CELL_STEP_INDEX, type Execution } from '../state/execution.ts';
 import { deviceIdsInBits, processInContainer } from '../state/gpu.ts';
-import { canShare, devicesAreFree, devicesCanHold, type Host } from '../state/host.ts';
+import { devicesAreFree, devicesCanHold, type Host, isGpuOpenForSharing } from '../state/host.ts';
 import { allocate, allocateShared, holdDevices } from '../state/resource-ledger.ts';
 import { fitsIn, ZERO_RESOURCES } from '../state/resources.ts';
 import { newSession, type Session } from '../state/session.ts';
@@ -52,7 +52,7 @@ export function adoptSession(state: SchedulerState, event: SessionAdopted): void
   addSession(state, session);
   session.kernel = 'placed';
   session.executed = event.executed;
-  session.replicas = missingReplicas(count);
+  session.replicas = newMissingReplicaSlots(count);
   replicas.forEach((known, index) => {
     adoptReplica(state, session, known, index);
   });
@@ -69,14 +69,14 @@ export function adoptReturnedReplica(state: SchedulerState, event: ReplicaAdopte
   requireThat(session?.state === 'open', `a replica of session ${id} is adopted, without it`);
   requireThat(isInService(state.hosts[host]), `session ${id} is on host ${host}, not up`);
   requireThat(!state.containers.has(container), `container ${container} is adopted, but known`);
-  if (session.kernel === 'idle') openKernel(state, session);
+  if (session.kernel === 'idle') requestKernelReplicas(state, session);
   const replica = session.replicas[index]!;
   const replacement = state.containers.get(replica.container);
   if (replacement !== undefined) {
     removeReplicaFromHost(state, session, replica);
     stopContainer(state, replacement);
   }
-  stopAwaitingHosts(state, session);
+  removeFromPlacementQueue(state, session);
   adoptReplica(state, session, event, index);
   session.isAway = false;
   session.checkpointed = false;
@@ -85,7 +85,7 @@ export function adoptReturnedReplica(state: SchedulerState, event: ReplicaAdopte
     session.lastContainer = container;
   }
   markKernelDirty(state, id);
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 function adoptReplica(
@@ -106,7 +106,7 @@ function adoptReplica(
   assignReplicaToHost(state, session, replica, host);
   replica.container = container.id;
   replica.state = known.state;
-  placeContainer(state, host, container);
+  addContainerToHost(state, host, container);
 }
 
 /**
@@ -136,7 +136,10 @@ export function adoptExecution(state: SchedulerState, event: ExecutionAdopted): 
   const mayShare = state.sharesGpus && event.isShared === true;
   const sharedGpu = mayShare ? deviceIdsInBits(event.devices)[0] : undefined;
   if (sharedGpu !== undefined && !isSuspended) {
-    requireThat(canShare(host!, sharedGpu), `host ${host!.id}: an adopted cell's device is taken`);
+    requireThat(
+      isGpuOpenForSharing(host!, sharedGpu),
+      `host ${host!.id}: an adopted cell's device is taken`,
+    );
   } else if (allocates && !isSuspended) {
     const has = !state.config.deviceIds || devicesAreFree(host!, need.gpuMillis, event.devices);
     requireThat(has, `host ${host!.id}: an adopted cell's device is taken`);
@@ -169,7 +172,8 @@ export function adoptExecution(state: SchedulerState, event: ExecutionAdopted): 
     return;
   }
   if (sharedGpu !== undefined) {
-    const proc = processInContainer(host!, container) ?? newProcess(container, event.session);
+    const proc =
+      processInContainer(host!, container) ?? newTrackedProcess(container, event.session);
     const claim = state.memory.claimOf(state, execution, host!, sharedGpu, proc);
     allocateShared(state, execution, host!, sharedGpu, claim);
   } else if (allocates) allocate(state, execution, host!, event.devices);
@@ -215,7 +219,7 @@ function adoptContainer(state: SchedulerState, id: number, host: Host, execution
   container.state = 'ready';
   state.containers.set(id, container);
   state.nextContainer = Math.max(state.nextContainer, id + 1);
-  placeContainer(state, host, container);
+  addContainerToHost(state, host, container);
 }
 
 function requireThat(condition: boolean, what: string): void {

@@ -1,4 +1,4 @@
-import { isOfGpuType } from '../state/gpu-types.ts';
+import { isOfGpuType } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { canAllocate } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';

@@ -1,12 +1,12 @@
 import {
-  fewestHostsForExecution,
   fullHostGpuOffer,
-  gangHostsOfType,
   type HostGpuOffer,
   idleGpuOffer,
+  maxGangHostsOfType,
+  minimalHostTypesForExecution,
   packGangOntoHosts,
 } from '../hosts/gang-packing.ts';
-import { provisionType } from '../hosts/provisioning.ts';
+import { provisionHostOfType } from '../hosts/provisioning.ts';
 import {
   endExecutionReservations,
   executionsWithReservations,
@@ -15,7 +15,7 @@ import {
 } from '../hosts/reservations.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { recordDelayReason } from './answer.ts';
+import { recordDelayReason } from './reply-or-retry.ts';
 
 /**
  * A gang is a job that spans several hosts. This file provisions hosts for waiting gangs, and
@@ -51,11 +51,11 @@ function roomWithNewHosts(
     .filter((id) => !claimed.has(id))
     .map((id) => idleGpuOffer(state, gang, state.hosts[id]!));
   let taken = packGangOntoHosts(state, gang, rooms);
-  const plan = fewestHostsForExecution(state, gang)!;
+  const plan = minimalHostTypesForExecution(state, gang)!;
   for (const type of plan) {
     if (taken !== undefined) break;
-    if (state.hostsOfType[type]! >= gangHostsOfType(plan, type)) continue;
-    const host = provisionType(state, type);
+    if (state.hostsOfType[type]! >= maxGangHostsOfType(plan, type)) continue;
+    const host = provisionHostOfType(state, type);
     if (host === undefined) continue;
     rooms.push(idleGpuOffer(state, gang, host));
     taken = packGangOntoHosts(state, gang, rooms);
@@ -68,7 +68,7 @@ function roomWithNewHosts(
  * need would wait for each other for ever. So a multi-host job keeps reservations only if it is the
  * oldest waiting execution, and then all other executions lose theirs.
  */
-export function withdrawRivalReservations(state: SchedulerState, oldest: Execution): void {
+export function cancelRivalHostReservations(state: SchedulerState, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;
   const rivals = oldest.parts === undefined ? state.queue.gangs : executionsWithReservations(state);
   for (const rival of rivals) if (rival !== oldest) endExecutionReservations(state, rival);
@@ -79,7 +79,7 @@ export function withdrawRivalReservations(state: SchedulerState, oldest: Executi
  * the least busy. If the present hosts cannot hold the job, reserves none, since they would idle in
  * vain.
  */
-export function reserveForGang(state: SchedulerState, gang: Execution): void {
+export function reserveHostsForGang(state: SchedulerState, gang: Execution): void {
   const max = maxReservedHosts(state, gang);
   if (max === 0) return;
   const candidates = state.up

@@ -1,5 +1,5 @@
 import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
-import { placeContainer, startContainer } from '../hosts/containers.ts';
+import { addContainerToHost, startContainer } from '../hosts/containers.ts';
 import { gangResourceShare, idleGpuOffer, packGangOntoHosts } from '../hosts/gang-packing.ts';
 import { obtainContainer } from '../hosts/prewarm-pool.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
@@ -7,7 +7,7 @@ import { allocateGangParts } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { rejectBackfill, type StartAttemptResult, type WaitClass } from '../state/wait-queue.ts';
-import { recordDelayReason } from './answer.ts';
+import { recordDelayReason } from './reply-or-retry.ts';
 import { beginRun } from './run.ts';
 
 /**
@@ -42,7 +42,7 @@ export function tryStartGang(
     const { container, start } = obtainContainer(state, host, session.id, 'execution');
     container.execution = gang.slot;
     part.container = container.id;
-    placeContainer(state, host, container);
+    addContainerToHost(state, host, container);
     if (start === 'same') {
       container.state = 'ready';
       continue;

@@ -1,7 +1,7 @@
-import { chooseExecutor } from '../allocation/election.ts';
-import { reactToOutOfMemory } from '../allocation/plain-sharing-offers.ts';
-import { learnFromCellEnd } from '../allocation/shared-gpu-reports.ts';
-import { checkDueOrScheduleReview } from '../allocation/shared-gpu-review.ts';
+import { chooseExecutor } from '../allocation/executor-choice.ts';
+import { simulateUserOomReaction } from '../allocation/plain-sharing-offers.ts';
+import { learnGpuUseFromCellEnd } from '../allocation/shared-gpu-reports.ts';
+import { checkDueOrScheduleReview } from '../allocation/shared-gpu-upkeep.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -10,16 +10,16 @@ import type {
   ExecutionYielded,
   MemoryExhausted,
 } from '../events.ts';
-import { recordCudaStarted, restartLastExecutor } from '../gpus/processes.ts';
+import { recordCudaStarted, recordLastExecutorRestart } from '../gpus/processes.ts';
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
 import { notifyPolicyOfOutcome } from '../policy-calls/policy-hooks.ts';
 import { markCellDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, totalSuspendedMs } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { answerExecution, recordDelayReason, retryExecution } from './answer.ts';
-import { explainSlowdown } from './explain.ts';
-import { discardRun, endRun, returnContainers } from './run.ts';
+import { recordSlowdownFact } from './explain-facts.ts';
+import { answerExecution, recordDelayReason, retryExecution } from './reply-or-retry.ts';
+import { discardRun, endRun, releaseRunContainers } from './run.ts';
 import { queueRunningCellForGpus } from './suspension.ts';
 
 const RETRY_AFTER_YIELD_MS = 1_000;
@@ -66,19 +66,20 @@ export function handleExecutionReleased(state: SchedulerState, event: ExecutionR
     execution.steps[CELL_STEP_INDEX.suspended]! += stoodMs;
   }
   execution.slowedMs = event.slowedMs ?? 0;
-  explainSlowdown(state, execution);
+  recordSlowdownFact(state, execution);
   execution.steps[CELL_STEP_INDEX.device_unload]! += event.deviceUnloadMs;
   execution.steps[CELL_STEP_INDEX.state_commit]! += event.stateCommitMs;
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
   if (event.keeps !== undefined) recordCudaStarted(state, host, execution.container, event.keeps);
-  if (state.sharesGpus && execution.need.gpuMillis > 0) learnFromCellEnd(state, execution, event);
-  if (execution.replica !== session.lastReplica) restartLastExecutor(state, session);
+  if (state.sharesGpus && execution.need.gpuMillis > 0)
+    learnGpuUseFromCellEnd(state, execution, event);
+  if (execution.replica !== session.lastReplica) recordLastExecutorRestart(state, session);
   execution.state = 'replying';
   session.lastReplica = execution.replica;
   session.lastContainer = execution.container;
   session.executed++;
-  returnContainers(state, execution);
+  releaseRunContainers(state, execution);
 }
 
 function countGpuWork(
@@ -116,7 +117,7 @@ export function handleExecutionFailed(state: SchedulerState, event: ExecutionFai
     execution.steps[CELL_STEP_INDEX.run] = 0;
   } else {
     discardRun(state, execution);
-    returnContainers(state, execution);
+    releaseRunContainers(state, execution);
   }
   execution.reason = 'aborted-executor-lost';
   answerExecution(state, execution, 'aborted');
@@ -135,7 +136,7 @@ export function handleMemoryExhausted(
   if (!execution) return;
   const isPlain = state.config.gpuSharing === 'plain';
   discardRun(state, execution);
-  if (isPlain) reactToOutOfMemory(state, execution, repeat.neededMb);
+  if (isPlain) simulateUserOomReaction(state, execution, repeat.neededMb);
   const { sharing } = execution;
   if (sharing !== undefined) sharing.repeat = 'lacked-memory';
   recordDelayReason(execution, 'out-of-memory');
@@ -162,7 +163,7 @@ export function handleExecutionYielded(state: SchedulerState, event: ExecutionYi
   execution.ticket = 0;
   if (need !== undefined) {
     // Nothing has failed, so the cell keeps its attempt and its place in the kernel's queue.
-    returnContainers(state, execution);
+    releaseRunContainers(state, execution);
     execution.need = need;
     session.lastGpuMillis = need.gpuMillis;
     execution.container = -1;
@@ -205,7 +206,7 @@ export function handleExecutionSuspended(state: SchedulerState, event: Execution
   execution.ticket = 0;
   execution.suspensions++;
   const host = endRun(state, session, execution);
-  returnContainers(state, execution);
+  releaseRunContainers(state, execution);
   recordDelayReason(execution, 'suspended');
   emitFact(state, 'suspend', host.id, session.id, execution.cell, execution.need.gpuMillis, '');
   execution.state = 'new';

@@ -1,11 +1,11 @@
 import { candidateMatchesPlan } from '../allocation/candidates.ts';
 import { placementCandidates, planStillFits } from '../allocation/plan.ts';
 import { findPreemption, type Preemption } from '../allocation/preempt.ts';
-import { VictimFilter } from '../allocation/victim-filter.ts';
-import { haveSameUser, mustJobWaitBehindUser } from '../fair-share/jobs.ts';
+import { PreemptionHostFilter } from '../allocation/preemption-host-filter.ts';
+import { haveSameUser, mustJobWaitBehindUser } from '../fair-share/job-order.ts';
 import { maxSuspendableMb } from '../fair-share/time-slices.ts';
-import { SHORT_CELL_MS } from '../gpus/booking.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
+import { NEIGHBOUR_CELL_WAIT_MS } from '../gpus/memory-booking.ts';
 import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import { remainingVictims, setNomination } from '../state/nominations.ts';
@@ -14,7 +14,7 @@ import { emitFact, mayPreempt, type SchedulerState } from '../state/state.ts';
 import { URGENCY } from '../state/user-share.ts';
 import { requestSuspension } from './suspension.ts';
 import { startAsPlanned } from './try-start.ts';
-import { stopWaiting } from './waiting.ts';
+import { removeFromGpuQueue } from './waiting.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;
@@ -28,7 +28,7 @@ const SHORT_QUEUE = 3;
 export function preemptCells(state: SchedulerState): void {
   if (state.queue.size === 0 || !mayPreempt(state)) return;
   const claimants = state.queue.front(MAX_CLAIMANTS);
-  const filter = new VictimFilter(state);
+  const filter = new PreemptionHostFilter(state);
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;
   for (const cell of claimants) {
@@ -81,7 +81,7 @@ export function startNominatedCells(state: SchedulerState): void {
     const victims = remainingVictims(state, cell.nomination!);
     if (place !== undefined && victims.length === 0 && planStillFits(state, cell, place, plan)) {
       startAsPlanned(state, cell, plan);
-      stopWaiting(state, cell);
+      removeFromGpuQueue(state, cell);
     } else if (
       place === undefined ||
       (victims.length === 0 && !awaitsShortCell(state, cell.nomination!)) ||
@@ -101,7 +101,7 @@ function awaitsShortCell(
 ): boolean {
   return runs!.on(plan.host).some(({ need, container, executedAt }) => {
     const held = processInContainer(hosts[plan.host]!, container)?.held ?? 0;
-    return need.gpuMillis === 0 && (held & gpus) !== 0 && now - executedAt < SHORT_CELL_MS;
+    return need.gpuMillis === 0 && (held & gpus) !== 0 && now - executedAt < NEIGHBOUR_CELL_WAIT_MS;
   });
 }
 

@@ -4,8 +4,8 @@ import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.t
 import { canKernelRunCell } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { bySubmission } from '../state/wait-queue.ts';
-import { recordDelayReason } from './answer.ts';
-import { stopWaiting } from './waiting.ts';
+import { recordDelayReason } from './reply-or-retry.ts';
+import { removeFromGpuQueue } from './waiting.ts';
 
 /**
  * Limits the GPUs that one user's cells hold at the same time. A cell over the limit waits outside
@@ -69,12 +69,12 @@ function setOverQuota(state: SchedulerState, execution: Execution, isOver: boole
   execution.isOverQuota = isOver;
   if (execution.state !== 'suspended') markCellDirty(state, execution.slot);
   else if (!isOver) markHostDirty(state, execution.ranOn);
-  if (isOver && execution.state === 'gpu-wait') awaitQuota(state, execution);
+  if (isOver && execution.state === 'gpu-wait') holdCellForQuota(state, execution);
 }
 
 /** Holds a cell outside the GPU queue until `applyQuotas` finds room for it in its user's quota. */
-export function awaitQuota(state: SchedulerState, execution: Execution): void {
-  if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+export function holdCellForQuota(state: SchedulerState, execution: Execution): void {
+  if (execution.state === 'gpu-wait') removeFromGpuQueue(state, execution);
   execution.state = 'quota-wait';
   execution.immediate = false;
   recordDelayReason(execution, 'waited-for-quota');

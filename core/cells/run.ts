@@ -1,6 +1,6 @@
-import { takeGpus } from '../allocation/commit.ts';
-import { recordProcessRunEnd } from '../gpus/costs.ts';
-import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
+import { takeGpus } from '../allocation/commit-plan.ts';
+import { recordProcessRunEnd } from '../gpus/time-estimates.ts';
+import { removeContainerFromHost, stopContainer } from '../hosts/containers.ts';
 import { recordContainerHoldTime, returnToPool } from '../hosts/prewarm-pool.ts';
 import type { Container } from '../state/container.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
@@ -12,15 +12,15 @@ import {
   totalSuspendedMs,
 } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
-import { devicesOf, type Host } from '../state/host.ts';
-import { releaseExecution, unbindGpusFromCell } from '../state/resource-ledger.ts';
+import { type Host, leasedDeviceBits } from '../state/host.ts';
+import { countCellGpusAsUnbound, releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { newFairShareState } from '../state/user-share.ts';
-import { answerExecution, recordDelayReason, retryExecution } from './answer.ts';
 import { executionSpeed, updateExecutionSpeeds } from './execution-speed.ts';
+import { answerExecution, recordDelayReason, retryExecution } from './reply-or-retry.ts';
 import { beginTimeSlice, endTimeSlice } from './suspension.ts';
-import { stopWaiting } from './waiting.ts';
+import { removeFromGpuQueue } from './waiting.ts';
 
 /**
  * Starts and ends runs. A run is one stretch of a cell on its GPUs, begun by an `execute` effect.
@@ -94,7 +94,7 @@ function pushExecute(
     container: container.id,
     host: execution.host,
     gpuMillis: execution.need.gpuMillis,
-    devices: devicesOf(lease),
+    devices: leasedDeviceBits(lease),
     voters: policy.replicated ? session.replicas.length : 0,
     readState:
       execution.servedMs > 0 ||
@@ -127,7 +127,7 @@ export function endRun(state: SchedulerState, session: Session, execution: Execu
   state.totals.running--;
   state.totals.runningGpuMillis -= execution.need.gpuMillis;
   if (state.reserves) {
-    unbindGpusFromCell(state, execution, host.id);
+    countCellGpusAsUnbound(state, execution, host.id);
     execution.host = -1;
   } else {
     releaseExecution(state, execution);
@@ -139,14 +139,14 @@ export function endRun(state: SchedulerState, session: Session, execution: Execu
 /** Ends the cell's fair-share accounting and resets it, so that a rerun starts afresh. */
 function leaveFairShare(state: SchedulerState, execution: Execution): void {
   if (execution.state === 'suspended') {
-    stopWaiting(state, execution);
+    removeFromGpuQueue(state, execution);
     markHostDirty(state, execution.ranOn);
   } else endTimeSlice(state, execution);
   execution.turn = newFairShareState(execution.turn!.isBackground, execution.turn!.isJob);
 }
 
 /** After a run, stops the execution's containers or returns them to the pool. Replicas stay. */
-export function returnContainers(state: SchedulerState, execution: Execution): void {
+export function releaseRunContainers(state: SchedulerState, execution: Execution): void {
   for (const { container: id } of hostAllocationsOf(execution)) {
     const container = state.containers.get(id);
     if (container !== undefined) returnContainer(state, container, execution);
@@ -162,7 +162,7 @@ function returnContainer(state: SchedulerState, container: Container, execution:
     stopContainer(state, container);
     return;
   }
-  unplaceContainer(state, container);
+  removeContainerFromHost(state, container);
   returnToPool(state, host, container);
 }
 

@@ -1,13 +1,17 @@
 import { gpuCandidatesForCell } from '../allocation/candidates.ts';
-import { commitPlan } from '../allocation/commit.ts';
-import { rebookCells } from '../allocation/shared-gpu-review.ts';
-import { planAfterMigration } from '../allocation/whole-gpus.ts';
+import { commitPlan } from '../allocation/commit-plan.ts';
+import { replanGpusAfterMigration } from '../allocation/plan-whole-gpus.ts';
+import { refreshMemoryBookings } from '../allocation/shared-gpu-upkeep.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
 import { couldEverFit } from '../hosts/admission.ts';
-import { fewestHostsForExecution } from '../hosts/gang-packing.ts';
+import { minimalHostTypesForExecution } from '../hosts/gang-packing.ts';
 import { executionsWithReservations } from '../hosts/reservations.ts';
-import { hasTooManyFailedStarts, kernelWaitStep, openKernel } from '../kernels/kernel.ts';
+import {
+  hasTooManyFailedStarts,
+  kernelWaitStep,
+  requestKernelReplicas,
+} from '../kernels/kernel.ts';
 import {
   markCellDirty,
   markKernelDirty,
@@ -16,29 +20,29 @@ import {
 } from '../state/dirty-marks.ts';
 import { type Execution, enterStep, isDeferredByPolicy } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { mustStayOnReplica } from '../state/must-stay.ts';
+import { mustStayOnReplica } from '../state/replica-pinning.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import { canKernelRunCell, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
-import { recordDelayReason, rejectExecution, retryExecution } from './answer.ts';
 import { isWaitClassBlocked } from './blocked-wait-classes.ts';
-import { explainRefusals } from './explain.ts';
+import { recordHostRefusals } from './explain-facts.ts';
 import { askForGangHosts } from './gang-waiting.ts';
 import { startNominatedCells } from './preemption.ts';
-import { awaitQuota } from './quota.ts';
-import { stillWaitsForMemory } from './retries.ts';
+import { holdCellForQuota } from './quota.ts';
+import { stillWaitsForMemory } from './replanning.ts';
+import { recordDelayReason, rejectExecution, retryExecution } from './reply-or-retry.ts';
 import { beginRun } from './run.ts';
 import { tryStartExecution } from './try-start.ts';
 import {
   dropUselessReservation,
-  keepWaiting,
-  mustQueue,
+  enqueueForGpus,
+  isBehindQueueHead,
   reassignBootingHosts,
-  reserveForOldest,
-  startWaiting,
-  stopWaiting,
+  removeFromGpuQueue,
+  reserveHostsForOldestCell,
+  updateStillWaitingCell,
 } from './waiting.ts';
 
 /**
@@ -52,7 +56,7 @@ export function startCells(state: SchedulerState): void {
     bookStuckGpus(state, state.hosts[hosts[at]!]!);
     if (state.sharesGpus) {
       markSharedGpusDirty(state, hosts[at]!);
-      rebookCells(state, state.hosts[hosts[at]!]!);
+      refreshMemoryBookings(state, state.hosts[hosts[at]!]!);
     }
     if (!state.takesTurns) dropUselessReservation(state, state.hosts[hosts[at]!]!);
   }
@@ -60,7 +64,7 @@ export function startCells(state: SchedulerState): void {
   if (state.nominees.length > 0) startNominatedCells(state);
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
-  if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
+  if (hasRoom && !state.takesTurns) reserveHostsForOldestCell(state, hosts);
   // With backfilling, a change on one host can move the first job's start, and so open other hosts.
   const isLocal = hosts.length === 1 && !marks.moves && state.policy.backfills !== true;
   const only = isLocal ? state.hosts[hosts[0]!]! : null;
@@ -93,7 +97,7 @@ export function startCells(state: SchedulerState): void {
 /** Serves these waiting cells, whatever their place in the queue. */
 function serveOutOfTurn(state: SchedulerState, cells: readonly Execution[]): void {
   for (const cell of cells)
-    if (tryStartExecution(state, cell, null) === 'served') stopWaiting(state, cell);
+    if (tryStartExecution(state, cell, null) === 'served') removeFromGpuQueue(state, cell);
 }
 
 /**
@@ -144,7 +148,7 @@ function runWhenReady(state: SchedulerState, session: Session, execution: Execut
     retryExecution(state, execution);
     return;
   }
-  const plan = sharesGpu(state, execution) ? undefined : planAfterMigration(state, execution);
+  const plan = sharesGpu(state, execution) ? undefined : replanGpusAfterMigration(state, execution);
   if (plan !== undefined) {
     commitPlan(state, execution, plan);
     beginRun(state, session, execution, execution.replica, container);
@@ -167,7 +171,7 @@ function refuseAll(state: SchedulerState, session: Session): void {
   const waiting = [session.active, ...session.queue.splice(0)];
   for (const slot of waiting) {
     const execution = state.executions.slots[slot]!;
-    if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+    if (execution.state === 'gpu-wait') removeFromGpuQueue(state, execution);
     rejectExecution(state, execution, reason);
   }
 }
@@ -181,7 +185,7 @@ function kernelServes(state: SchedulerState, session: Session, execution: Execut
       return false;
     }
     if (session.kernel === 'idle') {
-      openKernel(state, session);
+      requestKernelReplicas(state, session);
     } else if (hasTooManyFailedStarts(state, session)) {
       // A new cell resets the count of failed starts, so that the kernel is tried again.
       session.failedStarts = 0;
@@ -189,7 +193,7 @@ function kernelServes(state: SchedulerState, session: Session, execution: Execut
     }
   }
   if (canKernelRunCell(session)) return true;
-  if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+  if (execution.state === 'gpu-wait') removeFromGpuQueue(state, execution);
   if (session.waitingSince !== -1) {
     state.placementQueue.setOverLimit(session, execution.isOverLimit);
     state.placementQueue.hasSmallCells ||= !fitsIn(session.need, execution.need);
@@ -204,23 +208,23 @@ function kernelServes(state: SchedulerState, session: Session, execution: Execut
 function startOrWait(state: SchedulerState, execution: Execution): void {
   const waits = execution.state === 'gpu-wait';
   if (!state.keepsKernels && !couldEverFit(state, execution.need, execution.gpuType)) {
-    if (!state.spreads || fewestHostsForExecution(state, execution) === undefined) {
+    if (!state.spreads || minimalHostTypesForExecution(state, execution) === undefined) {
       rejectExecution(state, execution, 'rejected-too-large');
       return;
     }
     execution.parts ??= [];
   }
   if (execution.isOverQuota) {
-    awaitQuota(state, execution);
+    holdCellForQuota(state, execution);
     return;
   }
   // Record why hosts refuse the cell before calling `tryStartExecution`, which may move a replica.
-  if (state.explain !== null) explainRefusals(state, execution);
+  if (state.explain !== null) recordHostRefusals(state, execution);
   const isServed =
-    !mustQueue(state, execution) && tryStartExecution(state, execution, null) === 'served';
-  if (isServed && waits) stopWaiting(state, execution);
-  else if (!isServed && !waits) startWaiting(state, execution);
-  else if (!isServed && state.keepsGpus) keepWaiting(state, execution);
+    !isBehindQueueHead(state, execution) && tryStartExecution(state, execution, null) === 'served';
+  if (isServed && waits) removeFromGpuQueue(state, execution);
+  else if (!isServed && !waits) enqueueForGpus(state, execution);
+  else if (!isServed && state.keepsGpus) updateStillWaitingCell(state, execution);
 }
 
 /**
@@ -249,7 +253,7 @@ function serveQueue(
         state.config.strictOrder ? null : host,
         group,
       );
-      if (outcome === 'served') stopWaiting(state, execution);
+      if (outcome === 'served') removeFromGpuQueue(state, execution);
       return outcome;
     },
     state.config.strictOrder,

@@ -2,20 +2,20 @@ import { NbosError } from '../errors.ts';
 import type { CellSubmitted } from '../events.ts';
 import { stopContainer, stopOtherGangContainers } from '../hosts/containers.ts';
 import { recordCellArrival } from '../hosts/prewarm-pool.ts';
-import { markCellDirty, markClaimsDirty } from '../state/dirty-marks.ts';
+import { markCellDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import {
   allocateExecution,
   CELL_STEP_INDEX,
   type Execution,
   enterStep,
-  isUnderWay,
+  hasRunInProgress,
 } from '../state/execution.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import { removeFrom, type SchedulerState } from '../state/state.ts';
 import { newFairShareState } from '../state/user-share.ts';
-import { answerExecution, recordDelayReason, rejectExecution } from './answer.ts';
-import { stopWaiting } from './waiting.ts';
+import { answerExecution, recordDelayReason, rejectExecution } from './reply-or-retry.ts';
+import { removeFromGpuQueue } from './waiting.ts';
 
 /** Handles a client's request to run a cell. If the kernel is busy, the cell queues behind it. */
 export function submitCell(state: SchedulerState, event: CellSubmitted): void {
@@ -75,15 +75,16 @@ function waitingCell(state: SchedulerState, session: Session, cell: number): Exe
   const { slots } = state.executions;
   const slot = [session.active, ...session.queue].find((each) => slots[each]?.cell === cell);
   const execution = slots[slot ?? -1];
-  const runs = execution !== undefined && (isUnderWay(execution) || execution.state === 'replying');
+  const runs =
+    execution !== undefined && (hasRunInProgress(execution) || execution.state === 'replying');
   return runs ? undefined : execution;
 }
 
 /** Releases the resources taken for a cell that has not started. A migration still completes. */
 function withdraw(state: SchedulerState, session: Session, execution: Execution): void {
-  if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+  if (execution.state === 'gpu-wait') removeFromGpuQueue(state, execution);
   // Jobs that would have delayed this one may now start.
-  if (state.policy.backfills) markClaimsDirty(state);
+  if (state.policy.backfills) markPlacementQueueDirty(state);
   if (execution.state !== 'container-wait') return;
   stopOtherGangContainers(state, execution, execution.container);
   releaseExecution(state, execution);

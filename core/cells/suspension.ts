@@ -1,4 +1,4 @@
-import { parkSuspended, takeGpus } from '../allocation/commit.ts';
+import { recordSuspendedCellParked, takeGpus } from '../allocation/commit-plan.ts';
 import type {
   ExecutionParked,
   ExecutionResumed,
@@ -11,7 +11,7 @@ import type { DelayReason } from '../reasons.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import { type Execution, gotGpusMidRun } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
-import { devicesOf, type Host } from '../state/host.ts';
+import { type Host, leasedDeviceBits } from '../state/host.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import {
@@ -21,8 +21,8 @@ import {
   refreshUserShare,
   URGENCY,
 } from '../state/user-share.ts';
-import { recordDelayReason } from './answer.ts';
 import { executionSpeed, updateExecutionSpeeds } from './execution-speed.ts';
+import { recordDelayReason } from './reply-or-retry.ts';
 
 /**
  * Suspension in place: a running cell gives its GPUs back, waits in the queue, and resumes in the
@@ -139,12 +139,12 @@ export function handleExecutionParked(state: SchedulerState, event: ExecutionPar
   if (execution === undefined) return;
   const turn = execution.turn!;
   const host = state.hosts[execution.host]!;
-  const devices = event.devices ?? devicesOf(execution);
+  const devices = event.devices ?? leasedDeviceBits(execution);
   turn.overheadMs += state.now - turn.pause!.since;
   turn.usedMb = event.usedMb ?? 0;
   releaseSuspendedGpus(state, execution);
   queueSuspendedCell(state, execution, devices, 'suspended');
-  if (event.usedMb !== undefined) parkSuspended(state, host, execution, event.usedMb);
+  if (event.usedMb !== undefined) recordSuspendedCellParked(state, host, execution, event.usedMb);
   else applyIdleGpuReport(state, execution.container, undefined);
   state.totals.suspensions++;
   const { session, cell, need } = execution;
@@ -186,7 +186,9 @@ export function queueCellForMemory(state: SchedulerState, event: GpuMemoryAwaite
     // would lose a variable. A cell that waited for the planned GPU would be resumed at once and
     // suspended again, in a loop.
     const devices =
-      hasCudaStarted(proc) && proc!.cards.length === 1 ? proc!.devices : devicesOf(execution);
+      hasCudaStarted(proc) && proc!.cards.length === 1
+        ? proc!.devices
+        : leasedDeviceBits(execution);
     // PyTorch empties its cache before it waits for memory, so no cache is left to free. The
     // process is in the middle of a cell, so it can be parked but not restarted.
     if (proc !== undefined) Object.assign(proc, { cacheMb: undefined, canRestart: false });
@@ -271,7 +273,7 @@ export function handleResumptionRefused(state: SchedulerState, event: Resumption
   const execution = asked(state, event, 'running');
   if (execution === undefined) return;
   const turn = execution.turn!;
-  const devices = devicesOf(execution);
+  const devices = leasedDeviceBits(execution);
   releaseSuspendedGpus(state, execution);
   // The cell's suspension goes on, so it is not counted twice.
   execution.suspensions--;

@@ -1,8 +1,8 @@
 import { mayMigrate } from '../allocation/candidates.ts';
-import { commitPlan } from '../allocation/commit.ts';
+import { commitPlan } from '../allocation/commit-plan.ts';
 import { planFor } from '../allocation/plan.ts';
-import { migrationDueAt } from '../allocation/shared-gpus.ts';
-import { planMigration } from '../allocation/whole-gpus.ts';
+import { migrationDueAt } from '../allocation/plan-shared-gpu.ts';
+import { planCellOnNewHost } from '../allocation/plan-whole-gpus.ts';
 import {
   admitsExecution,
   admitsMigration,
@@ -10,28 +10,28 @@ import {
   isHostBarredForSession,
 } from '../hosts/admission.ts';
 import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
-import { placeContainer, startContainer } from '../hosts/containers.ts';
+import { addContainerToHost, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/prewarm-pool.ts';
 import { maxSubscriptionRatio } from '../hosts/subscription.ts';
 import {
   canBeginMove,
-  drainTarget,
+  chooseDrainTargetHost,
   startMigration,
   whyReplicaCannotMove,
 } from '../kernels/migrations.ts';
 import { askPolicyForPlace, askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
-import { allowedGpus } from '../state/gpu-types.ts';
+import { allowedGpuBits } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import type { CellPlan } from '../state/plan.ts';
-import { allocate, bindGpusToCell } from '../state/resource-ledger.ts';
+import { allocate, countCellGpusAsBound } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, canKernelRunCell, type Session } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import { rejectBackfill, type StartAttemptResult, type WaitClass } from '../state/wait-queue.ts';
-import { recordDelayReason } from './answer.ts';
 import { tryStartGang } from './gang.ts';
-import { checkDueOrScheduleReplan, recordWait } from './retries.ts';
+import { checkDueOrScheduleReplan, recordWait } from './replanning.ts';
+import { recordDelayReason } from './reply-or-retry.ts';
 import { beginRun } from './run.ts';
 import { resumeSuspendedCell } from './suspension.ts';
 
@@ -54,7 +54,7 @@ export function tryStartExecution(
   if (state.reserves) {
     const replica = session.replicas[0]!;
     execution.host = replica.host;
-    bindGpusToCell(state, execution, replica.host);
+    countCellGpusAsBound(state, execution, replica.host);
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
@@ -72,14 +72,14 @@ export function tryStartExecution(
  */
 function movesToItsType(state: SchedulerState, session: Session, execution: Execution): boolean {
   const suits = (host: Host | undefined): boolean =>
-    host?.state === 'up' && allowedGpus(state, host, execution) !== 0;
+    host?.state === 'up' && allowedGpuBits(state, host, execution) !== 0;
   if (execution.need.gpuMillis === 0 || session.pinned || !canBeginMove(state, session))
     return false;
   if (session.replicas.some(({ host }) => suits(state.hosts[host]))) return false;
   const replica = replicaToMove(state, session);
   const from = state.hosts[session.replicas[replica]!.host];
   if (from === undefined || whyReplicaCannotMove(state, session, replica) !== '') return false;
-  const target = drainTarget(state, from, session, suits);
+  const target = chooseDrainTargetHost(state, from, session, suits);
   if (target !== undefined) startMigration(state, session, replica, target, null);
   return target !== undefined;
 }
@@ -152,7 +152,7 @@ function migrate(
     return state.index.mayFit(need) ? 'blocked-self' : 'blocked-class';
   }
   const target = askPolicyForReplicaHost(state, session, 'cell', accept) ?? found;
-  startAsPlanned(state, execution, planMigration(state, execution, target));
+  startAsPlanned(state, execution, planCellOnNewHost(state, execution, target));
   return 'served';
 }
 
@@ -240,7 +240,7 @@ function serveInContainer(
   allocate(state, execution, host, chosen?.devices);
   const { container, start } = obtainContainer(state, host, session.id, 'execution');
   container.execution = execution.slot;
-  placeContainer(state, host, container);
+  addContainerToHost(state, host, container);
   if (start === 'same') {
     container.state = 'ready';
     beginRun(state, session, execution, 0, container);

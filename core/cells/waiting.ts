@@ -1,8 +1,12 @@
+import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/gpu-affinity.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
-import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
 import { countOthersStuckGpus, countOwnStuckGpus } from '../gpus/stuck-gpus.ts';
 import { couldHoldReplica, holdsReplica } from '../hosts/admission.ts';
-import { endNomination, mayProvision, nominateBootingHost } from '../hosts/provisioning.ts';
+import {
+  claimRoomOnBootingHost,
+  mayProvision,
+  releaseBootingHostClaim,
+} from '../hosts/provisioning.ts';
 import {
   endExecutionReservations,
   maxReservedHosts,
@@ -10,20 +14,20 @@ import {
 } from '../hosts/reservations.ts';
 import { markFleetDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
-import { isOfGpuType } from '../state/gpu-types.ts';
+import { isOfGpuType } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
 import { setNomination } from '../state/nominations.ts';
 import { reservingExecution } from '../state/resource-ledger.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { recordDelayReason, rejectExecution } from './answer.ts';
-import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
-import { shortageReason } from './shortage.ts';
+import { cancelRivalHostReservations, reserveHostsForGang } from './gang-waiting.ts';
+import { recordDelayReason, rejectExecution } from './reply-or-retry.ts';
+import { delayReasonForShortage } from './shortage-reason.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
 /** Puts an execution in the GPU queue, and requests a new host that could run the execution. */
-export function startWaiting(state: SchedulerState, execution: Execution): void {
+export function enqueueForGpus(state: SchedulerState, execution: Execution): void {
   if (state.queue.size >= state.config.queueLimit) {
     rejectExecution(state, execution, 'rejected-queue-full');
     return;
@@ -37,7 +41,7 @@ export function startWaiting(state: SchedulerState, execution: Execution): void 
   const gpuMs = ownGpuWaitMs(state, session, execution);
   recordDelayReason(
     execution,
-    gpuMs > 0 ? 'waited-for-own-card' : shortageReason(state, execution),
+    gpuMs > 0 ? 'waited-for-own-card' : delayReasonForShortage(state, execution),
   );
   if (gpuMs > 0) {
     execution.awaitedOwnCard = true;
@@ -60,7 +64,7 @@ export function startWaiting(state: SchedulerState, execution: Execution): void 
  * process already uses, sets a timer for the end of that wait. If that wait is over, looks for a
  * new host.
  */
-export function keepWaiting(state: SchedulerState, execution: Execution): void {
+export function updateStillWaitingCell(state: SchedulerState, execution: Execution): void {
   const at =
     execution.waitingSince + ownGpuWaitMs(state, state.sessions[execution.session]!, execution);
   if (at > state.now) {
@@ -82,7 +86,7 @@ function countOnHosts(state: SchedulerState, execution: Execution): void {
     (state.keepsKernels && !state.policy.migrates) || awaitsOwnGpu(state, session, execution);
   // The kernel moves to the new host with its cell, and may be larger than the cell.
   if (!staysOnHost && execution.turn?.isBackground !== true)
-    nominateBootingHost(
+    claimRoomOnBootingHost(
       state,
       execution,
       state.keepsKernels ? maxOf(session.need, execution.need) : execution.need,
@@ -96,11 +100,11 @@ function countOnHosts(state: SchedulerState, execution: Execution): void {
 }
 
 /** Removes an execution from the GPU wait queue, and cancels its reservations of hosts. */
-export function stopWaiting(state: SchedulerState, execution: Execution): void {
+export function removeFromGpuQueue(state: SchedulerState, execution: Execution): void {
   state.queue.remove(execution);
   execution.waitingSince = -1;
   execution.firstSince = -1;
-  endNomination(state, execution);
+  releaseBootingHostClaim(state, execution);
   endExecutionReservations(state, execution);
   if (execution.nomination !== undefined) setNomination(state, execution, undefined);
   // A multi-host job has left the queue, so let the next such job request hosts.
@@ -111,7 +115,7 @@ export function stopWaiting(state: SchedulerState, execution: Execution): void {
  * With `strictOrder`, whether the head of the queue comes before this execution. A cell may pass on
  * GPUs that its process cannot leave, because the head may wait for that notebook to finish.
  */
-export function mustQueue(state: SchedulerState, execution: Execution): boolean {
+export function isBehindQueueHead(state: SchedulerState, execution: Execution): boolean {
   if (!state.config.strictOrder) return false;
   const head = state.queue.first();
   if (head === undefined || state.queue.compare(head, execution) >= 0) return false;
@@ -120,13 +124,13 @@ export function mustQueue(state: SchedulerState, execution: Execution): boolean 
 }
 
 /** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
-export function reserveForOldest(state: SchedulerState, hosts: readonly number[]): void {
+export function reserveHostsForOldestCell(state: SchedulerState, hosts: readonly number[]): void {
   const oldest = state.config.starvationMs === 0 ? undefined : state.queue.oldest();
   // Holding back other cells would not free the memory that a shared cell waits for.
   if (oldest === undefined || sharesGpu(state, oldest)) return;
-  if (state.queue.gangs.length > 0) withdrawRivalReservations(state, oldest);
+  if (state.queue.gangs.length > 0) cancelRivalHostReservations(state, oldest);
   if (oldest.parts !== undefined) {
-    reserveForGang(state, oldest);
+    reserveHostsForGang(state, oldest);
     return;
   }
   const max = maxReservedHosts(state, oldest);

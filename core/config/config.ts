@@ -36,7 +36,7 @@ export const LEGACY_OPTION_VALUES: PartialConfig = {
 };
 
 /** The complete configuration of a recorded run, which an earlier version may have written. */
-export function recordedConfig(stored: PartialConfig): Config {
+export function resolveRecordedConfig(stored: PartialConfig): Config {
   return resolveConfig(LEGACY_OPTION_VALUES, stored);
 }
 
@@ -60,7 +60,7 @@ export function hostTypesOf(config: Config): readonly HostType[] {
   ];
 }
 
-export interface HostBounds {
+export interface HostCountBounds {
   readonly min: number;
   readonly initial: number;
   readonly max: number;
@@ -70,7 +70,7 @@ export interface HostBounds {
  * The minimum, initial and maximum number of hosts. The maximum is `config.hosts`, or the sum of
  * the host types' limits if that is lower. It also caps the other two numbers.
  */
-export function hostBoundsOf(config: Config): HostBounds {
+export function hostCountBoundsOf(config: Config): HostCountBounds {
   const allowed = hostTypesOf(config).reduce((sum, type) => sum + type.maxHosts, 0);
   const max = Math.min(config.hosts, allowed);
   if (config.fixed) return { min: max, initial: max, max };

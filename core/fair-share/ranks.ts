@@ -11,7 +11,7 @@ import {
   URGENCY,
   type UserShare,
 } from '../state/user-share.ts';
-import { rankJobs } from './jobs.ts';
+import { rankJobsBehindOwnWork } from './job-order.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -44,7 +44,10 @@ export function setUserShare(state: SchedulerState, event: UserShareChanged): vo
   share.lately = latelyGpuMillis ?? share.lately;
 }
 
-export function shareOfCell(state: SchedulerState, { session }: Execution): Readonly<UserShare> {
+export function userShareOfCell(
+  state: SchedulerState,
+  { session }: Execution,
+): Readonly<UserShare> {
   return currentUserShare(state, fairShareUserOf(state.sessions[session]!));
 }
 
@@ -54,11 +57,17 @@ export function weightedUsageOf(state: SchedulerState, execution: Execution): nu
   return share === undefined ? 0 : currentUsageAverage(state, share) / share.weight;
 }
 
-export function priorityOf({ shares, sessions }: SchedulerState, { session }: Execution): number {
+export function userPriorityOfCell(
+  { shares, sessions }: SchedulerState,
+  { session }: Execution,
+): number {
   return shares.get(fairShareUserOf(sessions[session]!))?.priority ?? 0;
 }
 
-export function weightOf({ shares, sessions }: SchedulerState, { session }: Execution): number {
+export function userWeightOfCell(
+  { shares, sessions }: SchedulerState,
+  { session }: Execution,
+): number {
   return shares.get(fairShareUserOf(sessions[session]!))?.weight ?? 1;
 }
 
@@ -74,7 +83,7 @@ export function rankCells(state: SchedulerState): void {
   const weights = contenders!.totalWeight();
   for (const execution of active) {
     const turn = execution.turn!;
-    const share = shareOfCell(state, execution);
+    const share = userShareOfCell(state, execution);
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
     hasJobs ||= turn.isJob === true;
     const pilesUp =
@@ -87,7 +96,7 @@ export function rankCells(state: SchedulerState): void {
     turn.priority = share.priority;
     turn.standing = share.lately / share.weight;
   }
-  if (hasJobs) rankJobs(state, [...active]);
+  if (hasJobs) rankJobsBehindOwnWork(state, [...active]);
   state.queue.sortAgain();
 }
 

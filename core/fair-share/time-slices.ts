@@ -1,13 +1,13 @@
 import { wholeGpuCount } from '../gpus/gpu-choice.ts';
-import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking.ts';
-import { isOffGpu } from '../gpus/processes.ts';
+import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking-budget.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
 import { activeRunMs, type Execution } from '../state/execution.ts';
 import { isOnGpu, processInContainer } from '../state/gpu.ts';
 import type { PreemptionObjection } from '../state/plan.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { URGENCY } from '../state/user-share.ts';
-import { haveSameUser, mustJobWaitBehindUser } from './jobs.ts';
-import { priorityOf, weightedUsageOf, weightOf } from './ranks.ts';
+import { haveSameUser, mustJobWaitBehindUser } from './job-order.ts';
+import { userPriorityOfCell, userWeightOfCell, weightedUsageOf } from './ranks.ts';
 
 /** Decides whether a running cell (the victim) is suspended for a waiting cell (the claimant). */
 
@@ -81,21 +81,23 @@ function objectionByRank(
   if (urgency <= URGENCY.starved) return undefined;
   if (isBackground && !victim.turn!.isBackground) return 'background';
   if (isOwn && victim.turn!.isJob && !claimant.turn!.isJob) return undefined;
-  const victimPriority = priorityOf(state, victim);
+  const victimPriority = userPriorityOfCell(state, victim);
   if (priority !== victimPriority) return priority > victimPriority ? undefined : 'priority';
   if (urgency === URGENCY.fresh) return undefined;
   const victimStanding = weightedUsageOf(state, victim);
   if (weightedUsageAfterSlice(state, claimant) < victimStanding) return undefined;
   if (isOwn) return 'own-work';
   if (standing <= victimStanding) return 'equal-use';
-  return weightOf(state, claimant) === weightOf(state, victim) ? 'more-use' : 'more-of-share';
+  return userWeightOfCell(state, claimant) === userWeightOfCell(state, victim)
+    ? 'more-use'
+    : 'more-of-share';
 }
 
 /** The standing of the waiting cell's user after the cell has had a turn. */
 export function weightedUsageAfterSlice(state: SchedulerState, claimant: Execution): number {
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  return claimant.turn!.standing + turnGpuMillis / weightOf(state, claimant);
+  return claimant.turn!.standing + turnGpuMillis / userWeightOfCell(state, claimant);
 }
 
 /**
@@ -166,7 +168,7 @@ function objectionOfClaimant(
   victim: Execution,
   claimant: Execution,
 ): PreemptionObjection | undefined {
-  const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
+  const isIdleShell = victim.turn!.prompt === 'open' && isLongCellWithoutGpuMemory(state, victim);
   if (isIdleShell || victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved)
     return undefined;
   // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be

@@ -39,7 +39,7 @@ export function processHasEnoughGpus(
  * Bit set of the process's GPUs that a cell of this size needs, but that are unavailable now. The
  * caller must have checked with `processHasEnoughGpus` that the process has enough GPUs.
  */
-export function unavailableProcessGpus(
+export function unavailableProcessGpuBits(
   host: Host,
   proc: TrackedProcess,
   gpuMillis: number,
@@ -57,7 +57,7 @@ export function unavailableProcessGpus(
 /**
  * Whether the process's GPU state is in host memory, and may be restored to other GPUs of the host.
  */
-export function isMovable(
+export function canRestoreToOtherGpus(
   { config }: SchedulerState,
   proc: TrackedProcess,
   gpuMillis: number,
@@ -73,7 +73,7 @@ export function isSmallGpu({ gpus }: Host, gpu: number): boolean {
 }
 
 /** The host's GPUs that suspended cells wait for, as a bit set. */
-export function awaitedGpus(state: SchedulerState, host: Host): number {
+export function gpuBitsAwaitedBySuspended(state: SchedulerState, host: Host): number {
   let awaited = 0;
   for (const { isBusy, session } of host.processes) {
     const active = isBusy ? state.executions.slots[state.sessions[session]!.active] : undefined;
@@ -86,7 +86,10 @@ export function awaitedGpus(state: SchedulerState, host: Host): number {
  * Bit set of the GPUs that a suspended cell needs in order to resume: those that the cell leased,
  * and any others that its process uses.
  */
-export function gpusToResume(state: SchedulerState, { turn, ranOn, container }: Execution): number {
+export function gpuBitsNeededToResume(
+  state: SchedulerState,
+  { turn, ranOn, container }: Execution,
+): number {
   const proc = processInContainer(state.hosts[ranOn]!, container);
   return hasCudaStarted(proc) ? proc!.devices | turn!.pause!.devices : turn!.pause!.devices;
 }

@@ -1,6 +1,6 @@
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
-import { type Execution, isUnderWay } from '../state/execution.ts';
+import { type Execution, hasRunInProgress } from '../state/execution.ts';
 import {
   deviceBitsOf,
   hasCudaStarted,
@@ -8,23 +8,26 @@ import {
   type TrackedProcess,
 } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import type { EvictionFacts, IdleGpuState } from '../state/idle-gpu-state.ts';
+import type { IdleGpuState, ProcessEvictionInfo } from '../state/idle-gpu-state.ts';
 import { holdDevices } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { chargeProcess } from '../state/user-share.ts';
-import { withMarginMb } from './booking.ts';
+import { setProcessUsageCharge } from '../state/user-share.ts';
+import { withMarginMb } from './memory-booking.ts';
 
 /** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */
 
 const NOBODY: readonly number[] = [];
 
 /** The process's GPU memory for tensors and caches, without its CUDA contexts. */
-export function usedMbOf({ config }: SchedulerState, { keptMb, cards }: TrackedProcess): number {
+export function tensorAndCacheMbOf(
+  { config }: SchedulerState,
+  { keptMb, cards }: TrackedProcess,
+): number {
   return Math.max(0, keptMb - cards.length * config.gpuContextMb);
 }
 
-export function newProcess(container: number, session: number): TrackedProcess {
+export function newTrackedProcess(container: number, session: number): TrackedProcess {
   return {
     container,
     session,
@@ -59,18 +62,21 @@ export function copyProcessWith(
   proc: TrackedProcess,
   change: Partial<TrackedProcess>,
 ): TrackedProcess {
-  return Object.assign(newProcess(proc.container, proc.session), proc, change);
+  return Object.assign(newTrackedProcess(proc.container, proc.session), proc, change);
 }
 
-export function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
+export function setProcessGpus(proc: TrackedProcess, gpus: readonly number[]): void {
   proc.cards = gpus;
   proc.devices = deviceBitsOf(gpus);
 }
 
-export function endProcess(proc: TrackedProcess, next: 'unbound' | 'ended' = 'unbound'): void {
+export function recordProcessEnded(
+  proc: TrackedProcess,
+  next: 'unbound' | 'ended' = 'unbound',
+): void {
   proc.keptMb = 0;
   proc.cacheMb = undefined;
-  setGpus(proc, NOBODY);
+  setProcessGpus(proc, NOBODY);
   if (proc.state !== 'ended') proc.state = next;
   proc.canRestart = true;
 }
@@ -80,7 +86,7 @@ export function recordCudaStarted(
   state: SchedulerState,
   host: Host,
   container: number,
-  facts: EvictionFacts,
+  facts: ProcessEvictionInfo,
 ) {
   const proc = processInContainer(host, container);
   if (proc === undefined || proc.devices === 0) return;
@@ -102,9 +108,10 @@ export function applyIdleGpuReport(
   const host = state.hosts[id]!;
   let proc = processInContainer(host, container);
   if (proc === undefined) {
-    proc = newProcess(container, session);
+    proc = newTrackedProcess(container, session);
     const active = state.executions.slots[state.sessions[session]!.active];
-    proc.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
+    proc.isBusy =
+      active !== undefined && hasRunInProgress(active) && active.container === container;
     host.processes.push(proc);
   }
   // A running cell that only grows frees nothing for a waiting one.
@@ -112,10 +119,10 @@ export function applyIdleGpuReport(
   const onlyGrows = isResident && proc.claim !== undefined && kept.keptMb >= proc.keptMb;
   markHostDirty(state, id, onlyGrows ? 0 : -1);
   if (kept === undefined) {
-    endProcess(proc);
+    recordProcessEnded(proc);
     return;
   }
-  setGpus(proc, kept.cards);
+  setProcessGpus(proc, kept.cards);
   proc.state = kept.state;
   if (kept.keptMb > withMarginMb(proc.keptMb)) proc.grewAt = state.now;
   proc.cacheMb = kept.cacheMb;
@@ -173,7 +180,7 @@ export function gpuReportMatchesState(
 export function forgetProcess(state: SchedulerState, host: Host, container: number): void {
   const proc = processInContainer(host, container);
   if (proc === undefined) return;
-  chargeProcess(state, state.sessions[proc.session]!, proc, 0);
+  setProcessUsageCharge(state, state.sessions[proc.session]!, proc, 0);
   host.processes.splice(host.processes.indexOf(proc), 1);
   holdDevices(state, host, host.heldDevices & ~proc.held);
   markHostDirty(state, host.id);
@@ -184,7 +191,7 @@ export function forgetProcess(state: SchedulerState, host: Host, container: numb
  * restarts that process once another replica has run a cell, because its GPU memory is then
  * outdated.
  */
-export function restartLastExecutor(
+export function recordLastExecutorRestart(
   state: SchedulerState,
   { replicas, lastReplica }: Session,
 ): void {
@@ -193,12 +200,15 @@ export function restartLastExecutor(
   const host = state.hosts[replica?.host ?? -1];
   const proc = host && processInContainer(host, replica!.container);
   if (proc === undefined || !hasCudaStarted(proc)) return;
-  endProcess(proc);
+  recordProcessEnded(proc);
   markHostDirty(state, host!.id);
 }
 
 /** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
-export function isOffGpu({ hosts, now }: SchedulerState, cell: Execution): boolean {
+export function isLongCellWithoutGpuMemory(
+  { hosts, now }: SchedulerState,
+  cell: Execution,
+): boolean {
   if (cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS) return false;
   return !hasCudaStarted(processInContainer(hosts[cell.ranOn]!, cell.container));
 }

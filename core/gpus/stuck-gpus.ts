@@ -10,7 +10,7 @@ import { countBits, type Host } from '../state/host.ts';
 import { holdDevices } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { parkedBudgetMb } from './parking.ts';
+import { parkedBudgetMb } from './parking-budget.ts';
 
 /** Accounts for the GPUs that no cell has leased, but that a process cannot leave. */
 

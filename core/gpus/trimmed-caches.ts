@@ -1,4 +1,4 @@
-import { withMarginMb } from './booking.ts';
+import { withMarginMb } from './memory-booking.ts';
 
 /** Memory that this many GPU cells of a notebook have not taken back is no longer owed. */
 const OWED_CELLS = 3;

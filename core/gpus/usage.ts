@@ -7,9 +7,14 @@ import {
   isShareable,
   type TrackedProcess,
 } from '../state/gpu.ts';
-import { type DeviceLease, devicesOf, type Host, installedGpuMillis } from '../state/host.ts';
+import {
+  type DeviceLease,
+  type Host,
+  installedGpuMillis,
+  leasedDeviceBits,
+} from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { isOffGpu } from './processes.ts';
+import { isLongCellWithoutGpuMemory } from './processes.ts';
 
 /**
  * Who is on the GPUs, who is parked and who waits. The status, the pages, the metrics and gpus.csv
@@ -20,7 +25,7 @@ import { isOffGpu } from './processes.ts';
 export type HolderState = 'running' | 'idle' | 'waiting' | 'outside';
 
 /** What a notebook, a job or another program has of one GPU. */
-export interface GpuHolding {
+export interface GpuHolderUsage {
   readonly state: HolderState;
   /** as measured, with the CUDA context; 0 if unknown */
   readonly memoryMb: number;
@@ -40,7 +45,7 @@ export interface GpuHolding {
   readonly neededMb?: number;
 }
 
-export interface GpuHolder extends GpuHolding {
+export interface GpuHolder extends GpuHolderUsage {
   /** -1 for memory outside NotebookOS */
   readonly session: number;
 }
@@ -70,11 +75,14 @@ export type GpuMemoryState = (typeof MEMORY_STATES)[number];
 /** The usage of the hosts in service at the time `at`, which must not precede the last event. */
 export function clusterUsage(state: SchedulerState, at: number): ClusterUsage {
   const waiting = state.queue.inOrder().filter((cell) => cell.need.gpuMillis > 0);
-  return { ...hostUsage(state, at), waiting: waiting.map((cell) => waiterOf(state, cell, at)) };
+  return {
+    ...clusterUsageWithoutQueue(state, at),
+    waiting: waiting.map((cell) => waiterOf(state, cell, at)),
+  };
 }
 
 /** The count and the total `memoryMb` of `ClusterUsage.waiting`, without building a long list. */
-export function waitingTotals(state: SchedulerState): { cells: number; memoryMb: number } {
+export function waitingCellTotals(state: SchedulerState): { cells: number; memoryMb: number } {
   const totals = { cells: 0, memoryMb: 0 };
   state.queue.forEach((cell) => {
     if (cell.need.gpuMillis === 0) return;
@@ -86,7 +94,10 @@ export function waitingTotals(state: SchedulerState): { cells: number; memoryMb:
 }
 
 /** `clusterUsage` without the waiting cells. */
-export function hostUsage(state: SchedulerState, at: number): Omit<ClusterUsage, 'waiting'> {
+export function clusterUsageWithoutQueue(
+  state: SchedulerState,
+  at: number,
+): Omit<ClusterUsage, 'waiting'> {
   const hosts = state.hosts.filter((host) => host.state === 'up' || host.state === 'draining');
   const leases = leasesByHost(state);
   return {
@@ -109,7 +120,7 @@ export function memoryByState({
   totalMb,
   isExcluded,
   holders,
-}: GpuUsage<GpuHolding, unknown>): Record<GpuMemoryState, number> {
+}: GpuUsage<GpuHolderUsage, unknown>): Record<GpuMemoryState, number> {
   const mb = { running: 0, idle: 0, waiting: 0, outside: 0, reserved: 0, free: 0 };
   let leftMb = totalMb;
   for (const { state, memoryMb, leasedShare = 0 } of holders) {
@@ -125,7 +136,7 @@ export function memoryByState({
 /** A cluster's GPU memory in MB. `parked` and `queued` memory is on no GPU. */
 export type MemoryTotals = Record<GpuMemoryState | 'parked' | 'queued' | 'total', number>;
 
-export function memoryTotals(usage: ClusterUsage<GpuHolding, unknown>): MemoryTotals {
+export function memoryTotals(usage: ClusterUsage<GpuHolderUsage, unknown>): MemoryTotals {
   const totals = { running: 0, idle: 0, waiting: 0, outside: 0, reserved: 0, free: 0, total: 0 };
   for (const gpu of usage.gpus) {
     const mb = memoryByState(gpu);
@@ -136,11 +147,11 @@ export function memoryTotals(usage: ClusterUsage<GpuHolding, unknown>): MemoryTo
 }
 
 /** The memory that is in use on a GPU, as `nvidia-smi` would show it. */
-export function usedMb({ holders }: GpuUsage<GpuHolding, unknown>): number {
+export function usedMb({ holders }: GpuUsage<GpuHolderUsage, unknown>): number {
   return sumMb(holders);
 }
 
-export function sumMb(holders: readonly GpuHolding[]): number {
+export function sumMb(holders: readonly GpuHolderUsage[]): number {
   return holders.reduce((sum, { memoryMb }) => sum + memoryMb, 0);
 }
 
@@ -200,7 +211,7 @@ function gpusOf(
   let filled = 0;
   for (const { session, lease, gpuMillis } of leases) {
     const gpus = state.config.deviceIds
-      ? deviceIdsInBits(devicesOf(lease))
+      ? deviceIdsInBits(leasedDeviceBits(lease))
       : Array.from({ length: Math.ceil(gpuMillis / 1000) }, (_, at) => Math.floor(filled) + at);
     filled += gpuMillis / 1000;
     for (const gpu of gpus) {
@@ -229,7 +240,7 @@ function gpusOf(
 function isArriving(state: SchedulerState, proc: TrackedProcess): boolean {
   if (proc.claim === undefined || hasCudaStarted(proc)) return false;
   const cell = state.executions.slots[state.sessions[proc.session]!.active];
-  return cell !== undefined && !isOffGpu(state, cell);
+  return cell !== undefined && !isLongCellWithoutGpuMemory(state, cell);
 }
 
 function holderOf(

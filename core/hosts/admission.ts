@@ -1,7 +1,7 @@
 import type { HostType } from '../config/options.ts';
 import type { HostRefusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-types.ts';
+import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-type-matching.ts';
 import { devicesCanHold, type Host } from '../state/host.ts';
 import type { PlacementRequest } from '../state/placement-request.ts';
 import { canAllocate, isReservedAgainst } from '../state/resource-ledger.ts';
@@ -9,7 +9,7 @@ import { fitsIn, type ResourceVector } from '../state/resources.ts';
 import { isHostAvoided, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { isBackedOff } from './start-failures.ts';
-import { exceedsLimit } from './subscription.ts';
+import { wouldExceedSubscription } from './subscription.ts';
 
 /** Whether the host has a replica of the session, or is the target of one that is migrating. */
 export function holdsReplica(session: Session, host: number): boolean {
@@ -68,7 +68,7 @@ export function admitsReplica(state: SchedulerState, host: Host, session: Sessio
   if (!couldHoldReplica(state, host, session)) return false;
   if (host.reservedForSession !== -1 && host.reservedForSession !== session.id) return false;
   if (state.reserves) return canAllocate(state, host, session.need, undefined);
-  return !exceedsLimit(state, host, session);
+  return !wouldExceedSubscription(state, host, session);
 }
 
 /** Whether a replica may be moved to the host and run this execution there. */
@@ -82,7 +82,7 @@ export function admitsMigration(
     canAllocate(state, host, execution.need, execution) &&
     hasAllowedGpus(state, host, execution, host.freeDevices) &&
     couldHoldReplica(state, host, session) &&
-    !exceedsLimit(state, host, session)
+    !wouldExceedSubscription(state, host, session)
   );
 }
 
@@ -156,7 +156,7 @@ export function hostRefusalOf(
   if (isBackedOff(state, host, session) && !holdsReplica(session, host.id)) return 'failing';
   if (asMigration) {
     if (holdsReplica(session, host.id)) return 'replica-present';
-    if (exceedsLimit(state, host, session)) return 'subscription-limit';
+    if (wouldExceedSubscription(state, host, session)) return 'subscription-limit';
   } else {
     const at = session.replicas.findIndex((replica) => replica.host === host.id);
     if (at !== -1 && (execution.yielded & (1 << at)) !== 0) return 'yielded';

@@ -1,5 +1,5 @@
 import { type Execution, type HostAllocation, hostAllocationsOf } from '../state/execution.ts';
-import { isOfGpuType } from '../state/gpu-types.ts';
+import { isOfGpuType } from '../state/gpu-type-matching.ts';
 import { devicesCanHold, type Host, releaseOn } from '../state/host.ts';
 import { copyVector, fitsIn, subtractFrom } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -12,7 +12,7 @@ import { idleGpuOffer, packGangOntoHosts } from './gang-packing.ts';
  */
 
 /** When the first waiting job is expected to start, and what the cluster has free by then. */
-export interface ExpectedStart {
+export interface FirstJobExpectedStart {
   readonly first: Execution;
   /** Infinity if it waits for a job of unknown length */
   readonly at: number;
@@ -34,7 +34,7 @@ type Share = Pick<HostAllocation, 'host' | 'need'>;
 export function backfillProtectedStart(
   state: SchedulerState,
   job: Execution,
-): ExpectedStart | undefined {
+): FirstJobExpectedStart | undefined {
   if (state.policy.backfills !== true) return undefined;
   // In another order than by submission, a starving job may have reserved the first job's hosts.
   // Each would then wait for the other.
@@ -64,7 +64,7 @@ export function backfillProtectedStart(
 /** Whether the job would delay `start` if it got these shares of hosts now. */
 export function delaysStart(
   state: SchedulerState,
-  start: ExpectedStart | undefined,
+  start: FirstJobExpectedStart | undefined,
   job: Execution,
   shares: readonly Share[],
 ): boolean {

@@ -42,7 +42,7 @@ export function startContainer(
 }
 
 /** Adds a replica's or an execution's container to its host's list. */
-export function placeContainer(state: SchedulerState, host: Host, container: Container): void {
+export function addContainerToHost(state: SchedulerState, host: Host, container: Container): void {
   host.containers.push(container.id);
   host.emptySince = -1;
   if (host.containers.length > host.replicasMax) host.replicasMax = host.containers.length;
@@ -73,11 +73,11 @@ export function stopOtherGangContainers(
 export function forgetContainer(state: SchedulerState, container: Container): void {
   state.containers.delete(container.id);
   forgetProcess(state, state.hosts[container.host]!, container.id);
-  unplaceContainer(state, container);
+  removeContainerFromHost(state, container);
 }
 
 /** Removes a container from `host.containers`, the list of those that serve replicas and cells. */
-export function unplaceContainer(state: SchedulerState, container: Container): void {
+export function removeContainerFromHost(state: SchedulerState, container: Container): void {
   const host = state.hosts[container.host]!;
   if (!removeFrom(host.containers, container.id)) return;
   if (container.role === 'execution' && state.policy.container === 'pool') host.poolTaken--;

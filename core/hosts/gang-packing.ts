@@ -1,7 +1,7 @@
 import { hostTypesOf } from '../config/config.ts';
 import type { Config } from '../config/options.ts';
 import type { Execution } from '../state/execution.ts';
-import { excludedGpuMillis, type Host, wholeIdleGpus } from '../state/host.ts';
+import { countWholeIdleGpus, excludedGpuMillis, type Host } from '../state/host.ts';
 import {
   copyVector,
   type ResourceVector,
@@ -53,7 +53,7 @@ function isOfType(gpuType: string, wanted: string): boolean {
  * roomiest first. Undefined if one host has enough GPUs for the job, or the cluster cannot hold the
  * job.
  */
-export function fewestHostsForGang(
+export function minimalGangHostTypes(
   config: Config,
   need: Need,
   gpuType: string,
@@ -81,18 +81,18 @@ export function fewestHostsForGang(
   return left > 0 ? undefined : taken;
 }
 
-export function fewestHostsForExecution(
+export function minimalHostTypesForExecution(
   state: SchedulerState,
   { need, gpuType }: Execution,
 ): number[] | undefined {
-  return fewestHostsForGang(state.config, need, gpuType);
+  return minimalGangHostTypes(state.config, need, gpuType);
 }
 
 /**
  * How many hosts of a type a multi-host job can use, given `plan`, the host types that
- * `fewestHostsForGang` chose for the job. Unlimited if the plan has no other type.
+ * `minimalGangHostTypes` chose for the job. Unlimited if the plan has no other type.
  */
-export function gangHostsOfType(plan: readonly number[], type: number): number {
+export function maxGangHostsOfType(plan: readonly number[], type: number): number {
   const count = plan.filter((each) => each === type).length;
   return count === plan.length ? Number.POSITIVE_INFINITY : count;
 }
@@ -124,7 +124,7 @@ export function packGangOntoHosts(
     taken.push({ host: last.host, gpus: left });
     const { spreadExtraHosts: extra } = state.config;
     const isTight =
-      extra === -1 || taken.length <= fewestHostsForExecution(state, gang)!.length + extra;
+      extra === -1 || taken.length <= minimalHostTypesForExecution(state, gang)!.length + extra;
     return isTight ? taken : undefined;
   }
   return undefined;
@@ -143,7 +143,7 @@ export function idleGpuOffer(state: SchedulerState, gang: Execution, host: Host)
   if (!isOpen) return { host, gpus: 0 };
   const free = copyVector(host.idle);
   if (host.state === 'pending') subtractFrom(free, host.nominated);
-  else if (state.config.deviceIds) free.gpuMillis = wholeIdleGpus(host) * 1000;
+  else if (state.config.deviceIds) free.gpuMillis = countWholeIdleGpus(host) * 1000;
   return { host, gpus: gpusIn(free, gang.need) };
 }
 
@@ -164,12 +164,12 @@ export function emptyHostBlockingGang(state: SchedulerState): Host | undefined {
   const { config, hostTypes, hostsOfType, bounds, up } = state;
   if (hostTypes.length === 1 || up.length < bounds.max) return undefined;
   if (config.fixed || config.scaling === 'none') return undefined;
-  const plan = fewestHostsForExecution(state, gang)!;
+  const plan = minimalHostTypesForExecution(state, gang)!;
   const lacks = plan.some((type, at) => hostsOfType[type]! <= at - plan.indexOf(type));
   if (!lacks) return undefined;
   const hosts = up.map((id) => state.hosts[id]!);
   return hosts.find(
     ({ type, containers }) =>
-      containers.length === 0 && hostsOfType[type]! > gangHostsOfType(plan, type),
+      containers.length === 0 && hostsOfType[type]! > maxGangHostsOfType(plan, type),
   );
 }

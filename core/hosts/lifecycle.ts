@@ -1,8 +1,8 @@
 import type { HostUp } from '../events.ts';
 import {
-  markClaimsDirty,
   markFleetDirty,
   markHostDirty,
+  markPlacementQueueDirty,
   markPoolDirty,
 } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, enterStep } from '../state/execution.ts';
@@ -10,11 +10,11 @@ import { type Host, installedGpuMillis } from '../state/host.ts';
 import { equalVectors, ZERO_RESOURCES } from '../state/resources.ts';
 import { emitFact, removeFrom, type SchedulerState } from '../state/state.ts';
 import { recordHostEmpty } from './containers.ts';
+import { applyHostDescription } from './live-site-hosts.ts';
 import { emptyPool, forgetPool } from './prewarm-pool.ts';
-import { backOffProvisioning, endNomination } from './provisioning.ts';
-import { endReservation } from './reservations.ts';
-import { applyHostDescription } from './site.ts';
-import { failsToStart } from './start-failures.ts';
+import { backOffProvisioning, releaseBootingHostClaim } from './provisioning.ts';
+import { endAllReservationsOfHost } from './reservations.ts';
+import { hasRepeatedStartFailures } from './start-failures.ts';
 
 /**
  * State transitions of hosts. They only flag the affected kernels and cells; `settle` handles
@@ -44,7 +44,7 @@ export function handleHostUp(state: SchedulerState, { host: id, described, isOwn
  * Records whether a host has missed heartbeats. When the host responds again, waiting work is
  * retried.
  */
-export function suspectHost(state: SchedulerState, id: number, on: boolean): void {
+export function setHostSuspected(state: SchedulerState, id: number, on: boolean): void {
   const host = state.hosts[id];
   if (host === undefined || host.isSuspect === on) return;
   if (host.state !== 'up' && host.state !== 'draining') return;
@@ -65,11 +65,11 @@ export function setHostPartitioned(state: SchedulerState, id: number, on: boolea
 /** A container has started on the host, which ends any backoff after failed starts. */
 export function clearStartBackoff(state: SchedulerState, host: Host): void {
   if (host.failedStarts === undefined) return;
-  if (failsToStart(host)) retryHost(state, host);
+  if (hasRepeatedStartFailures(host)) retryWaitingWorkOnHost(state, host);
   host.failedStarts = undefined;
 }
 
-export function retryHost(state: SchedulerState, host: Host): void {
+export function retryWaitingWorkOnHost(state: SchedulerState, host: Host): void {
   if (host.state === 'up') markRoom(state, host);
 }
 
@@ -77,7 +77,7 @@ export function retryHost(state: SchedulerState, host: Host): void {
  * Flags waiting replicas and cells for another scheduling attempt, now that the host is available.
  */
 function markRoom(state: SchedulerState, host: Host): void {
-  markClaimsDirty(state);
+  markPlacementQueueDirty(state);
   markHostDirty(state, host.id);
   markFleetDirty(state);
 }
@@ -99,11 +99,11 @@ function endNominations(state: SchedulerState, host: Host): void {
   if (equalVectors(host.nominated, ZERO_RESOURCES)) return;
   for (const execution of state.executions.slots) {
     if (execution.nominated !== host.id) continue;
-    endNomination(state, execution);
+    releaseBootingHostClaim(state, execution);
     if (!execution.started) enterStep(execution, CELL_STEP_INDEX.queue, state.now);
   }
   for (const session of state.placementQueue) {
-    if (session.nominated === host.id) endNomination(state, session);
+    if (session.nominated === host.id) releaseBootingHostClaim(state, session);
   }
 }
 
@@ -128,7 +128,7 @@ function retire(state: SchedulerState, host: Host, end: Host['end']): void {
   host.endAt = state.now;
   state.hostsOfType[host.requestedType ?? host.type]!--;
   // The cluster may now be below its maximum size, so let waiting work request another host.
-  markClaimsDirty(state);
+  markPlacementQueueDirty(state);
   markFleetDirty(state);
 }
 
@@ -151,7 +151,7 @@ export function releaseHost(state: SchedulerState, host: Host): void {
 function leaveService(state: SchedulerState, host: Host): void {
   if (!removeFrom(state.up, host.id)) removeFrom(state.draining, host.id);
   state.index.remove(host);
-  endReservation(state, host);
+  endAllReservationsOfHost(state, host);
 }
 
 export function handleHostReleased(state: SchedulerState, id: number): void {

@@ -1,6 +1,6 @@
 import { gpuSizesOf } from '../config/config.ts';
 import { newGpu } from '../state/gpu.ts';
-import { isOfGpuType } from '../state/gpu-types.ts';
+import { isOfGpuType } from '../state/gpu-type-matching.ts';
 import { type Host, newHost } from '../state/host.ts';
 import {
   addInto,
@@ -11,7 +11,7 @@ import {
 } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { hostTypeFits } from './admission.ts';
-import { cannotProvisionHosts } from './site.ts';
+import { cannotProvisionHosts } from './live-site-hosts.ts';
 
 /**
  * Provisions hosts for waiting work. Waiting work is matched first-fit, oldest first, to the free
@@ -53,14 +53,14 @@ export function provision(
   gpuType: string,
 ): Host | undefined {
   const type = mayProvision(state) ? typeFor(state, need, gpuType) : -1;
-  return type === -1 ? undefined : provisionType(state, type);
+  return type === -1 ? undefined : provisionHostOfType(state, type);
 }
 
 /**
  * Requests one host of a type. Returns undefined if the type or the cluster is at its maximum, or
  * during the backoff after a failed request.
  */
-export function provisionType(state: SchedulerState, type: number): Host | undefined {
+export function provisionHostOfType(state: SchedulerState, type: number): Host | undefined {
   const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
   return isFull || !mayProvision(state) ? undefined : addPending(state, type);
 }
@@ -107,7 +107,7 @@ export interface HostClaimant {
  * Promises a waiting cell or kernel room on a booting host. Requests a new host if none has room.
  * The host must be at least as large as `size`.
  */
-export function nominateBootingHost(
+export function claimRoomOnBootingHost(
   state: SchedulerState,
   claimant: HostClaimant,
   size = claimant.need,
@@ -131,7 +131,7 @@ export function nominateBootingHost(
  * Gives back the room that a waiting cell or kernel was promised on a booting host. Called once the
  * wait ends, or the host is up or has failed.
  */
-export function endNomination(state: SchedulerState, claimant: HostClaimant): void {
+export function releaseBootingHostClaim(state: SchedulerState, claimant: HostClaimant): void {
   if (claimant.nominated === -1) return;
   subtractFrom(state.hosts[claimant.nominated]!.nominated, claimant.need);
   claimant.nominated = -1;
@@ -140,7 +140,7 @@ export function endNomination(state: SchedulerState, claimant: HostClaimant): vo
 /**
  * The GPUs, in thousandths, that waiting executions need beyond those promised on starting hosts.
  */
-export function unmatchedGpuMillis(state: SchedulerState): number {
+export function unpromisedWaitingGpuMillis(state: SchedulerState): number {
   // Skip the loop if nothing waits: this runs often, and thousands of hosts may be pending.
   if (state.queue.gpuMillis === 0) return 0;
   let matched = 0;

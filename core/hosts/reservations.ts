@@ -1,4 +1,4 @@
-import { markClaimsDirty, markHostDirty } from '../state/dirty-marks.ts';
+import { markHostDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { reservingExecution } from '../state/resource-ledger.ts';
@@ -51,7 +51,7 @@ export function executionsWithReservations({ reservers }: SchedulerState): Execu
 export function endSessionReservations(state: SchedulerState, session: Session): void {
   for (const host of session.reserved.splice(0)) {
     state.hosts[host]!.reservedForSession = -1;
-    markClaimsDirty(state);
+    markPlacementQueueDirty(state);
   }
 }
 
@@ -66,7 +66,7 @@ export function endExecutionReservations(state: SchedulerState, execution: Execu
 }
 
 /** Cancels all reservations of a host that is leaving service. */
-export function endReservation(state: SchedulerState, host: Host): void {
+export function endAllReservationsOfHost(state: SchedulerState, host: Host): void {
   if (host.reservedFor !== -1) {
     const execution = reservingExecution(state, host);
     removeFrom(execution.reserved, host.id);

@@ -9,7 +9,7 @@ const FAILURES_IN_A_ROW = 3;
 const FIRST_BACKOFF_MS = 10_000;
 const MAX_BACKOFF_MS = 160_000;
 
-export function failsToStart({ failedStarts }: Host): boolean {
+export function hasRepeatedStartFailures({ failedStarts }: Host): boolean {
   return failedStarts !== undefined && failedStarts.count >= FAILURES_IN_A_ROW;
 }
 
@@ -21,7 +21,7 @@ export function shouldAvoidFailingHost(
   host: Host,
   { replicaCount }: Pick<Session, 'replicaCount'>,
 ): boolean {
-  return failsToStart(host) && host.failedStarts!.healthyHosts >= replicaCount;
+  return hasRepeatedStartFailures(host) && host.failedStarts!.healthyHosts >= replicaCount;
 }
 
 export function isBackedOff(
@@ -37,9 +37,11 @@ export function countFailedStart(state: SchedulerState, host: Host): void {
   host.failedStarts ??= { count: 0, backoffs: 0, retryAt: 0, healthyHosts: 0 };
   const failed = host.failedStarts;
   failed.count++;
-  if (!failsToStart(host) || state.now < failed.retryAt) return;
+  if (!hasRepeatedStartFailures(host) || state.now < failed.retryAt) return;
   const hosts = state.up.map((id) => state.hosts[id]!);
-  failed.healthyHosts = hosts.filter((each) => !each.isSuspect && !failsToStart(each)).length;
+  failed.healthyHosts = hosts.filter(
+    (each) => !each.isSuspect && !hasRepeatedStartFailures(each),
+  ).length;
   failed.retryAt = state.now + backoffMs(FIRST_BACKOFF_MS, failed.backoffs++, MAX_BACKOFF_MS);
   state.effects.push({ kind: 'set-timer', timer: 'host-retry', key: host.id, at: failed.retryAt });
 }

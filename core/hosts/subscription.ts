@@ -40,7 +40,11 @@ export function mayExceedSubscription(state: SchedulerState, { active }: Session
  * Whether another replica of the session would put the host above the subscription limit. Always
  * false while the limit is waived for the session's cell.
  */
-export function exceedsLimit(state: SchedulerState, host: Host, session: Session): boolean {
+export function wouldExceedSubscription(
+  state: SchedulerState,
+  host: Host,
+  session: Session,
+): boolean {
   return (
     subscriptionRatioWith(state, host, session.need) > state.scaling.limit &&
     !mayExceedSubscription(state, session)

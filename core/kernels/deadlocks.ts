@@ -1,6 +1,6 @@
-import { endProcess } from '../gpus/processes.ts';
-import { isHostBooting } from '../hosts/site.ts';
-import { markCellDirty, markClaimsDirty, markHostDirty } from '../state/dirty-marks.ts';
+import { recordProcessEnded } from '../gpus/processes.ts';
+import { isHostBooting } from '../hosts/live-site-hosts.ts';
+import { markCellDirty, markHostDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -24,7 +24,7 @@ export function waiveSubscriptionLimit(state: SchedulerState): void {
     idle -= execution.need.gpuMillis;
     execution.isOverLimit = true;
     placementQueue.setOverLimit(state.sessions[execution.session]!, true);
-    markClaimsDirty(state);
+    markPlacementQueueDirty(state);
     markCellDirty(state, execution.slot);
   };
   const tryFirst = (execution: Execution) => {
@@ -47,7 +47,7 @@ export function waiveSubscriptionLimit(state: SchedulerState): void {
  * GPUs. If no cell runs and no host is starting, treats the first such process as ended, because
  * its cell needs a new process anyway.
  */
-export function freeStuckGpus(state: SchedulerState): void {
+export function breakStuckGpuDeadlock(state: SchedulerState): void {
   if (!state.keepsGpus || state.queue.size === 0) return;
   if (state.totals.running > 0 || isHostBooting(state)) return;
   for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
@@ -59,7 +59,7 @@ export function freeStuckGpus(state: SchedulerState): void {
       // only at idle GPUs and would skip it.
       markCellDirty(state, slot);
       if (proc.cards.length * 1000 >= need.gpuMillis) continue;
-      endProcess(proc);
+      recordProcessEnded(proc);
       markHostDirty(state, host);
       return;
     }

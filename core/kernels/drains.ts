@@ -1,13 +1,18 @@
 import type { DrainRequested } from '../events.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
+import { rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
 import { askForHosts, mayProvision } from '../hosts/provisioning.ts';
-import { rentsHostsForStandbys } from '../hosts/site.ts';
 import type { Host } from '../state/host.ts';
 import { addSubscription, removeSubscription } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { markActiveCell } from './kernel.ts';
-import { drainTarget, prefersToStay, startMigration, whyReplicaCannotMove } from './migrations.ts';
+import { markActiveCellDirty } from './kernel.ts';
+import {
+  chooseDrainTargetHost,
+  mustPolicyLeaveReplica,
+  startMigration,
+  whyReplicaCannotMove,
+} from './migrations.ts';
 
 /** Drains hosts: migrates their replicas to other hosts, then releases them. */
 
@@ -24,7 +29,7 @@ export function requestDrain(
   if (isLeaving)
     for (const id of host.containers) {
       const session = state.sessions[state.containers.get(id)!.session];
-      if (session?.stays === 'tied') markActiveCell(state, session);
+      if (session?.stays === 'tied') markActiveCellDirty(state, session);
     }
   if (!on) cancelDrain(state, host);
   else if (host.state === 'up') startDrain(state, host);
@@ -74,7 +79,7 @@ function moveWhatCan(state: SchedulerState, host: Host): void {
     if (placed === undefined || whyReplicaCannotMove(state, placed.session, placed.replica) !== '')
       continue;
     const { session, replica } = placed;
-    const target = drainTarget(state, host, session);
+    const target = chooseDrainTargetHost(state, host, session);
     const deservesHost = session.replicaCount === 1 || rentsHostsForStandbys(state);
     if (target !== undefined) startMigration(state, session, replica, target, null);
     else if (!host.drainOrdered) cancelDrain(state, host);
@@ -102,13 +107,14 @@ export function tryMigrateAllReplicas(state: SchedulerState, host: Host): boolea
   const replicas: { session: Session; replica: number }[] = [];
   for (const container of host.containers) {
     const placed = placeOf(state, container);
-    if (placed === undefined || prefersToStay(placed.session, placed.replica)) return false;
+    if (placed === undefined || mustPolicyLeaveReplica(placed.session, placed.replica))
+      return false;
     if (whyReplicaCannotMove(state, placed.session, placed.replica) !== '') return false;
     replicas.push(placed);
   }
   const moves: { session: Session; replica: number; target: Host }[] = [];
   for (const { session, replica } of replicas) {
-    const target = drainTarget(state, host, session);
+    const target = chooseDrainTargetHost(state, host, session);
     if (target === undefined) {
       for (const move of moves) removeSubscription(state, move.target, move.session.need);
       return false;

@@ -1,14 +1,14 @@
 import { stopContainer } from '../hosts/containers.ts';
-import { endNomination } from '../hosts/provisioning.ts';
+import { releaseBootingHostClaim } from '../hosts/provisioning.ts';
 import { endSessionReservations } from '../hosts/reservations.ts';
 import { mayExceedSubscription } from '../hosts/subscription.ts';
 import {
   markCellDirty,
-  markClaimsDirty,
   markHostDirty,
   markKernelDirty,
+  markPlacementQueueDirty,
 } from '../state/dirty-marks.ts';
-import { CELL_STEP_INDEX, type Execution, isUnderWay } from '../state/execution.ts';
+import { CELL_STEP_INDEX, type Execution, hasRunInProgress } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import {
   addSubscription,
@@ -16,20 +16,20 @@ import {
   reserveSessionResources,
   unreserveSessionResources,
 } from '../state/resource-ledger.ts';
-import { type KernelReplicaSlot, type Session, votingReplicas } from '../state/session.ts';
+import { countVotingReplicas, type KernelReplicaSlot, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { fairShareUserOf } from '../state/user-share.ts';
 
 /** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 
 /** Gives a session's kernel its replicas, as soon as there are hosts for them. */
-export function openKernel(state: SchedulerState, session: Session): void {
+export function requestKernelReplicas(state: SchedulerState, session: Session): void {
   session.kernel = 'placed';
-  session.replicas = missingReplicas(session.replicaCount);
+  session.replicas = newMissingReplicaSlots(session.replicaCount);
   markKernelDirty(state, session.id);
 }
 
-export function missingReplicas(count: number): KernelReplicaSlot[] {
+export function newMissingReplicaSlots(count: number): KernelReplicaSlot[] {
   return Array.from({ length: count }, () => ({
     container: -1,
     host: -1,
@@ -82,7 +82,7 @@ export function removeReplicaFromHost(
 ): void {
   const { host } = replica;
   unassignReplica(state, session, replica);
-  markClaimsDirty(state);
+  markPlacementQueueDirty(state);
   markHostDirty(state, host);
 }
 
@@ -95,14 +95,14 @@ export function activeCell(state: SchedulerState, session: Session): Execution |
  * Makes `settle` examine the kernel's current cell, after a change that the cell may be waiting
  * for.
  */
-export function markActiveCell(state: SchedulerState, session: Session): void {
+export function markActiveCellDirty(state: SchedulerState, session: Session): void {
   if (session.active !== -1) markCellDirty(state, session.active);
 }
 
 /** Whether a cell runs or its reply is on its way. */
 export function hasRunningCell(state: SchedulerState, session: Session): boolean {
   const active = activeCell(state, session);
-  return active !== undefined && (isUnderWay(active) || active.state === 'replying');
+  return active !== undefined && (hasRunInProgress(active) || active.state === 'replying');
 }
 
 /** Whether the kernel's containers have failed to start too often for an automatic retry. */
@@ -127,9 +127,9 @@ export function kernelWaitStep(state: SchedulerState, session: Session): number 
 }
 
 /** Puts the kernel in the placement queue, where its missing replicas wait for hosts. */
-export function awaitHosts(state: SchedulerState, session: Session): void {
+export function enqueueForPlacement(state: SchedulerState, session: Session): void {
   const { id, need, gpuType } = session;
-  const isNew = votingReplicas(session) === 0 && !(state.site && session.executed > 0);
+  const isNew = countVotingReplicas(session) === 0 && !(state.site && session.executed > 0);
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = need;
   session.waitingSince = state.now;
   const count = state.site === undefined ? '' : `,${session.replicaCount}`;
@@ -137,16 +137,16 @@ export function awaitHosts(state: SchedulerState, session: Session): void {
     ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
     : `kernel ${id}`;
   state.placementQueue.add(session, mayExceedSubscription(state, session));
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /** Takes the kernel out of the placement queue. */
-export function stopAwaitingHosts(state: SchedulerState, session: Session): void {
+export function removeFromPlacementQueue(state: SchedulerState, session: Session): void {
   if (session.waitingSince === -1) return;
   state.placementQueue.remove(session);
   session.waitingSince = -1;
   session.firstSince = -1;
-  endNomination(state, session);
+  releaseBootingHostClaim(state, session);
   endSessionReservations(state, session);
 }
 
@@ -155,7 +155,7 @@ export function stopKernel(state: SchedulerState, session: Session): void {
   if (session.kernel === 'idle') return;
   for (const migration of session.migrations.splice(0)) {
     removeSubscription(state, state.hosts[migration.host]!, session.need);
-    markClaimsDirty(state);
+    markPlacementQueueDirty(state);
     const container = state.containers.get(migration.container);
     if (container !== undefined) stopContainer(state, container);
   }
@@ -165,7 +165,7 @@ export function stopKernel(state: SchedulerState, session: Session): void {
     removeReplicaFromHost(state, session, replica);
     if (container !== undefined) stopContainer(state, container);
   }
-  stopAwaitingHosts(state, session);
+  removeFromPlacementQueue(state, session);
   session.replicas = [];
   session.kernel = 'idle';
   session.deviceLoaded = false;

@@ -4,14 +4,19 @@ import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
 import { maxSubscriptionRatio } from '../hosts/subscription.ts';
 import { askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
-import { markClaimsDirty, markHostDirty, markKernelDirty } from '../state/dirty-marks.ts';
+import { markHostDirty, markKernelDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
-import { mustStayOnReplica } from '../state/must-stay.ts';
+import { mustStayOnReplica } from '../state/replica-pinning.ts';
 import { addSubscription, removeSubscription } from '../state/resource-ledger.ts';
-import { isBeingMoved, type Migration, type Session, votingReplicas } from '../state/session.ts';
+import {
+  countVotingReplicas,
+  isBeingMoved,
+  type Migration,
+  type Session,
+} from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { activeCell, markActiveCell } from './kernel.ts';
+import { activeCell, markActiveCellDirty } from './kernel.ts';
 import { startReplica } from './placing.ts';
 
 /**
@@ -91,7 +96,7 @@ export function handleMigrationJoined(
     if (state.policy.replicated) state.totals.standbyReplicas++;
   } else {
     removeSubscription(state, state.hosts[replica.host]!, session.need);
-    markClaimsDirty(state);
+    markPlacementQueueDirty(state);
     markHostDirty(state, replica.host);
     const old = state.containers.get(replica.container);
     if (old !== undefined) stopContainer(state, old);
@@ -115,7 +120,7 @@ export function handleMigrationJoined(
     execution.steps[from]! -= stateReadMs;
     execution.steps[to]! += stateReadMs;
   }
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /**
@@ -129,13 +134,13 @@ export function handleMigrationFailed(
 ): Execution | null {
   session.migrations.splice(session.migrations.indexOf(migration), 1);
   removeSubscription(state, state.hosts[migration.host]!, session.need);
-  markClaimsDirty(state);
+  markPlacementQueueDirty(state);
   state.totals.failedMigrations++;
   const from = session.replicas[migration.replica]!;
   // If the old replica was lost during the migration, the kernel now needs a replacement.
   if (from.state === 'missing') markKernelDirty(state, session.id);
   else if (migration.execution === -1) cancelDrain(state, state.hosts[from.host]!);
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
   return executionOf(state, migration);
 }
 
@@ -143,7 +148,7 @@ export function handleMigrationFailed(
  * The target of a migration that no cell waits for: the policy's choice, or else the least
  * subscribed host that admits the replica.
  */
-export function drainTarget(
+export function chooseDrainTargetHost(
   state: SchedulerState,
   from: Host,
   session: Session,
@@ -168,7 +173,10 @@ export function requestMove(
   event: Omit<MoveRequested, 'kind' | 'at'>,
 ): void {
   const session = state.sessions[event.session];
-  if (session === undefined || whyNotMoved(state, session, event.replica, event.host) !== '') {
+  if (
+    session === undefined ||
+    whyCannotMoveToHost(state, session, event.replica, event.host) !== ''
+  ) {
     return;
   }
   const target = targetOf(state, session, event.replica, event.host)!;
@@ -182,7 +190,7 @@ function targetOf(
   host: number,
 ): Host | undefined {
   if (host === -1) {
-    return drainTarget(state, state.hosts[session.replicas[replica]!.host]!, session);
+    return chooseDrainTargetHost(state, state.hosts[session.replicas[replica]!.host]!, session);
   }
   const target = state.hosts[host];
   return target !== undefined && admitsReplica(state, target, session) ? target : undefined;
@@ -200,7 +208,7 @@ export function whyReplicaCannotMove(
   // A replica without a process, as in a hibernated kernel, can move if a majority of the kernel's
   // replicas still vote in Raft.
   const rests =
-    moved.state === 'recovering' && votingReplicas(session) * 2 > session.replicas.length;
+    moved.state === 'recovering' && countVotingReplicas(session) * 2 > session.replicas.length;
   if (moved.state !== 'ready' && !rests)
     return `the replica is ${moved.state}, only a ready one is moved`;
   if (session.migrations.length > 0 || isBeingMoved(session, replica)) {
@@ -215,7 +223,7 @@ export function whyReplicaCannotMove(
 }
 
 /** Whether the policy must leave the replica where it is. */
-export function prefersToStay(session: Session, replica: number): boolean {
+export function mustPolicyLeaveReplica(session: Session, replica: number): boolean {
   return session.stays !== undefined && replica === session.lastReplica;
 }
 
@@ -223,7 +231,7 @@ export function prefersToStay(session: Session, replica: number): boolean {
  * A message for the user on why the replica cannot move to `host`, or to any host if `host` is -1.
  * Returns '' if the move is possible.
  */
-export function whyNotMoved(
+export function whyCannotMoveToHost(
   state: SchedulerState,
   session: Session,
   replica: number,

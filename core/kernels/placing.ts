@@ -5,11 +5,15 @@ import {
   hasPartitionedReplica,
 } from '../hosts/admission.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
-import { placeContainer, startContainer } from '../hosts/containers.ts';
+import { addContainerToHost, startContainer } from '../hosts/containers.ts';
+import { canPlaceWithoutExtraRental, rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
 import { obtainContainer } from '../hosts/prewarm-pool.ts';
-import { askForHosts, endNomination, nominateBootingHost } from '../hosts/provisioning.ts';
+import {
+  askForHosts,
+  claimRoomOnBootingHost,
+  releaseBootingHostClaim,
+} from '../hosts/provisioning.ts';
 import { maxReservedHosts, reserveForSession } from '../hosts/reservations.ts';
-import { mayKeepReplicas, rentsHostsForStandbys } from '../hosts/site.ts';
 import { maxSubscriptionRatio, mayExceedSubscription } from '../hosts/subscription.ts';
 import { askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import type { DelayReason } from '../reasons.ts';
@@ -19,18 +23,18 @@ import { fitsIn } from '../state/resources.ts';
 import {
   avoidsHosts,
   canKernelRunCell,
+  countVotingReplicas,
   isBeingMoved,
   type Session,
-  votingReplicas,
 } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import {
   assignReplicaToHost,
-  awaitHosts,
+  enqueueForPlacement,
   hasRunningCell,
   hasTooManyFailedStarts,
-  markActiveCell,
-  stopAwaitingHosts,
+  markActiveCellDirty,
+  removeFromPlacementQueue,
   stopKernel,
   unassignReplica,
 } from './kernel.ts';
@@ -73,11 +77,11 @@ function place(state: SchedulerState, session: Session): void {
   if (isFull && lacksAllReplicas(session)) {
     // A host that finishes booting ends only the nominations of queued kernels. This kernel is not
     // queued, so its nomination would never end.
-    endNomination(state, session);
+    releaseBootingHostClaim(state, session);
     giveUp(state, session, 'rejected-queue-full');
     return;
   }
-  awaitHosts(state, session);
+  enqueueForPlacement(state, session);
 }
 
 /** Stops a kernel that cannot be placed. Its waiting cells are rejected; a new cell reopens it. */
@@ -89,7 +93,7 @@ function giveUp(state: SchedulerState, session: Session, reason: DelayReason): v
   stopKernel(state, session);
   if (session.active === -1) return;
   session.refused = reason;
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /**
@@ -121,17 +125,17 @@ function placeWaiting(state: SchedulerState): void {
     if (!isAlone && (refused.has(waitingAs) || smallest.some(isWithin(session)))) {
       refused.add(waitingAs);
       if (renews && session.nominated === -1 && !unmatched.has(waitingAs)) {
-        nominateBootingHost(state, session);
+        claimRoomOnBootingHost(state, session);
         if (session.nominated === -1) unmatched.add(waitingAs);
       }
     } else if (tryPlace(state, session)) {
       unmatched.clear();
-      stopAwaitingHosts(state, session);
-      markActiveCell(state, session);
+      removeFromPlacementQueue(state, session);
+      markActiveCellDirty(state, session);
     } else {
       if (!isAlone || placementQueue.countLike(session) === 1) refused.add(waitingAs);
       if (isAlone && !hasOwnHosts && lacksAllReplicas(session)) refusedOverLimit.add(waitingAs);
-      if (!isAlone && state.site === undefined && votingReplicas(session) === 0)
+      if (!isAlone && state.site === undefined && countVotingReplicas(session) === 0)
         smallest.push(session);
     }
     const isHopeless = (isInOverLimitGroup ? refusedOverLimit : refused).has(waitingAs);
@@ -152,7 +156,7 @@ function isWithin(session: Session): (other: Session) => boolean {
     fitsIn(other.need, session.need) &&
     other.gpuType === session.gpuType &&
     other.replicaCount <= session.replicaCount &&
-    votingReplicas(session) === 0;
+    countVotingReplicas(session) === 0;
 }
 
 /** Prevents starvation: after a long wait, reserves hosts with freed room for the oldest kernel. */
@@ -174,7 +178,7 @@ function reserveForOldest(state: SchedulerState): void {
  * Returns false, and asks for more hosts, if any remain missing.
  */
 function tryPlace(state: SchedulerState, session: Session): boolean {
-  const isNew = votingReplicas(session) === 0;
+  const isNew = countVotingReplicas(session) === 0;
   const placed: number[] = [];
   let lacking = 0;
   session.placements++;
@@ -204,7 +208,7 @@ function tryPlace(state: SchedulerState, session: Session): boolean {
     session.replicas[index]!.container = startReplica(state, host, session, index, -1, attempt);
   }
   if (lacking === 0) return true;
-  if (state.reserves) nominateBootingHost(state, session);
+  if (state.reserves) claimRoomOnBootingHost(state, session);
   else if (session.replicaCount === 1 || rentsHostsForStandbys(state))
     askForHosts(state, lacking, session.need, session.gpuType);
   return false;
@@ -213,7 +217,7 @@ function tryPlace(state: SchedulerState, session: Session): boolean {
 function hostFor(state: SchedulerState, session: Session, replica: number): Host | undefined {
   const accept = (candidate: Host) =>
     admitsReplica(state, candidate, session) &&
-    mayKeepReplicas(state, candidate, session.replicaCount);
+    canPlaceWithoutExtraRental(state, candidate, session.replicaCount);
   // Skip the policy's choice if this kernel has failed to start on some hosts, so that `chooseHost`
   // can try those hosts last.
   const chosen =
@@ -267,7 +271,7 @@ export function startReplica(
 ): number {
   const { container, start } = obtainContainer(state, host, session.id, 'replica');
   container.replica = replica;
-  placeContainer(state, host, container);
+  addContainerToHost(state, host, container);
   startContainer(state, container, start, cell, attempt);
   return container.id;
 }

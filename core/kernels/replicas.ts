@@ -1,15 +1,15 @@
 import { backoffMs } from '../backoff.ts';
 import { forgetProcess } from '../gpus/processes.ts';
 import type { Container } from '../state/container.ts';
-import { markClaimsDirty, markKernelDirty } from '../state/dirty-marks.ts';
+import { markKernelDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import {
   canKernelRunCell,
+  countReadyReplicas,
   type KernelReplicaSlot,
-  readyReplicas,
   type Session,
 } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { markActiveCell, removeReplicaFromHost } from './kernel.ts';
+import { markActiveCellDirty, removeReplicaFromHost } from './kernel.ts';
 
 /** Handles the start, recovery and loss of replicas that have been placed on hosts. */
 
@@ -30,13 +30,13 @@ export function handleReplicaContainerUp(
     return;
   }
   replica.state = 'joining';
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
   state.effects.push({
     kind: 'join-replica',
     container: container.id,
     host: container.host,
     session: session.id,
-    commits: state.policy.replicated && readyReplicas(session) > 0,
+    commits: state.policy.replicated && countReadyReplicas(session) > 0,
     readState: true,
     cell: -1,
     attempt: session.placements * 8 + container.replica,
@@ -45,7 +45,7 @@ export function handleReplicaContainerUp(
 
 /** Whether the other replicas hold state that a new one must catch up with. */
 function hasState(session: Session): boolean {
-  return session.executed > 0 && (readyReplicas(session) > 0 || session.lastReplica !== -1);
+  return session.executed > 0 && (countReadyReplicas(session) > 0 || session.lastReplica !== -1);
 }
 
 export function handleReplicaReady(
@@ -61,7 +61,7 @@ export function handleReplicaReady(
     markKernelDirty(state, session.id);
   }
   if (canKernelRunCell(session)) session.checkpointed = false;
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /** Marks a replica whose Raft log is active while its process is down. The replica still votes. */
@@ -77,7 +77,7 @@ export function handleReplicaRecovering(
   container.state = 'starting';
   forgetProcess(state, state.hosts[container.host]!, container.id);
   session.deviceLoaded = false;
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /** Handles the loss of a replica's container, and requests a replacement replica. */
@@ -94,7 +94,7 @@ export function handleReplicaLost(
     session.checkpointed = true;
   }
   markKernelDirty(state, session.id);
-  markActiveCell(state, session);
+  markActiveCellDirty(state, session);
 }
 
 /** Records a failed container start. The session avoids that host, with exponential backoff. */
@@ -123,6 +123,6 @@ export function handleStartSucceeded(session: Session, host: number): void {
 export function retryStart(state: SchedulerState, id: number): void {
   const session = state.sessions[id];
   if (session === undefined || session.state === 'closed') return;
-  if (session.waitingSince !== -1) markClaimsDirty(state);
-  markActiveCell(state, session);
+  if (session.waitingSince !== -1) markPlacementQueueDirty(state);
+  markActiveCellDirty(state, session);
 }

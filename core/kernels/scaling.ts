@@ -1,17 +1,21 @@
-import { warmGpuMillis } from '../gpus/costs.ts';
+import { warmGpuMillis } from '../gpus/time-estimates.ts';
 import { hostTypeFits } from '../hosts/admission.ts';
-import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer-hosts.ts';
+import { bufferHostCount, hasBusyGpus, idleBufferHostCount } from '../hosts/buffer-hosts.ts';
 import { emptyHostBlockingGang } from '../hosts/gang-packing.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
-import { provision, totalHostCount, unmatchedGpuMillis } from '../hosts/provisioning.ts';
-import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/site.ts';
+import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
+import { provision, totalHostCount, unpromisedWaitingGpuMillis } from '../hosts/provisioning.ts';
 import { sampleDemandRatio } from '../hosts/subscription.ts';
 import { askPolicyForHostRange } from '../policy-calls/policy-hooks.ts';
-import { markClaimsDirty, markFleetDirty, markScalingRoundDue } from '../state/dirty-marks.ts';
+import {
+  markFleetDirty,
+  markPlacementQueueDirty,
+  markScalingRoundDue,
+} from '../state/dirty-marks.ts';
 import type { Host } from '../state/host.ts';
 import { ZERO_RESOURCES } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { freeStuckGpus, waiveSubscriptionLimit } from './deadlocks.ts';
+import { breakStuckGpuDeadlock, waiveSubscriptionLimit } from './deadlocks.ts';
 import { tryMigrateAllReplicas } from './drains.ts';
 
 /**
@@ -24,15 +28,15 @@ import { tryMigrateAllReplicas } from './drains.ts';
  * starting host will serve.
  */
 function load(state: SchedulerState): number {
-  return state.totals.allocatedGpuMillis + unmatchedGpuMillis(state);
+  return state.totals.allocatedGpuMillis + unpromisedWaitingGpuMillis(state);
 }
 
 function hostsFor(state: SchedulerState, factor: number): number {
   if (state.site !== undefined && state.up.some((id) => state.hosts[id]!.isOwn))
-    return hostsInUse(state) + bufferHostsOf(state.config);
+    return hostsInUse(state) + bufferHostCount(state.config);
   const gpuMillis = Math.max(1, state.hostTypes[0]!.gpus * 1000);
-  const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + bufferHostsOf(state.config);
-  const idle = idleBufferHostsOf(state.config);
+  const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + bufferHostCount(state.config);
+  const idle = idleBufferHostCount(state.config);
   const busy = Math.ceil(state.totals.usedHostGpuMillis / gpuMillis);
   return idle === 0
     ? byLoad
@@ -96,16 +100,16 @@ function active(state: SchedulerState): number {
 export function beginScalingRound(state: SchedulerState): void {
   const { scaling, now } = state;
   scaling.armed = false;
-  if (sampleDemandRatio(state)) markClaimsDirty(state);
+  if (sampleDemandRatio(state)) markPlacementQueueDirty(state);
   if (scaling.backOffUntil !== 0 && now >= scaling.backOffUntil) {
     // Retry the host requests that were held back after a host failed to boot. The test above is >=
     // because timers in the live system may fire late.
     scaling.backOffUntil = 0;
-    markClaimsDirty(state);
+    markPlacementQueueDirty(state);
     markFleetDirty(state);
   }
   waiveSubscriptionLimit(state);
-  freeStuckGpus(state);
+  breakStuckGpuDeadlock(state);
   markScalingRoundDue(state);
 }
 

@@ -2,7 +2,7 @@ import type { KernelUnreachable } from '../events.ts';
 import { markKernelDirty } from '../state/dirty-marks.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { activeCell, markActiveCell, openKernel, stopKernel } from './kernel.ts';
+import { activeCell, markActiveCellDirty, requestKernelReplicas, stopKernel } from './kernel.ts';
 
 /** Takes a kernel off all hosts while its only copy is out of reach, or lets it be placed again. */
 export function setKernelUnreachable(
@@ -22,6 +22,6 @@ export function setKernelUnreachable(
     active.state = 'new';
   }
   stopKernel(state, session);
-  openKernel(state, session);
-  markActiveCell(state, session);
+  requestKernelReplicas(state, session);
+  markActiveCellDirty(state, session);
 }

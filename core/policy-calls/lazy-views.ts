@@ -1,11 +1,11 @@
 import type { HostType } from '../config/options.ts';
-import { warmGpuMillis } from '../gpus/costs.ts';
-import { usedMbOf } from '../gpus/processes.ts';
-import { freeMbOf, gpuView } from '../gpus/views.ts';
+import { freeGpuMbForProcess, gpuView } from '../gpus/policy-gpu-views.ts';
+import { tensorAndCacheMbOf } from '../gpus/processes.ts';
+import { warmGpuMillis } from '../gpus/time-estimates.ts';
 import { subscriptionRatioWith } from '../hosts/subscription.ts';
 import type { ExecutorView, GpuView, NotebookView } from '../policies/views.ts';
 import { isShareable, processInContainer, type TrackedProcess } from '../state/gpu.ts';
-import { freeShares, type Host } from '../state/host.ts';
+import { freeMillisPerGpu, type Host } from '../state/host.ts';
 import { ZERO_RESOURCES } from '../state/resources.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
@@ -68,7 +68,7 @@ export class LazyHostView implements ExecutorView {
     return warmGpuMillis(this.schedulerState, this.host);
   }
   get freeGpuMillis(): number[] {
-    return this.schedulerState.config.deviceIds ? freeShares(this.host) : [];
+    return this.schedulerState.config.deviceIds ? freeMillisPerGpu(this.host) : [];
   }
   get idleCpuMillis(): number {
     return this.host.idle.cpuMillis;
@@ -79,7 +79,7 @@ export class LazyHostView implements ExecutorView {
   get idleVramMb(): number {
     const { host } = this;
     if (!this.schedulerState.sharesGpus || !host.gpus.some(isShareable)) return host.idle.vramMb;
-    return host.gpus.reduce((sum, _, gpu) => sum + freeMbOf(host, gpu), 0);
+    return host.gpus.reduce((sum, _, gpu) => sum + freeGpuMbForProcess(host, gpu), 0);
   }
   get gpus(): GpuView[] {
     const { schedulerState: state, host } = this;
@@ -140,7 +140,7 @@ export class LazyNotebookView implements NotebookView {
   }
   get modelMb(): number {
     const { proc } = this;
-    return proc === undefined ? 0 : usedMbOf(this.schedulerState, proc);
+    return proc === undefined ? 0 : tensorAndCacheMbOf(this.schedulerState, proc);
   }
   get isPinned(): boolean {
     return this.record.pinned || this.proc?.canRestart === false;

@@ -94,7 +94,9 @@ function positionIn({ idleSinceMs, notebooks }: Group, entry: Entry): number {
 const LISTS = new WeakMap<SchedulerState, NotebookLists>();
 
 /** Brings the scheduler's lists of notebooks up to date. Every call returns the same lists. */
-export function notebookLists(state: SchedulerState): Pick<NotebookLists, 'open' | 'idleGroups'> {
+export function refreshNotebookLists(
+  state: SchedulerState,
+): Pick<NotebookLists, 'open' | 'idleGroups'> {
   let lists = LISTS.get(state);
   if (lists === undefined) {
     lists = new NotebookLists();

@@ -1,10 +1,10 @@
 import { NbosError } from '../errors.ts';
-import { startEstimateMs } from '../gpus/own-gpu.ts';
+import { startEstimateMs } from '../gpus/gpu-affinity.ts';
 import { aheadPolicy } from '../policies/ahead.ts';
 import { sharedPolicy } from '../policies/shared.ts';
 import type { GpuOffer, GpuRequest, TargetRequest } from '../policies/views.ts';
 import { CELL_STEP_INDEX, type Execution, startDelayMs } from '../state/execution.ts';
-import { freeShares, type Host } from '../state/host.ts';
+import { freeMillisPerGpu, type Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
 import { executionViewOf, type SchedulerState } from '../state/state.ts';
 import { clusterView, hostViews, notebookView } from './view-builders.ts';
@@ -94,7 +94,7 @@ export function askPolicyForPlace(
   if (gpus === undefined) return { host, devices: 0 };
   const { gpuMillis } = execution.need;
   const [count, each] = [Math.ceil(gpuMillis / 1000), Math.min(1000, gpuMillis)];
-  const free = state.config.deviceIds ? freeShares(host) : [];
+  const free = state.config.deviceIds ? freeMillisPerGpu(host) : [];
   if (new Set(gpus).size === count && gpus.every((gpu) => free[gpu]! >= each))
     return { host, devices: gpus.reduce((set, gpu) => set | (1 << gpu), 0) };
   throw new NbosError(

@@ -11,7 +11,7 @@ import type {
 import type { Session } from '../state/session.ts';
 import { executionViewOf, type SchedulerState } from '../state/state.ts';
 import { LazyNotebookView, lazyHostViews } from './lazy-views.ts';
-import { notebookLists } from './notebook-lists.ts';
+import { refreshNotebookLists } from './notebook-lists.ts';
 
 /** Builds the views that a policy sees. */
 
@@ -81,12 +81,12 @@ class Cluster implements ViewWithIdleGroups {
   }
 
   get notebooks() {
-    if (BUILT_IN.has(this.#reader)) return notebookLists(this.#state).open;
-    return (this.#notebooks ??= notebookLists(this.#state).open.map(copyNotebook));
+    if (BUILT_IN.has(this.#reader)) return refreshNotebookLists(this.#state).open;
+    return (this.#notebooks ??= refreshNotebookLists(this.#state).open.map(copyNotebook));
   }
 
   get idleGroups(): readonly IdleNotebookGroup[] {
-    return notebookLists(this.#state).idleGroups;
+    return refreshNotebookLists(this.#state).idleGroups;
   }
 }
 

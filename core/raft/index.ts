@@ -26,6 +26,6 @@ export type {
   ProposalResult,
 } from './proposals.ts';
 export { PROPOSAL_REFUSALS } from './proposals.ts';
-export type { ReadGrant, Ready, Role, RoleStatus } from './ready.ts';
-export type { MemberStatus, RaftStatus } from './status.ts';
+export type { GrantedReadIndex, RaftRoleStatus, Ready, Role } from './ready.ts';
+export type { FollowerReplicationStatus, RaftStatus } from './status.ts';
 export type { StepOutcome } from './step.ts';

@@ -7,7 +7,7 @@ interface Sent {
 }
 
 /** Unacknowledged appends to one member, oldest first, limited in count and bytes. */
-export class Inflights {
+export class InflightAppends {
   readonly #maxCount: number;
   readonly #maxBytes: number;
   #sent: Sent[] = [];

@@ -5,9 +5,9 @@ import { RaftLog } from './log/log.ts';
 import type { RaftMessage } from './messages.ts';
 import { type RaftLimits, type RaftOptions, resolveRaftLimits } from './options.ts';
 import { FollowerProgress } from './progress.ts';
-import type { ReadGrant, Role } from './ready.ts';
+import type { GrantedReadIndex, Role } from './ready.ts';
 
-export interface WaitingRead extends ReadGrant {
+export interface WaitingRead extends GrantedReadIndex {
   /** sequence number of the heartbeat that a majority must answer before the read is allowed */
   readonly round: number;
 }
@@ -62,7 +62,7 @@ export class RaftMemberState {
   commitDue = false;
 
   waitingReads: WaitingRead[] = [];
-  grantedReads: ReadGrant[] = [];
+  grantedReads: GrantedReadIndex[] = [];
   lostReads: number[] = [];
 
   /**
@@ -117,7 +117,7 @@ export class RaftMemberState {
 }
 
 /** Updates the leader's replication records, so that there is one for each other current member. */
-export function syncProgress(m: RaftMemberState): void {
+export function syncFollowerProgress(m: RaftMemberState): void {
   const members = allMemberIds(m.config);
   const { maxInflight, maxInflightBytes } = m.limits;
   for (const id of m.progress.keys()) if (!members.includes(id)) m.progress.delete(id);

@@ -17,7 +17,7 @@ import type { RaftOptions } from './options.ts';
 import { type ProposalRefusal, type ProposalResult, propose, proposeChange } from './proposals.ts';
 import { tickIdleLeader, unquiesce } from './quiescence.ts';
 import { confirmReads, requestReadIndex } from './reads.ts';
-import type { Ready, Role, RoleStatus } from './ready.ts';
+import type { RaftRoleStatus, Ready, Role } from './ready.ts';
 import {
   maybeCommit,
   onSnapshotReport,
@@ -45,7 +45,7 @@ const EARLY: ReadonlySet<MessageType> = new Set<MessageType>([
 export class RaftNode {
   readonly #m: RaftMemberState;
   #durable: HardState;
-  #shown: RoleStatus;
+  #shown: RaftRoleStatus;
   #out: Ready | undefined;
 
   /** Starts as a follower from the stored state. Throws on bad options and newer formats. */
@@ -307,7 +307,7 @@ export class RaftNode {
     return this.#m.log.slice(from, to, Number.POSITIVE_INFINITY);
   }
 
-  #changedStatus(): RoleStatus | undefined {
+  #changedStatus(): RaftRoleStatus | undefined {
     const now = roleStatusOf(this.#m);
     const { role, term, leader } = this.#shown;
     const same = now.role === role && now.term === term && now.leader === leader;

@@ -1,5 +1,5 @@
 import { assert } from '../errors.ts';
-import { Inflights } from './inflights.ts';
+import { InflightAppends } from './inflights.ts';
 
 /**
  * How the leader replicates to one member.
@@ -35,11 +35,11 @@ export class FollowerProgress {
   round = 0;
   /** the highest commit index sent to the member in an append */
   sentCommit = 0;
-  readonly inflights: Inflights;
+  readonly inflights: InflightAppends;
 
   constructor(next: number, maxInflight: number, maxInflightBytes: number) {
     this.next = next;
-    this.inflights = new Inflights(maxInflight, maxInflightBytes);
+    this.inflights = new InflightAppends(maxInflight, maxInflightBytes);
   }
 
   becomeProbe(): void {

@@ -7,7 +7,7 @@ import {
   payloadBytes,
   type RaftEntry,
 } from './log/entry.ts';
-import { type RaftMemberState, syncProgress } from './member.ts';
+import { type RaftMemberState, syncFollowerProgress } from './member.ts';
 
 /** Reasons for refusing a request. A refused request changes nothing. */
 export const PROPOSAL_REFUSALS = {
@@ -87,7 +87,7 @@ export function proposeChange(
   const index = m.log.last + 1;
   const entry: RaftEntry = { v: LOG_FORMAT, term: m.term, index, kind: 'config', data, config };
   const answer = accept(m, [entry], bytes);
-  syncProgress(m);
+  syncFollowerProgress(m);
   return answer;
 }
 

@@ -4,7 +4,7 @@ import type { RaftMessage } from './messages.ts';
 export type Role = 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
 /** A read that may be answered from the state machine once entry `index` is applied to it. */
-export interface ReadGrant {
+export interface GrantedReadIndex {
   readonly id: number;
   readonly index: number;
 }
@@ -27,7 +27,7 @@ export interface ReadGrant {
  */
 export interface Ready {
   /** role, leader and term, if any of them changed; informational, not to be persisted */
-  readonly status: RoleStatus | undefined;
+  readonly status: RaftRoleStatus | undefined;
   /** the term, vote and commit index to persist; undefined if none changed since the last Ready */
   readonly hardState: HardState | undefined;
   readonly snapshot: RaftSnapshot | undefined;
@@ -41,7 +41,7 @@ export interface Ready {
   readonly messages: readonly RaftMessage[];
   readonly committed: readonly RaftEntry[];
   /** reads that may be answered once their index is applied, in the order they were asked */
-  readonly reads: readonly ReadGrant[];
+  readonly reads: readonly GrantedReadIndex[];
   /**
    * ids of the read requests that were not confirmed before this member lost the leadership; the
    * caller should retry them on the new leader
@@ -49,7 +49,7 @@ export interface Ready {
   readonly lostReads: readonly number[];
 }
 
-export interface RoleStatus {
+export interface RaftRoleStatus {
   readonly role: Role;
   readonly term: number;
   /** id of the current leader; NOBODY if this member knows of none */

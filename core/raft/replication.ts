@@ -1,5 +1,10 @@
 import { isVoter } from './log/configuration.ts';
-import { assertReadable, type MemberId, NO_MEMBER, totalEntryBytes } from './log/entry.ts';
+import {
+  assertLogFormatSupported,
+  type MemberId,
+  NO_MEMBER,
+  totalEntryBytes,
+} from './log/entry.ts';
 import type { RaftMemberState } from './member.ts';
 import type { AppendEntriesReply, HeartbeatReply } from './messages.ts';
 import type { FollowerProgress } from './progress.ts';
@@ -47,7 +52,7 @@ function sendAppend(
 function sendSnapshot(m: RaftMemberState, to: MemberId, progress: FollowerProgress): void {
   if (!progress.active) return;
   const { snapshot } = m.log;
-  assertReadable(snapshot.v, 'the snapshot to send');
+  assertLogFormatSupported(snapshot.v, 'the snapshot to send');
   progress.becomeSnapshot(snapshot.index);
   m.send({ type: 'snapshot', from: m.id, to, term: m.term, snapshot });
 }

@@ -1,6 +1,6 @@
 import { assert } from '../errors.ts';
 import { LOG_FORMAT, type MemberId, NO_MEMBER } from './log/entry.ts';
-import { type RaftMemberState, syncProgress } from './member.ts';
+import { type RaftMemberState, syncFollowerProgress } from './member.ts';
 
 /**
  * Role transitions, one function each (section 5.1, figure 4). No other file changes the role, term
@@ -41,7 +41,7 @@ export function becomeLeader(m: RaftMemberState): void {
   m.role = 'leader';
   m.leader = m.id;
   m.heartbeatDue = true;
-  syncProgress(m);
+  syncFollowerProgress(m);
   const index = m.log.last + 1;
   m.log.append([{ v: LOG_FORMAT, term: m.term, index, kind: 'empty', data: '' }]);
 }

@@ -2,10 +2,10 @@ import type { Configuration } from './log/configuration.ts';
 import type { MemberId } from './log/entry.ts';
 import type { RaftMemberState } from './member.ts';
 import type { ProgressState } from './progress.ts';
-import type { RoleStatus } from './ready.ts';
+import type { RaftRoleStatus } from './ready.ts';
 
 /** A read-only summary of a member's state, returned by `RaftNode.status`. */
-export interface RaftStatus extends RoleStatus {
+export interface RaftStatus extends RaftRoleStatus {
   readonly id: MemberId;
   readonly vote: MemberId;
   readonly first: number;
@@ -19,17 +19,17 @@ export interface RaftStatus extends RoleStatus {
   readonly resting: boolean;
   readonly droppedMessages: number;
   /** leader only: replication progress of the other members */
-  readonly members: readonly MemberStatus[];
+  readonly members: readonly FollowerReplicationStatus[];
 }
 
-export interface MemberStatus {
+export interface FollowerReplicationStatus {
   readonly id: MemberId;
   readonly state: ProgressState;
   readonly match: number;
   readonly active: boolean;
 }
 
-export function roleStatusOf({ role, term, leader }: RaftMemberState): RoleStatus {
+export function roleStatusOf({ role, term, leader }: RaftMemberState): RaftRoleStatus {
   return { role, term, leader };
 }
 

@@ -1,7 +1,7 @@
 import { CELL_STEPS, type Execution, startDelayMs } from '../state/execution.ts';
 
 /** What a row of cells.csv needs besides the execution's own record. */
-export interface CellFacts {
+export interface CellRowExtraFields {
   readonly sessionId: string;
   readonly durationMs: number;
   readonly cpuMillis: number;
@@ -36,10 +36,10 @@ export function taskCompletionMs(execution: Readonly<FinishedExecution>): number
 }
 
 /** Writes one execution's values for cells.csv into `row`, so that callers can reuse one array. */
-export function cellRow(
+export function fillCellRow(
   row: CsvField[],
   execution: Readonly<FinishedExecution>,
-  facts: CellFacts,
+  facts: CellRowExtraFields,
 ): CsvField[] {
   const done = facts.status === 'completed';
   const tct = taskCompletionMs(execution);

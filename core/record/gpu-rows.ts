@@ -1,7 +1,13 @@
 import type { SchedulerEffect } from '../effects.ts';
-import { type GpuHolder, hostUsage, memoryByState, sumMb, waitingTotals } from '../gpus/usage.ts';
+import {
+  clusterUsageWithoutQueue,
+  type GpuHolder,
+  memoryByState,
+  sumMb,
+  waitingCellTotals,
+} from '../gpus/usage.ts';
 import { deviceIdsInBits } from '../state/gpu.ts';
-import { devicesOf } from '../state/host.ts';
+import { leasedDeviceBits } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
 import type { CsvField } from './cell-row.ts';
 
@@ -11,7 +17,7 @@ const MAX_ROWS = 50_000;
 const MAX_ROWS_OF_WHOLE_GPUS = 5_000;
 
 /** Samples the usage of the GPUs for gpus.csv, in a simulated or live run. */
-export class GpuSamples {
+export class GpuUsageSampler {
   readonly #write: (row: CsvField[]) => void;
   readonly #everyMs: number;
   readonly #endMs: number;
@@ -37,7 +43,7 @@ export class GpuSamples {
 
   /** Takes one sample, and returns the number of its rows. */
   take(at: number, state: SchedulerState): number {
-    const { gpus, parked } = hostUsage(state, at);
+    const { gpus, parked } = clusterUsageWithoutQueue(state, at);
     for (const usage of gpus) {
       const { host, gpu, totalMb, holders } = usage;
       const mb = memoryByState(usage);
@@ -49,7 +55,7 @@ export class GpuSamples {
     }
     const errors = state.totals.oomErrors - this.#errors;
     this.#errors += errors;
-    const { cells, memoryMb } = waitingTotals(state);
+    const { cells, memoryMb } = waitingCellTotals(state);
     this.#write([at, -1, -1, 0, 0, 0, 0, 0, 0, 0, 0, memoryMb, 0, 0, cells, errors]);
     return gpus.length + 1;
   }
@@ -73,7 +79,7 @@ export class CellGpuTracker {
     if (effect.kind !== 'execute' && effect.kind !== 'resume-execution') return;
     const cell = executions.slots[effect.execution]!;
     this.#ids[cell.slot] = cell.id;
-    this.#devices[cell.slot] = devicesOf(cell);
+    this.#devices[cell.slot] = leasedDeviceBits(cell);
   }
 
   /** The value of the column `gpu_ids`. */

@@ -1,28 +1,28 @@
-import { hostTypesOf, recordedConfig } from '../config/config.ts';
+import { hostTypesOf, resolveRecordedConfig } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { SchedulerEvent } from '../events.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
-import type { WorkOutcome } from '../status/outcome.ts';
+import type { CellOrJobOutcome } from '../status/outcome.ts';
+import {
+  type JournalDecision,
+  type JournalKernelFactsLine,
+  type JournalLine,
+  type JournalSessionLine,
+  type JournalStart,
+  WHOLE_JOB_CELL_NUMBER,
+} from './journal.ts';
+import { LegacyCellRunMatcher } from './legacy-cell-run-matcher.ts';
 import {
   anyCellWasSuspended,
-  ORDER_UNKNOWN_TEXT,
+  newSubmittedPastCell,
   type PastCell,
   type PastHost,
   type PastSession,
-  type RecordedHistory,
-  submittedCell,
-} from './history.ts';
-import {
-  type JournalDecision,
-  type JournalKernel,
-  type JournalLine,
-  type JournalSession,
-  type JournalStart,
-  WHOLE_JOB_CELL,
-} from './journal.ts';
-import { RunMatcher } from './run-matcher.ts';
+  type RecordedRunHistory,
+  SUSPENSION_ORDER_UNKNOWN_TEXT,
+} from './recorded-run-history.ts';
 
 /**
  * The members of a scheduler's snapshot that are read here. Stored journals hold them in this form.
@@ -82,7 +82,7 @@ const STORED_STEPS = [
   'reply',
 ] as const;
 
-export interface JournalHistory extends RecordedHistory {
+export interface JournalHistory extends RecordedRunHistory {
   readonly cells: readonly PastCell[];
   /**
    * Number of runs that could not be attributed to a cell with certainty. Always 0 if the journal
@@ -107,11 +107,11 @@ class PartReader {
   readonly #start: JournalStart;
   readonly #config: Config;
   readonly #types: readonly HostType[];
-  readonly #names = new Map<number, JournalSession>();
+  readonly #names = new Map<number, JournalSessionLine>();
   readonly #hostNames = new Map<number, string>();
-  readonly #kernelLines = new Map<number, JournalKernel[]>();
+  readonly #kernelLines = new Map<number, JournalKernelFactsLine[]>();
   /** keyed by session and cell number */
-  readonly #outcomes = new Map<string, WorkOutcome>();
+  readonly #outcomes = new Map<string, CellOrJobOutcome>();
   readonly #hosts = new Map<number, PastHost>();
   readonly #sessions = new Map<number, PastSession>();
   readonly #cells: PastCell[] = [];
@@ -121,12 +121,12 @@ class PartReader {
    * infers which cell each run belongs to; only needed if the journal lacks the scheduler's
    * decisions
    */
-  readonly #matcher: RunMatcher | undefined;
+  readonly #matcher: LegacyCellRunMatcher | undefined;
   #at: number;
 
   constructor(start: JournalStart, lines: readonly JournalLine[]) {
     this.#start = start;
-    this.#config = recordedConfig(start.config);
+    this.#config = resolveRecordedConfig(start.config);
     this.#types = start.snapshot?.live?.hostTypes ?? hostTypesOf(this.#config);
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);
@@ -137,7 +137,7 @@ class PartReader {
         this.#kernelLines.set(line.session, [line]);
     const state: StoredState | undefined = start.snapshot;
     const { slots = [], free = [] } = state?.executions ?? {};
-    this.#matcher = start.hasDecisions ? undefined : new RunMatcher(slots.length, free);
+    this.#matcher = start.hasDecisions ? undefined : new LegacyCellRunMatcher(slots.length, free);
     this.#at = state?.now ?? 0;
     if (state !== undefined) this.#restore(state);
   }
@@ -250,7 +250,7 @@ class PartReader {
     cell.endedAt = at;
     cell.status = decision.status;
     const outcome =
-      this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB_CELL}`);
+      this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB_CELL_NUMBER}`);
     if (outcome !== undefined) cell.outcome = outcome;
     cell.reason = decision.reason;
     cell.replica = decision.replica;
@@ -296,11 +296,11 @@ class PartReader {
   }
 
   #addCell(
-    asked: Parameters<typeof submittedCell>[0],
+    asked: Parameters<typeof newSubmittedPastCell>[0],
     gatewayMs: number,
     startedAt: number,
   ): PastCell {
-    const cell = submittedCell(asked);
+    const cell = newSubmittedPastCell(asked);
     cell.steps[CELL_STEP_INDEX.gateway] = gatewayMs;
     this.#cells.push(cell);
     if (this.#matcher === undefined)
@@ -334,7 +334,7 @@ class PartReader {
   }
 
   #missing(): string {
-    if (anyCellWasSuspended(this.#cells)) return ORDER_UNKNOWN_TEXT;
+    if (anyCellWasSuspended(this.#cells)) return SUSPENSION_ORDER_UNKNOWN_TEXT;
     if (this.#matcher === undefined)
       return 'The journal does not say where standby replicas were, or why a host was refused.';
     const { uncertain } = this.#matcher;

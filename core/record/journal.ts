@@ -4,7 +4,7 @@ import type { SchedulerEvent } from '../events.ts';
 import { CELL_STEPS } from '../state/execution.ts';
 import type { SchedulerSnapshot } from '../state/snapshot.ts';
 import type { GatewayKernelFacts } from '../status/notebook-state.ts';
-import type { WorkOutcome } from '../status/outcome.ts';
+import type { CellOrJobOutcome } from '../status/outcome.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';
@@ -23,11 +23,11 @@ export const JOURNAL_VERSION = 3;
 export type JournalLine =
   | JournalStart
   | JournalEvent
-  | JournalSession
-  | JournalHost
-  | JournalKernel
+  | JournalSessionLine
+  | JournalHostIdLine
+  | JournalKernelFactsLine
   | JournalOutcome
-  | JournalEffects;
+  | JournalEffectsHash;
 
 /**
  * The first line of each part of a journal, with the settings and state needed to replay that part.
@@ -100,7 +100,7 @@ export interface ReplyDecision {
 }
 
 /** A journal line that gives the id of the host to which the scheduler's events refer by number. */
-export interface JournalHost {
+export interface JournalHostIdLine {
   t: 'host';
   host: number;
   id: string;
@@ -109,7 +109,7 @@ export interface JournalHost {
 /**
  * A journal line that gives the kernel, user and notebook behind a session number in the events.
  */
-export interface JournalSession {
+export interface JournalSessionLine {
   t: 'session';
   session: number;
   kernel: string;
@@ -122,7 +122,7 @@ export interface JournalSession {
 }
 
 /** What the gateway knows of a kernel from the time `at` on. */
-export interface JournalKernel {
+export interface JournalKernelFactsLine {
   t: 'kernel';
   /** the kernel's owner, who alone gets this line beside administrators */
   user: string;
@@ -138,19 +138,19 @@ export interface JournalOutcome {
   t: 'outcome';
   user: string;
   session: number;
-  /** `WHOLE_JOB_CELL` for a job, whose session has one cell at most */
+  /** `WHOLE_JOB_CELL_NUMBER` for a job, whose session has one cell at most */
   cell: number;
   at: number;
-  outcome: WorkOutcome;
+  outcome: CellOrJobOutcome;
 }
 
-export const WHOLE_JOB_CELL = -1;
+export const WHOLE_JOB_CELL_NUMBER = -1;
 
 /**
  * Hash of all effects of this part so far: hex SHA-256 over the texts `JSON.stringify(effects)` +
  * '\n' of each event, in order, `fact` effects left out. Written at least at the end.
  */
-export interface JournalEffects {
+export interface JournalEffectsHash {
   t: 'effects';
   /** number of events that the hash covers, counted from the start of this journal part */
   events: number;
@@ -180,7 +180,7 @@ function withoutExplanation(key: string, value: unknown): unknown {
 /**
  * Builds the journal line for an event, with the host requests, cell starts and replies it caused.
  */
-export function eventLine(
+export function buildJournalEventLine(
   event: SchedulerEvent,
   effects: readonly SchedulerEffect[],
 ): JournalEvent {

@@ -1,5 +1,5 @@
 import { deviceIdsInBits } from './gpu.ts';
-import { canShare, devicesAreFree, devicesCanHold, type Host } from './host.ts';
+import { devicesAreFree, devicesCanHold, type Host, isGpuOpenForSharing } from './host.ts';
 import { fitsIn, type ResourceVector } from './resources.ts';
 
 /** Whether a host still has the devices and resources free that an already running cell uses. */
@@ -9,7 +9,7 @@ export function hasRoomToAdopt(
   devices: number,
   isShared = false,
 ): boolean {
-  if (isShared) return canShare(host, deviceIdsInBits(devices)[0] ?? -1);
+  if (isShared) return isGpuOpenForSharing(host, deviceIdsInBits(devices)[0] ?? -1);
   // The cell started without GPUs, and was then found to need some. It is tied to no particular
   // GPU, so the host only needs enough free ones.
   if (devices === 0 && need.gpuMillis > 0) return hasRoomToReserve(host, need);

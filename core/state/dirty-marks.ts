@@ -90,7 +90,7 @@ export function markPoolDirty({ marks }: Marked, host: number): void {
   if (!marks.pools.includes(host)) marks.pools.push(host);
 }
 
-export function markClaimsDirty({ marks }: Marked): void {
+export function markPlacementQueueDirty({ marks }: Marked): void {
   marks.any = true;
   marks.claims = true;
   marks.moves = true;

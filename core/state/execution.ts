@@ -49,7 +49,7 @@ export interface HostAllocation extends DeviceLease {
 }
 
 /** What matters only for a cell that may share a GPU. */
-export interface GpuSharingState {
+export interface CellGpuSharingState {
   /** see `CellSubmitted` */
   repeat: RerunCause | undefined;
   readonly sweep: string | undefined;
@@ -157,7 +157,7 @@ export interface Execution extends DeviceLease {
    */
   turn: FairShareState | undefined;
   /** undefined if the cell must have its GPUs to itself; see `sharesGpu` */
-  sharing: GpuSharingState | undefined;
+  sharing: CellGpuSharingState | undefined;
   /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
   claim: MemoryClaim | undefined;
   /** why the planner last let the cell wait; undefined once it has had a plan */
@@ -173,7 +173,7 @@ export function hostAllocationsOf(execution: Execution): readonly HostAllocation
 }
 
 /** Whether the cell has a run in progress in its container, even a suspended one. */
-export function isUnderWay({ state }: Execution): boolean {
+export function hasRunInProgress({ state }: Execution): boolean {
   return state === 'running' || state === 'suspending' || state === 'suspended';
 }
 

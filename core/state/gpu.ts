@@ -164,7 +164,7 @@ export function processInContainer(
 }
 
 /** A host's GPUs and the kernel processes on them. */
-export interface GpuOccupancy<P = GpuProcess> {
+export interface HostGpusAndProcesses<P = GpuProcess> {
   readonly gpus: readonly GpuMemory[];
   readonly processes: readonly P[];
 }

@@ -74,7 +74,7 @@ export interface Host {
   parkableMb?: number | undefined;
   /** when the host's latest `sharing` timer fires */
   reviewAt: number;
-  /** when the host last admitted a notebook beyond its capacity; see allocation/thrashing.ts */
+  /** when the host last admitted a notebook beyond its capacity; see allocation/thrashing-prevention.ts */
   overflowedAt?: number | undefined;
   /** records of the replica processes that have used this host's GPUs */
   readonly processes: TrackedProcess[];
@@ -176,7 +176,7 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
 }
 
 /** The part of a host that says which of its resources are taken. */
-export type Allocations = Pick<
+export type HostResourceUse = Pick<
   Host,
   'id' | 'idle' | 'allocated' | 'freeDevices' | 'excludedDevices' | 'sharedMillis'
 >;
@@ -190,7 +190,7 @@ export interface DeviceLease {
 }
 
 /** Every device that `lease` uses, whole or a share, as a bit set. */
-export function devicesOf({ devices, sharedDevice }: DeviceLease): number {
+export function leasedDeviceBits({ devices, sharedDevice }: DeviceLease): number {
   return sharedDevice === -1 ? devices : devices | (1 << sharedDevice);
 }
 
@@ -201,7 +201,7 @@ export function countBits(mask: number): number {
 }
 
 /** For each GPU of the host, the capacity that is still free, in thousandths of that GPU. */
-export function freeShares(host: Host): number[] {
+export function freeMillisPerGpu(host: Host): number[] {
   const shares: number[] = [];
   for (let device = 0; device < host.spec.gpuMillis / 1000; device++) {
     const isFree = (host.freeDevices & (1 << device)) !== 0;
@@ -212,7 +212,7 @@ export function freeShares(host: Host): number[] {
   return shares;
 }
 
-export function wholeIdleGpus(host: Host): number {
+export function countWholeIdleGpus(host: Host): number {
   return countBits(host.freeDevices);
 }
 
@@ -220,7 +220,7 @@ export function wholeIdleGpus(host: Host): number {
  * Whether the host's individual GPUs can hold a request of `gpuMillis`. A fraction needs room on a
  * single GPU; a request for one GPU or more needs entirely free GPUs.
  */
-export function devicesCanHold(host: Allocations, gpuMillis: number): boolean {
+export function devicesCanHold(host: HostResourceUse, gpuMillis: number): boolean {
   if (gpuMillis === 0) return true;
   if (gpuMillis >= 1000) return countBits(host.freeDevices) * 1000 >= gpuMillis;
   return host.freeDevices !== 0 || bestSharedDevice(host, gpuMillis) !== -1;
@@ -230,7 +230,7 @@ export function devicesCanHold(host: Allocations, gpuMillis: number): boolean {
  * Id of the fullest partly used GPU that still has room for `gpuMillis`, or -1 if none has. Ties go
  * to the lower id.
  */
-function bestSharedDevice(host: Allocations, gpuMillis: number): number {
+function bestSharedDevice(host: HostResourceUse, gpuMillis: number): number {
   let best = -1;
   let max = 0;
   for (let device = 0; device < host.sharedMillis.length; device++) {
@@ -246,14 +246,17 @@ function bestSharedDevice(host: Allocations, gpuMillis: number): number {
 }
 
 /** Whether the specific devices in the bit set `wanted` can be leased. */
-export function devicesAreFree(host: Allocations, gpuMillis: number, wanted: number): boolean {
+export function devicesAreFree(host: HostResourceUse, gpuMillis: number, wanted: number): boolean {
   if ((host.freeDevices & wanted) === wanted) return true;
   const used = host.sharedMillis[lowestOf(wanted)] ?? 0;
   return gpuMillis < 1000 && used > 0 && used + gpuMillis <= 1000;
 }
 
 /** Whether the GPU works, and no cell has it to itself. */
-export function canShare({ gpus, freeDevices, heldDevices }: Host, gpu: number): boolean {
+export function isGpuOpenForSharing(
+  { gpus, freeDevices, heldDevices }: Host,
+  gpu: number,
+): boolean {
   const known = gpus[gpu];
   return (
     known !== undefined && (known.cells > 0 || ((freeDevices | heldDevices) & (1 << gpu)) !== 0)
@@ -292,7 +295,7 @@ function takeDevices(host: Host, gpuMillis: number, lease: DeviceLease, wanted: 
   lease.devices = taken;
 }
 
-function returnDevices(host: Allocations, gpuMillis: number, lease: DeviceLease): void {
+function returnDevices(host: HostResourceUse, gpuMillis: number, lease: DeviceLease): void {
   if (lease.sharedDevice !== -1) {
     const device = lease.sharedDevice;
     host.sharedMillis[device]! -= gpuMillis;
@@ -323,7 +326,7 @@ export function allocateOn(
 
 /** Returns to the host the resources and GPU devices that `allocateOn` took for `lease`. */
 export function releaseOn(
-  host: Allocations,
+  host: HostResourceUse,
   need: Readonly<ResourceVector>,
   lease: DeviceLease,
   deviceIds: boolean,
@@ -373,7 +376,7 @@ export function accountBoundGpus(host: Host, gpuMillis: number, at: number): voi
  * Throws an assertion error about the host. Callers run for every cell, so they use this instead of
  * `assert` to avoid building the message each time.
  */
-function fail(host: Allocations, what: string): void {
+function fail(host: HostResourceUse, what: string): void {
   assert(false, `host ${host.id} ${what}`);
 }
 

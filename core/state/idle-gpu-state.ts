@@ -52,7 +52,7 @@ export function neededMbOf({
 }
 
 /** The work that a host did to start a cell, for reports. */
-export interface GpuHandoverWork {
+export interface GpuHandoverReport {
   /**
    * whether the cell's process `kept` its GPUs, was `restored` from host memory, or was `rebuilt`
    * from saved state
@@ -70,7 +70,7 @@ export interface GpuHandoverWork {
 }
 
 /** A process's GPU memory use, and whether it can be parked or restarted. */
-export interface EvictionFacts
+export interface ProcessEvictionInfo
   extends Pick<IdleGpuState, 'canPark' | 'canRestart' | 'cacheMb' | 'owedMb' | 'peakMb'> {
   /** memory of the process's tensors and caches on all its GPUs, excluding CUDA contexts */
   readonly usedMb: number;

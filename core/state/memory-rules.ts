@@ -1,11 +1,11 @@
 import type { Execution } from './execution.ts';
 import type { MemoryClaim, TrackedProcess } from './gpu.ts';
 import type { Host } from './host.ts';
-import type { EvictionFacts, IdleGpuState } from './idle-gpu-state.ts';
+import type { IdleGpuState, ProcessEvictionInfo } from './idle-gpu-state.ts';
 import type { ObservedGpuUse } from './session.ts';
 
 /** How the memory of a shared GPU is booked: by measurement, or as people do in plain sharing. */
-export interface MemoryRules<S> {
+export interface MemoryBookingRules<S> {
   /** The memory that the cell gets if it starts on this GPU in the process `proc`. */
   claimOf(state: S, cell: Execution, host: Host, gpu: number, proc: TrackedProcess): MemoryClaim;
   /** The memory that the notebook would need on another GPU; 0 if unknown. */
@@ -19,7 +19,7 @@ export interface MemoryRules<S> {
   ended(
     use: ObservedGpuUse,
     proc: TrackedProcess | undefined,
-    keeps: EvictionFacts | undefined,
+    keeps: ProcessEvictionInfo | undefined,
   ): void;
   /** The user has restarted the kernel. */
   reset(use: ObservedGpuUse): void;

@@ -47,7 +47,11 @@ function mayPass({ queue }: SchedulerState, cell: Execution, nominee: Execution)
 }
 
 /** The host's GPUs that are reserved for other cells than `cell`, as a bit set. */
-export function gpusReservedForOthers(state: SchedulerState, host: Host, cell: Execution): number {
+export function gpuBitsReservedForOthers(
+  state: SchedulerState,
+  host: Host,
+  cell: Execution,
+): number {
   if (state.nominees.length === 0) return 0;
   return rivalNomineesOn(state, host, cell).reduce(
     (gpus, { nomination }) => gpus | nomination!.gpus,

@@ -48,9 +48,9 @@ export type PlannerWaitCause =
   | 'stuck'
   | 'busy'
   | 'just-used'
-  /** admission control holds the cell back, because the host is full; see `admissionAt` */
+  /** admission control holds the cell back, because the host is full; see `newcomerAdmissionTime` */
   | 'crowded'
-  /** the job may not yet join its user's other jobs on the GPU; see `sweepReadyAt` */
+  /** the job may not yet join its user's other jobs on the GPU; see `sweepJobMayStartAt` */
   | 'sweep-unmeasured'
   | 'sweep-full'
   /** the notebook may not move to another GPU yet; see `earliestMoveAt` */
@@ -143,7 +143,7 @@ export interface Nomination {
   readonly isDue: boolean;
 }
 
-export const CELL_WAITS = {
+export const CELL_WAIT_PRESETS = {
   noGpus: { kind: 'wait', reason: 'no-gpus', cause: 'no-gpus' },
   ownGpus: { kind: 'wait', reason: 'own-gpus', cause: 'no-gpus' },
   ownGpusTaken: { kind: 'wait', reason: 'paused', cause: 'no-gpus' },

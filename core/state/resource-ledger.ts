@@ -161,7 +161,7 @@ function allocatePart(
 }
 
 /** A shared GPU is allocated once, however many cells use it. They book no cores or host memory. */
-export const SHARED_GPU: Readonly<ResourceVector> = resourceVector(0, 0, 1000, 0);
+export const SHARED_GPU_RESOURCES: Readonly<ResourceVector> = resourceVector(0, 0, 1000, 0);
 
 /** Lets the execution share a GPU that no cell has to itself. */
 export function allocateShared(
@@ -191,7 +191,13 @@ function releaseShared(state: SchedulerState, execution: Execution): void {
 }
 
 function partOfSharedGpu({ id }: Host, gpu: number): HostAllocation {
-  return { host: id, need: SHARED_GPU, container: -1, devices: 1 << gpu, sharedDevice: -1 };
+  return {
+    host: id,
+    need: SHARED_GPU_RESOURCES,
+    container: -1,
+    devices: 1 << gpu,
+    sharedDevice: -1,
+  };
 }
 
 /** Frees the resources that are allocated to the execution, on each of its hosts. */
@@ -210,7 +216,7 @@ function releasePart(state: SchedulerState, execution: Execution, part: HostAllo
   countAllocated(state, host, execution.session, execution.cell, need.gpuMillis, -1);
   if (host.allocated.gpuMillis === 0 && host.running === 0) host.poolClass = 0;
   state.index.touch(host);
-  markHostDirty(state, host.id, need === SHARED_GPU ? 0 : -1);
+  markHostDirty(state, host.id, need === SHARED_GPU_RESOURCES ? 0 : -1);
 }
 
 /** Records whether a device is missing from its host. Missing devices add no GPU-hours. */
@@ -255,11 +261,15 @@ function bill(state: SchedulerState, host: Host, gpuMillis: number): void {
 }
 
 /** Counts GPUs that are already allocated as in use by this cell, for reports and billing. */
-export function bindGpusToCell(state: SchedulerState, execution: Execution, host: number): void {
+export function countCellGpusAsBound(
+  state: SchedulerState,
+  execution: Execution,
+  host: number,
+): void {
   countBinding(state, execution, state.hosts[host]!, execution.need.gpuMillis, 1);
 }
 
-export function unbindGpusFromCell(
+export function countCellGpusAsUnbound(
   state: SchedulerState,
   execution: Execution,
   host: number,

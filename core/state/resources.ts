@@ -91,7 +91,7 @@ export function isNonNegative(v: Readonly<ResourceVector>): boolean {
  * The vector of a request that names only its GPUs: 4,000 mCPU and 16,000 MB of memory per GPU (at
  * least one GPU's worth), 16,000 MB of VRAM per GPU.
  */
-export function vectorForGpus(gpuMillis: number): ResourceVector {
+export function defaultResourcesForGpus(gpuMillis: number): ResourceVector {
   const share = Math.max(1000, gpuMillis);
   return resourceVector(4 * share, 16 * share, gpuMillis, 16 * gpuMillis);
 }

@@ -200,7 +200,7 @@ export function gpuUseOf(session: Session): ObservedGpuUse {
   return session.gpuUse;
 }
 
-export function readyReplicas(session: Session): number {
+export function countReadyReplicas(session: Session): number {
   let ready = 0;
   for (const replica of session.replicas) if (replica.state === 'ready') ready++;
   return ready;
@@ -223,8 +223,8 @@ export function isBeingMoved(session: Session, replica: number): boolean {
 }
 
 /** The number of replicas that vote in the kernel's Raft group, even if their process is down. */
-export function votingReplicas(session: Session): number {
-  let voting = readyReplicas(session);
+export function countVotingReplicas(session: Session): number {
+  let voting = countReadyReplicas(session);
   for (const replica of session.replicas) if (replica.state === 'recovering') voting++;
   return voting;
 }
@@ -232,7 +232,7 @@ export function votingReplicas(session: Session): number {
 /** Whether the kernel can run a cell: a majority of replicas vote, and at least one is ready. */
 export function canKernelRunCell(session: Session): boolean {
   const { length } = session.replicas;
-  return readyReplicas(session) > 0 && votingReplicas(session) * 2 > length;
+  return countReadyReplicas(session) > 0 && countVotingReplicas(session) * 2 > length;
 }
 
 /** Whether the replica could run a cell. `yielded` is a bit set of those that have declined it. */

@@ -2,10 +2,10 @@ import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
 import type { DirtyMarks } from './dirty-marks.ts';
-import { type Execution, isUnderWay, newExecution } from './execution.ts';
+import { type Execution, hasRunInProgress, newExecution } from './execution.ts';
 import type { Host } from './host.ts';
 import type { Session } from './session.ts';
-import type { AutoscalerState, PoolEstimate, SchedulerState } from './state.ts';
+import type { AutoscalerState, PrewarmPoolStatistics, SchedulerState } from './state.ts';
 import type { ClusterTotals } from './totals.ts';
 import type { UserShare } from './user-share.ts';
 
@@ -36,7 +36,7 @@ export interface SchedulerSnapshot {
   };
   readonly totals: ClusterTotals;
   readonly scaling: AutoscalerState;
-  readonly pool: PoolEstimate;
+  readonly pool: PrewarmPoolStatistics;
   readonly placementQueue: readonly number[];
   readonly policyTimerArmed: boolean;
   readonly marks: DirtyMarks;
@@ -147,7 +147,7 @@ export function restoreState(state: SchedulerState, source: SchedulerSnapshot): 
   }
   for (const execution of state.executions.slots) {
     if (execution.waitingSince !== -1) state.queue.add(execution);
-    if (isUnderWay(execution)) state.runs?.add(execution);
+    if (hasRunInProgress(execution)) state.runs?.add(execution);
     const session = state.sessions[execution.session];
     if (session?.active === execution.slot) state.contenders?.add(session, execution);
     if (execution.reserved.length > 0) state.reservers.add(execution);

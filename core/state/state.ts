@@ -1,11 +1,11 @@
-import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts';
+import { type HostCountBounds, hostCountBoundsOf, hostTypesOf } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { ReportFactKind, SchedulerEffect } from '../effects.ts';
 import type { LiveSiteInfo } from '../events.ts';
 import { NO_JOB_METADATA } from '../job-metadata.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
-import { ContendingUsers } from './contenders.ts';
+import { ContendingUsers } from './contending-users.ts';
 import { type DirtyMarks, newDirtyMarks } from './dirty-marks.ts';
 import {
   activeRunMs,
@@ -17,10 +17,10 @@ import type { HostCrowding } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
-import type { MemoryRules } from './memory-rules.ts';
+import type { MemoryBookingRules } from './memory-rules.ts';
 import { PlacementQueue } from './placement-queue.ts';
 import type { PlacementStrategy } from './placement-request.ts';
-import { RunIndex } from './run-index.ts';
+import { RunningCellsByHost } from './running-cells-by-host.ts';
 import type { Session } from './session.ts';
 import { type ClusterTotals, newTotals } from './totals.ts';
 import type { UserShare } from './user-share.ts';
@@ -63,7 +63,7 @@ export interface AutoscalerState {
  * Counts cell arrivals and the time that cells held containers, to size the prewarm pool by
  * Little's law. Covers the current and the previous half of `prewarmWindowMs`. Plain data.
  */
-export interface PoolEstimate {
+export interface PrewarmPoolStatistics {
   windowStart: number;
   arrivals: number;
   heldMs: number;
@@ -82,10 +82,10 @@ export interface SchedulerState {
   readonly policyState: PolicyState;
   readonly policyOptions: PolicyOptions;
   readonly placement: PlacementStrategy;
-  readonly memory: MemoryRules<SchedulerState>;
+  readonly memory: MemoryBookingRules<SchedulerState>;
   /** the configured types, and then those that hosts have described, which are never requested */
   hostTypes: readonly HostType[];
-  bounds: HostBounds;
+  bounds: HostCountBounds;
   /** set on a live site */
   site: LiveSiteInfo | undefined;
   /** whether to emit `fact` effects, which describe the scheduler's decisions for reports */
@@ -129,7 +129,7 @@ export interface SchedulerState {
   readonly executions: ExecutionTable;
   readonly totals: ClusterTotals;
   readonly scaling: AutoscalerState;
-  readonly pool: PoolEstimate;
+  readonly pool: PrewarmPoolStatistics;
   readonly placementQueue: PlacementQueue;
   policyTimerArmed: boolean;
   /** each user's fair-share weight and GPU usage, by user id; only while users take turns */
@@ -150,7 +150,7 @@ export interface SchedulerState {
    * the cells in progress on each host; only with fair sharing, shared GPUs or a policy that
    * inspects the cluster
    */
-  readonly runs: RunIndex | undefined;
+  readonly runs: RunningCellsByHost | undefined;
   /** the users and cells that compete for GPUs; only while users take turns */
   readonly contenders: ContendingUsers | undefined;
   /** a cache for one pass over the waiting cells; a host's entry is dropped when a cell starts there */
@@ -178,7 +178,7 @@ export function newState(
   config: Config,
   policy: Policy,
   placement: PlacementStrategy,
-  memory: MemoryRules<SchedulerState>,
+  memory: MemoryBookingRules<SchedulerState>,
   options: SchedulerOptions,
 ): SchedulerState {
   const policyOptions = policyOptionsOf(policy, config.policyOptions);
@@ -201,7 +201,7 @@ export function newState(
     placement,
     memory,
     hostTypes,
-    bounds: hostBoundsOf(config),
+    bounds: hostCountBoundsOf(config),
     site: undefined,
     facts: options.facts ?? false,
     explain: options.explain ?? null,
@@ -253,7 +253,8 @@ export function newState(
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
-    runs: takesTurns || sharesGpus || policyReadsCluster(policy) ? new RunIndex() : undefined,
+    runs:
+      takesTurns || sharesGpus || policyReadsCluster(policy) ? new RunningCellsByHost() : undefined,
     contenders: takesTurns ? new ContendingUsers(shares) : undefined,
     crowds: new Map(),
     reservations: 0,

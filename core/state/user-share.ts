@@ -177,7 +177,7 @@ export function refreshUserShare(state: ShareContext, user: number): UserShare {
 }
 
 /** Sets the thousandths of a GPU that a process on a shared GPU adds to its user's usage. */
-export function chargeProcess(
+export function setProcessUsageCharge(
   state: ShareContext,
   session: Parameters<typeof fairShareUserOf>[0],
   proc: TrackedProcess,

@@ -60,7 +60,7 @@ export interface GatewayKernelFacts {
 }
 
 /** What the scheduler knows of a notebook's first unanswered cell. */
-export interface ScheduledCell {
+export interface SchedulerCellStatus {
   readonly number: number;
   readonly stage: ExecutionStage;
   readonly hasGpus: boolean;
@@ -70,7 +70,7 @@ export interface ScheduledCell {
 
 export function notebookState(
   kernel: GatewayKernelFacts,
-  scheduled: ScheduledCell | undefined,
+  scheduled: SchedulerCellStatus | undefined,
 ): NotebookState {
   const { life, cell } = kernel;
   if (life === 'closed') return { is: 'closed' };
@@ -89,7 +89,7 @@ export function notebookState(
 
 /** The state of one cell, whatever else happens to its kernel. */
 export function cellState(
-  scheduled: ScheduledCell,
+  scheduled: SchedulerCellStatus,
   known: GatewayKernelFacts['cell'],
 ): NotebookState {
   const { number, stage, hasGpus, pause } = scheduled;
@@ -124,7 +124,7 @@ export function isNotebookStalled({ is }: NotebookState): boolean {
   return is === 'waiting' || is === 'suspended';
 }
 
-export function scheduledCell(execution: Readonly<Execution>): ScheduledCell {
+export function schedulerCellStatusOf(execution: Readonly<Execution>): SchedulerCellStatus {
   const { cell: number, state: stage, need, turn, reason } = execution;
   const cell = { number, stage, hasGpus: need.gpuMillis > 0 };
   if (turn?.pause === undefined) return cell;
@@ -135,19 +135,19 @@ export function scheduledCell(execution: Readonly<Execution>): ScheduledCell {
   return { ...cell, pause: gotGpusMidRun(execution) ? 'gpus' : 'other-work' };
 }
 
-export function firstScheduledCell(
+export function activeCellStatus(
   state: SchedulerState,
   session: number,
-): ScheduledCell | undefined {
+): SchedulerCellStatus | undefined {
   const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
-  return execution && scheduledCell(execution);
+  return execution && schedulerCellStatusOf(execution);
 }
 
 /**
  * The facts of a kernel that no gateway has described: in a simulation, or in a journal before
  * version 3. In the latter, a kernel without processes may be hibernated or shut down.
  */
-export function factsFromScheduler(
+export function kernelFactsFromScheduler(
   state: SchedulerState,
   session: Session,
   isSimulated: boolean,

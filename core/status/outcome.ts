@@ -1,5 +1,5 @@
 /** How a cell or job has ended. Journals store this, so only add members. */
-export type WorkOutcome =
+export type CellOrJobOutcome =
   /** `error` is the name of a cell's exception, and `exitCode` that of a job's command */
   | { readonly is: 'failed'; readonly error?: string; readonly exitCode?: number }
   /** It had begun, and the site has ended it. Old records lack `by`. */
@@ -10,7 +10,7 @@ export type WorkOutcome =
 export type StoppedBy = 'restart' | 'shutdown' | 'server' | 'time-limit' | 'memory';
 
 /** What is known of the end of a cell or job. */
-export type WorkEndFacts =
+export type CellOrJobEndFacts =
   /** the kernel has answered the cell; `error` is the name of its exception */
   | { readonly of: 'reply'; readonly error: string | undefined }
   /** the cell has ended without an answer; `reason` is that of the ABORT entry in the kernel's log */
@@ -29,12 +29,12 @@ export type WorkEndFacts =
       readonly isSimulated: boolean;
     };
 
-const BY_ERROR = new Map<string, WorkOutcome>([
+const BY_ERROR = new Map<string, CellOrJobOutcome>([
   ['KeyboardInterrupt', { is: 'interrupted' }],
   ['ServerStopped', { is: 'stopped', by: 'server' }],
 ]);
 
-const BY_ABORT: Readonly<Record<string, WorkOutcome>> = {
+const BY_ABORT: Readonly<Record<string, CellOrJobOutcome>> = {
   interrupted: { is: 'interrupted' },
   'stop-on-error': { is: 'cancelled' },
   'kernel-restarted': { is: 'stopped', by: 'restart' },
@@ -46,13 +46,13 @@ const BY_ABORT: Readonly<Record<string, WorkOutcome>> = {
   drained: { is: 'rejected' },
 };
 
-const BY_CAUSE: Readonly<Record<string, WorkOutcome>> = {
+const BY_CAUSE: Readonly<Record<string, CellOrJobOutcome>> = {
   'time-limit': { is: 'stopped', by: 'time-limit' },
   memory: { is: 'stopped', by: 'memory' },
   'host-lost': { is: 'lost' },
 };
 
-export function workOutcomeOf(ending: WorkEndFacts): WorkOutcome {
+export function cellOrJobOutcomeOf(ending: CellOrJobEndFacts): CellOrJobOutcome {
   switch (ending.of) {
     case 'reply': {
       const { error } = ending;
@@ -79,6 +79,6 @@ export function workOutcomeOf(ending: WorkEndFacts): WorkOutcome {
 }
 
 /** Whether the pages mark the outcome as a failure. A user's own interrupt is none. */
-export function isFailureOutcome({ is }: WorkOutcome): boolean {
+export function isFailureOutcome({ is }: CellOrJobOutcome): boolean {
   return is === 'failed' || is === 'stopped' || is === 'lost' || is === 'rejected';
 }

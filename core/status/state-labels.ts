@@ -1,6 +1,6 @@
 import { gpusText } from '../text.ts';
 import type { NotebookState, StateCounts, WaitingFor } from './notebook-state.ts';
-import type { StoppedBy, WorkOutcome } from './outcome.ts';
+import type { CellOrJobOutcome, StoppedBy } from './outcome.ts';
 
 /** The words for states and outcomes, in notes, the toolbar, the pages and the terminal. */
 
@@ -58,7 +58,7 @@ export function stateTotalsOf(
 
 /** For each outcome: a label, and what follows "the cell" or "the job" in a sentence. */
 const OUTCOME_WORDS: Readonly<
-  Record<WorkOutcome['is'], readonly [label: string, predicate: string]>
+  Record<CellOrJobOutcome['is'], readonly [label: string, predicate: string]>
 > = {
   succeeded: ['succeeded', 'succeeded'],
   failed: ['failed', 'failed'],
@@ -79,21 +79,21 @@ const STOPPER_WORDS: Readonly<Record<StoppedBy, string>> = {
 };
 
 /** One word, such as "failed". */
-export function outcomeLabel({ is }: WorkOutcome): string {
+export function outcomeLabel({ is }: CellOrJobOutcome): string {
   return OUTCOME_WORDS[is][0];
 }
 
 /** The label with its detail, such as "failed with exit code 3". */
-export function outcomeText(outcome: WorkOutcome): string {
+export function outcomeText(outcome: CellOrJobOutcome): string {
   return outcomeLabel(outcome) + detailOf(outcome);
 }
 
 /** The end of a sentence about the cell or job, such as "was stopped at its time limit". */
-export function outcomeVerbPhrase(outcome: WorkOutcome): string {
+export function outcomeVerbPhrase(outcome: CellOrJobOutcome): string {
   return OUTCOME_WORDS[outcome.is][1] + detailOf(outcome);
 }
 
-function detailOf(outcome: WorkOutcome): string {
+function detailOf(outcome: CellOrJobOutcome): string {
   if (outcome.is === 'stopped') return outcome.by ? ` ${STOPPER_WORDS[outcome.by]}` : '';
   if (outcome.is !== 'failed') return '';
   if (outcome.exitCode !== undefined) return ` with exit code ${outcome.exitCode}`;

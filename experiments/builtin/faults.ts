@@ -7,15 +7,15 @@ import {
   groupAcrossSeeds,
   measureGroup,
 } from '../report/comparison.ts';
+import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import { intervalTable, measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings } from '../report/findings.ts';
-import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  excerptTrace,
   PAPER_CLUSTER,
+  paperLengthTraceEntry,
   policyEntries,
   type StudyOptions,
   seedsUpTo,
@@ -44,7 +44,7 @@ const KINDS: readonly OptionSet[] = [
 export function faultStudy(options: StudyOptions = {}): Study {
   const matrix: Matrix = {
     name: 'faults',
-    traces: [excerptTrace(options)],
+    traces: [paperLengthTraceEntry(options)],
     policies: policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
     clusters: [PAPER_CLUSTER],
     options: KINDS,
@@ -100,7 +100,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
         }),
       ),
     ],
-    remarks: [`Rates: ${settings.join('; ')}.`, ...workRemarksOf(comparisons)],
+    remarks: [`Rates: ${settings.join('; ')}.`, ...unfinishedWorkRemarks(comparisons)],
   };
 }
 

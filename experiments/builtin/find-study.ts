@@ -6,13 +6,13 @@ import { readExperiment } from '../matrix/matrix.ts';
 import { type Study, studyOf } from '../report/study.ts';
 import { faultStudy } from './faults.ts';
 import { frontierStudy } from './frontier.ts';
-import { mapStudy } from './map.ts';
-import { modelStudy } from './models.ts';
+import { modelSizeStudy } from './model-size-study.ts';
 import { paperStudy } from './paper.ts';
 import { scaleStudy } from './scale.ts';
 import { scenarioStudy } from './scenarios.ts';
 import { sensitivityStudy } from './sensitivity.ts';
 import { sharingStudy } from './sharing.ts';
+import { winnerMapStudy } from './winner-map-study.ts';
 import type { StudyOptions } from './workloads.ts';
 
 /** The experiments that come with the program, by name. */
@@ -21,10 +21,10 @@ export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>>
   sensitivity: sensitivityStudy,
   scale: scaleStudy,
   faults: faultStudy,
-  models: modelStudy,
+  models: modelSizeStudy,
   frontier: frontierStudy,
   scenarios: scenarioStudy,
-  map: mapStudy,
+  map: winnerMapStudy,
   sharing: sharingStudy,
 };
 

@@ -4,8 +4,8 @@ import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { durationLabel, frontierFigure, paretoFront } from '../figures/index.ts';
 import { formatOptionSet, type PolicyEntry } from '../matrix/matrix.ts';
 import { comparisonsOf, groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
+import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
-import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
@@ -17,8 +17,8 @@ import {
   withWarmup,
 } from './warm-up.ts';
 import {
-  excerptTrace,
   PAPER_CLUSTER,
+  paperLengthTraceEntry,
   type StudyOptions,
   seedsUpTo,
   studyCommandOf,
@@ -46,7 +46,7 @@ const CULLING = product(
  * For each policy, the configurations to try, which trade GPU-hours against delay. The study also
  * runs each policy with its defaults.
  */
-export const FRONTIER_CONFIGS: Readonly<Record<string, readonly PartialConfig[]>> = {
+export const FRONTIER_CONFIGS_BY_POLICY: Readonly<Record<string, readonly PartialConfig[]>> = {
   reservation: [],
   culling: CULLING,
   'culling-saved': CULLING,
@@ -61,7 +61,7 @@ export const FRONTIER_CONFIGS: Readonly<Record<string, readonly PartialConfig[]>
 
 /** The `frontier` study: GPU-hours against delay, over the main options of each policy. */
 export function frontierStudy(options: StudyOptions = {}): Study {
-  const policies = Object.entries(FRONTIER_CONFIGS).flatMap(([policy, settings]) =>
+  const policies = Object.entries(FRONTIER_CONFIGS_BY_POLICY).flatMap(([policy, settings]) =>
     [{}, ...settings].map(
       (config): PolicyEntry => ({
         label: `${policy} ${formatOptionSet(config)}`.trim(),
@@ -76,7 +76,7 @@ export function frontierStudy(options: StudyOptions = {}): Study {
     title: `GPU-hours against delay in the scenario ${scenario}`,
     matrices: withWarmup({
       name: 'frontier',
-      traces: [excerptTrace(options)],
+      traces: [paperLengthTraceEntry(options)],
       policies,
       clusters: [{ ...PAPER_CLUSTER, config: { ...PAPER_CLUSTER.config, ...SCENARIOS[scenario] } }],
       seeds: seedsUpTo(options.seeds ?? SEEDS),
@@ -148,7 +148,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       ...[5_000, 60_000].map((ms) => cheapestWithin(ms, settings)),
       `${seeds.length} workloads drawn from ${trace}, each without ${warmup}. Percentiles are pooled over all their cells.`,
       'Under culling, users lose their variables; running their cells again is not counted.',
-      ...workRemarksOf(comparisonsOf(whole, [])),
+      ...unfinishedWorkRemarks(comparisonsOf(whole, [])),
     ],
   };
 }
@@ -167,7 +167,7 @@ function cheapestWithin(ms: number, settings: readonly Setting[]): string {
 /** Builds frontier.csv, with one row for each configuration of each policy. */
 function tableOf(settings: readonly Setting[]): ResultTable {
   const best = new Set(
-    Object.keys(FRONTIER_CONFIGS).flatMap((name) =>
+    Object.keys(FRONTIER_CONFIGS_BY_POLICY).flatMap((name) =>
       paretoFront(settings.filter(({ policy }) => policy === name)),
     ),
   );

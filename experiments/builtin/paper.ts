@@ -16,19 +16,24 @@ import {
   type SeedGroup,
   type SeedStatistics,
 } from '../report/comparison.ts';
+import { formatInterval, unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import { intervalTable } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
-import { formatInterval, workRemarksOf } from '../report/overview.ts';
 import { loadRun } from '../report/run-data.ts';
 import { policyFigures } from '../report/run-figures.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
-import { savingsFigure, savingsRange, savingsTable, sessionSplitMatrix } from './savings.ts';
 import {
-  excerptTrace,
+  savingsFigure,
+  savingsRange,
+  savingsTable,
+  sessionSplitMatrix,
+} from './session-split-savings.ts';
+import {
   longTrace,
   PAPER_CLUSTER,
+  paperLengthTraceEntry,
   policyEntries,
   type StudyOptions,
   seedsUpTo,
@@ -77,7 +82,7 @@ export function paperStudy(options: StudyOptions = {}): Study {
     {
       ...shared,
       name: EXCERPT,
-      traces: [excerptTrace(options)],
+      traces: [paperLengthTraceEntry(options)],
       policies: [
         ...policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva'),
         ...variants,
@@ -104,7 +109,7 @@ export function paperStudy(options: StudyOptions = {}): Study {
     matrices.push({
       ...matrices[0]!,
       name: OPENING,
-      traces: [excerptTrace(options, { fromHours: 0 })],
+      traces: [paperLengthTraceEntry(options, { fromHours: 0 })],
       policies: policyEntries('reservation', 'notebookos', 'lcp'),
       resample: false,
       cells: 'none',
@@ -142,7 +147,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       ...(await seasonFigures(rows.filter((row) => row.matrix === SEASON))),
       savingsFigure(rows),
     ],
-    remarks: [...ranges, ...workRemarksOf(comparisonsOf(rows, []))],
+    remarks: [...ranges, ...unfinishedWorkRemarks(comparisonsOf(rows, []))],
     lines,
   };
 }

@@ -1,15 +1,15 @@
 import { measureNamed } from '../../sim/record/measures.ts';
 import { curvesFigure } from '../figures/index.ts';
-import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
+import { type Matrix, SINGLE_EMPTY_OPTION_SET } from '../matrix/matrix.ts';
 import {
   comparisonsOf,
   createBaselineLookup,
   groupAcrossSeeds,
   measureGroup,
 } from '../report/comparison.ts';
+import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import { intervalTable, measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings } from '../report/findings.ts';
-import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { verdictsOf } from '../report/verdict.ts';
 import type { ResultRow } from '../store/result.ts';
@@ -34,7 +34,7 @@ export function scaleStudy(options: StudyOptions = {}): Study {
       ],
       policies: policyEntries('reservation', 'batch-fcfs', 'notebookos', 'lcp'),
       clusters: [{ label: `${hosts}x${GPUS_PER_HOST}`, config: { hosts } }],
-      options: NO_OPTIONS,
+      options: SINGLE_EMPTY_OPTION_SET,
       seeds: seedsUpTo(options.seeds ?? SEEDS),
       resample: true,
       cells: 'none',
@@ -78,6 +78,6 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
         measures,
       ),
     ],
-    remarks: workRemarksOf(comparisons),
+    remarks: unfinishedWorkRemarks(comparisons),
   };
 }

@@ -5,8 +5,8 @@ import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure, type Figure } from '../figures/index.ts';
 import type { OptionSet } from '../matrix/matrix.ts';
 import { comparisonsOf } from '../report/comparison.ts';
+import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import type { Findings } from '../report/findings.ts';
-import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import {
   type ConfidenceInterval,
@@ -24,9 +24,9 @@ import {
   withWarmup,
 } from './warm-up.ts';
 import {
-  excerptTrace,
   PAPER_CLUSTER,
   PAPER_HOST_COUNT,
+  paperLengthTraceEntry,
   policyEntries,
   type StudyOptions,
   seedsUpTo,
@@ -72,7 +72,7 @@ function cluster(name: ScenarioName, hosts = PAPER_HOST_COUNT): OptionSet {
 export function scenarioStudy(options: StudyOptions = {}): Study {
   const matrices = withWarmup({
     name: 'scenarios',
-    traces: [excerptTrace(options)],
+    traces: [paperLengthTraceEntry(options)],
     policies: [
       ...policyEntries(BASELINE),
       { label: `${BASELINE}, 10 min`, policy: BASELINE, config: { reclaimAfterMs: 600_000 } },
@@ -243,7 +243,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     lines: textTable(heads, shown).trimEnd().split('\n'),
     remarks: [
       'Means over the workloads, each without its first 3 hours, with 95 % intervals. Waiting includes suspension. The pooled p99 is that of the cells of all days together.',
-      ...workRemarksOf(
+      ...unfinishedWorkRemarks(
         comparisonsOf(
           rows.filter(({ matrix }) => matrix !== WARMUP_MATRIX_NAME),
           [],

@@ -2,25 +2,25 @@ import { OPTIONS } from '../../core/config/options.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type Figure, type TornadoRow, tornadoFigure } from '../figures/index.ts';
-import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
+import { type Matrix, SINGLE_EMPTY_OPTION_SET } from '../matrix/matrix.ts';
 import {
   comparisonsOf,
   createBaselineLookup,
   groupAcrossSeeds,
   measureGroup,
 } from '../report/comparison.ts';
+import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import { measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
-import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
 import { type ConfidenceInterval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
-import { savingsFigure, savingsTable, sessionSplitMatrix } from './savings.ts';
+import { savingsFigure, savingsTable, sessionSplitMatrix } from './session-split-savings.ts';
 import { SWEEPS, sweepFigures, sweepMatrices, sweepTable } from './sweeps.ts';
 import { type OptionVariation, optionLabel, sensitivityVariations } from './variations.ts';
 import {
-  excerptTrace,
   PAPER_CLUSTER,
+  paperLengthTraceEntry,
   policyEntries,
   type StudyOptions,
   seedsUpTo,
@@ -47,11 +47,11 @@ export function sensitivityStudy(options: StudyOptions = {}): Study {
   const seeds = options.seeds ?? SEEDS;
   const doubtful: Matrix = {
     name: OPTIONS_PART,
-    traces: [excerptTrace(options)],
+    traces: [paperLengthTraceEntry(options)],
     policies: policyEntries('reservation', POLICY),
     clusters: [PAPER_CLUSTER],
     options: [
-      ...NO_OPTIONS,
+      ...SINGLE_EMPTY_OPTION_SET,
       ...sensitivityVariations().map(({ label, config }) => ({ label, config })),
     ],
     seeds: seedsUpTo(seeds),
@@ -86,7 +86,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     figures: [...figures, ...sweepFigures(rows), savingsFigure(rows)],
     remarks: [
       `Every option whose default comes from a summary or is a guess was halved and doubled under ${POLICY}; ${SWEEPS.map(({ title }) => title.toLowerCase()).join(', ')} were varied over wider ranges.`,
-      ...workRemarksOf(comparisonsOf(rows, [])),
+      ...unfinishedWorkRemarks(comparisonsOf(rows, [])),
     ],
   };
 }

@@ -5,31 +5,31 @@ import { pluralize } from '../../core/text.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { makeFolder, writeWholeFile } from '../../util/files/output.ts';
+import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
 import { curvesFigure } from '../figures/curves.ts';
-import { darkModeCss, drawFigures, escapeText, type Figure } from '../figures/index.ts';
-import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/memory.ts';
+import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/gpu-memory-figure.ts';
+import { darkModeCss, drawFigures, escapeMarkup, type Figure } from '../figures/index.ts';
 import { writeCsv } from '../report/csv.ts';
 import type { ResultTable } from '../report/findings.ts';
 import { readMemoryTimeline } from '../report/memory-timeline.ts';
 import { figureHtml, htmlDocument, tableHtml } from '../report/page.ts';
-import { lossText } from '../report/run-figures.ts';
-import type { RunSource } from '../run/execute.ts';
+import { userLossText } from '../report/run-figures.ts';
+import type { RunReproductionInfo } from '../run/execute.ts';
 import { simulate } from '../run/simulate.ts';
 import {
   ASSUMPTIONS_TEXT,
   CLASS_PROFILE_NAME,
   CULLING_POLICY_NAME,
-  intervalText,
+  EVALUATED_POLICY_NAME,
   LOST_MINUTES_COLUMN,
   meanOverDays,
+  minutesIntervalText,
   OOM_ERRORS_COLUMN,
-  OUR_POLICY_NAME,
   PLAIN_POLICY_NAME,
   type ServerSpec,
   serverConfig,
-  tieText,
-} from './one-server.ts';
+  tieSuffix,
+} from './one-server-setup.ts';
 import {
   DEMO_POLICIES,
   type DemoServer,
@@ -50,7 +50,7 @@ export interface ServerReport {
 }
 
 const NAMES: Readonly<Record<string, string>> = {
-  [OUR_POLICY_NAME]: 'NotebookOS',
+  [EVALUATED_POLICY_NAME]: 'NotebookOS',
   [PLAIN_POLICY_NAME]: 'Plain sharing',
   [CULLING_POLICY_NAME]: 'Reserving, with culling',
 };
@@ -80,34 +80,34 @@ export async function writeServerReport(
       rivalsTable('people', 'With fewer people', people, (each) => `${each.server.users}`),
     ],
     command: commandOf(server),
-    day: join(out, 'day', OUR_POLICY_NAME),
+    day: join(out, 'day', EVALUATED_POLICY_NAME),
   };
   const { figures, styles } = drawFigures(
     [await typicalDay(server, given, join(out, 'day')), peopleFigure(people)],
-    { notebookos: NAMES[OUR_POLICY_NAME]! },
+    { notebookos: NAMES[EVALUATED_POLICY_NAME]! },
   );
   const [memory, curves] = figures;
   const tables = report.tables.map((table) => tableHtml(table, styles));
   const body = `<header><h1>One GPU server, simulated</h1>
-<p>${escapeText(report.finding[0])}</p>
-<p class="result">${escapeText(report.finding[1])}</p></header>
+<p>${escapeMarkup(report.finding[0])}</p>
+<p class="result">${escapeMarkup(report.finding[1])}</p></header>
 <main>${figureHtml({ ...memory!, panels: memory!.panels.slice(0, 2) })}
-<p>To watch that day in the dashboard: <code>npx nbos view ${escapeText(report.day)}</code></p>
+<p>To watch that day in the dashboard: <code>npx nbos view ${escapeMarkup(report.day)}</code></p>
 ${tables[0]}${tables[1]}${figureHtml(curves!)}${tables[2]}
 <div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p>
 <p>${ASSUMPTIONS_TEXT}
 <code>npx nbos experiment run sharing</code> changes these assumptions.</p></div>
-<h2>Try your own numbers</h2><p><code>${escapeText(report.command)}</code></p></main>`;
+<h2>Try your own numbers</h2><p><code>${escapeMarkup(report.command)}</code></p></main>`;
   makeFolder(join(out, 'figures'));
   const names = [...DEMO_POLICIES.map((name) => `day-${name}`), 'people-errors', 'people-minutes'];
   for (const [at, panel] of figures.flatMap(({ panels }) => panels).entries())
-    writeWholeFile(join(out, 'figures', `${names[at]}.svg`), panel);
+    writeFileAtomicallySync(join(out, 'figures', `${names[at]}.svg`), panel);
   writeDays(join(out, 'days.csv'), given);
   writeDays(join(out, 'people.csv'), people);
   writeDays(join(out, 'range.csv'), [...range, bound]);
   const style = `figure, section, .notes, main > p { margin: 0 0 1.5rem; }
 .panels { grid-template-columns: repeat(auto-fit, minmax(min(100%, 20rem), 1fr)); }`;
-  writeWholeFile(
+  writeFileAtomicallySync(
     join(out, 'report.html'),
     htmlDocument('One GPU server, simulated', body, style + darkModeCss(body)),
   );
@@ -158,9 +158,9 @@ function resultOf([ours, plain]: readonly VariantResult[], bound: VariantResult)
       : '';
   const errorsTie =
     meanOverDays(plain!.days, OOM_ERRORS_COLUMN).mean > 0
-      ? tieText(ours!.days, plain!.days, OOM_ERRORS_COLUMN)
+      ? tieSuffix(ours!.days, plain!.days, OOM_ERRORS_COLUMN)
       : '';
-  return `Each person loses ${mean(ours!, LOST_MINUTES_COLUMN)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST_MINUTES_COLUMN)} if GPU memory were unlimited${tieText(ours!.days, bound.days, LOST_MINUTES_COLUMN)}. With plain sharing, each loses ${mean(plain!, LOST_MINUTES_COLUMN)} minutes${tieText(ours!.days, plain!.days, LOST_MINUTES_COLUMN)}, and neighbours cause ${mean(plain!, OOM_ERRORS_COLUMN)} out-of-memory errors a day${remaining}${errorsTie}.`;
+  return `Each person loses ${mean(ours!, LOST_MINUTES_COLUMN)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST_MINUTES_COLUMN)} if GPU memory were unlimited${tieSuffix(ours!.days, bound.days, LOST_MINUTES_COLUMN)}. With plain sharing, each loses ${mean(plain!, LOST_MINUTES_COLUMN)} minutes${tieSuffix(ours!.days, plain!.days, LOST_MINUTES_COLUMN)}, and neighbours cause ${mean(plain!, OOM_ERRORS_COLUMN)} out-of-memory errors a day${remaining}${errorsTie}.`;
 }
 
 function givenTable(given: readonly VariantResult[]): ResultTable {
@@ -170,8 +170,8 @@ function givenTable(given: readonly VariantResult[]): ResultTable {
     columns: ['policy', 'out-of-memory errors a day', 'minutes lost per user', 'worst-off user'],
     rows: given.map(({ variant, policy, days }) => [
       variant.kind === 'bound' ? 'Unlimited GPU memory' : NAMES[policy]!,
-      intervalText(meanOverDays(days, OOM_ERRORS_COLUMN)),
-      intervalText(meanOverDays(days, LOST_MINUTES_COLUMN)),
+      minutesIntervalText(meanOverDays(days, OOM_ERRORS_COLUMN)),
+      minutesIntervalText(meanOverDays(days, LOST_MINUTES_COLUMN)),
       minutesText(meanOverDays(days, WORST).mean),
     ]),
   };
@@ -196,11 +196,11 @@ function rivalsTable(
       'minutes, plain',
     ],
     rows: outcomes
-      .filter(({ policy }) => policy === OUR_POLICY_NAME)
+      .filter(({ policy }) => policy === EVALUATED_POLICY_NAME)
       .map((ours) => {
         const rival = plain.find(({ variant }) => variant.server === ours.variant.server)!;
         const means = [OOM_ERRORS_COLUMN, LOST_MINUTES_COLUMN].flatMap((column) =>
-          [ours, rival].map(({ days }) => intervalText(meanOverDays(days, column))),
+          [ours, rival].map(({ days }) => minutesIntervalText(meanOverDays(days, column))),
         );
         return [labelOf(ours.variant), ...means];
       }),
@@ -213,7 +213,7 @@ function peopleFigure(people: readonly VariantResult[]): Figure {
       .filter(({ policy }) => policy !== CULLING_POLICY_NAME)
       .map(({ policy, variant, days }) => ({
         // This name gives the line the colour that NotebookOS has in every report.
-        policy: policy === OUR_POLICY_NAME ? 'notebookos' : NAMES[PLAIN_POLICY_NAME]!,
+        policy: policy === EVALUATED_POLICY_NAME ? 'notebookos' : NAMES[PLAIN_POLICY_NAME]!,
         x: variant.server.users,
         value: meanOverDays(days, column),
       }));
@@ -265,7 +265,7 @@ async function typicalDay(
     const config = { ...serverConfig(server), seed };
     const out = join(folder, policy);
     const resolved = await resolvePolicy(policy, config);
-    const source: RunSource = {
+    const source: RunReproductionInfo = {
       trace: { synthesize: request },
       seed,
       resample: false,
@@ -279,7 +279,7 @@ async function typicalDay(
       out,
       policy === CULLING_POLICY_NAME ? config.gpuSizeMb : 0,
     );
-    courses.push({ name: NAMES[policy]!, result: lossText(summary), samples });
+    courses.push({ name: NAMES[policy]!, result: userLossText(summary), samples });
   }
   return memoryFigure(
     "The GPUs' memory on a day with a typical difference",

@@ -1,13 +1,13 @@
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
+import type { PeopleProfileName } from '../../traces/synthesize/lab-and-class-traces.ts';
 import {
   CLASS_PROFILE_NAME,
   CULLING_POLICY_NAME,
-  OUR_POLICY_NAME,
+  EVALUATED_POLICY_NAME,
   PLAIN_POLICY_NAME,
   type ServerSpec,
-} from './one-server.ts';
+} from './one-server-setup.ts';
 
 /** What `nbos demo --server` simulates: the reader's server, and changes of one thing each. */
 
@@ -37,7 +37,11 @@ export interface VariantResult {
   readonly days: readonly { readonly seed: number; readonly summary: RunSummary }[];
 }
 
-export const DEMO_POLICIES = [OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME] as const;
+export const DEMO_POLICIES = [
+  EVALUATED_POLICY_NAME,
+  PLAIN_POLICY_NAME,
+  CULLING_POLICY_NAME,
+] as const;
 /** The other sizes of the group, as multiples of `--users`. */
 const PEOPLE_FACTORS = [0.5, 0.75];
 const MODELS_GB = [2, 5, 10];
@@ -54,11 +58,11 @@ export function variantsOf(server: DemoServer): ServerVariant[] {
       kind,
       label,
       server: { ...server, ...change },
-      policies: [OUR_POLICY_NAME, PLAIN_POLICY_NAME],
+      policies: [EVALUATED_POLICY_NAME, PLAIN_POLICY_NAME],
     };
   };
   const without = (label: string, config: PartialConfig): ServerVariant => {
-    return { kind: 'range', label, server, config, policies: [OUR_POLICY_NAME] };
+    return { kind: 'range', label, server, config, policies: [EVALUATED_POLICY_NAME] };
   };
   const sizes = new Set(PEOPLE_FACTORS.map((factor) => Math.ceil(factor * users)));
   const models = profile.endsWith('-mixed') ? [] : MODELS_GB;

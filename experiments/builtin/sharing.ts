@@ -1,7 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { minutesText } from '../../sim/record/measures.ts';
-import type { PeopleProfileName } from '../../traces/synthesize/people.ts';
+import type { PeopleProfileName } from '../../traces/synthesize/lab-and-class-traces.ts';
 import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure } from '../figures/index.ts';
 import type { Matrix } from '../matrix/matrix.ts';
@@ -18,18 +18,18 @@ import {
   DEFAULT_DAY_COUNT,
   DEFAULT_SERVER,
   dayTraceEntry,
-  goalText,
+  EVALUATED_POLICY_NAME,
+  goalOutcomeText,
   heldOutSeeds,
-  intervalText,
   LOST_MINUTES_COLUMN,
   meanOverDays,
+  minutesIntervalText,
   OOM_ERRORS_COLUMN,
-  OUR_POLICY_NAME,
   PLAIN_POLICY_NAME,
-  ramConfig,
+  parkingConfigForRam,
   serverConfig,
-  tieText,
-} from './one-server.ts';
+  tieSuffix,
+} from './one-server-setup.ts';
 import { policyEntries, type StudyOptions, studyCommandOf } from './workloads.ts';
 
 /** A lesson should have fewer out-of-memory errors a day than this. */
@@ -45,7 +45,7 @@ const PART = {
 const AS_ASSUMED = { 'as assumed': {} };
 const TIDY = { peakShare: 0, oversizedShare: 0, scriptShare: 0 };
 const CRAMPED = {
-  'a host with 32 GB of RAM': ramConfig(32),
+  'a host with 32 GB of RAM': parkingConfigForRam(32),
   'the driver cannot park': { parking: false },
 };
 const VARIATIONS = {
@@ -81,8 +81,8 @@ export function sharingStudy(options: StudyOptions = {}): Study {
     traces: profiles.map((profile) => dayTraceEntry(profile, profile, CLASS_USER_COUNT)),
     policies:
       name === PART.profiles
-        ? policyEntries(PLAIN_POLICY_NAME, CULLING_POLICY_NAME, OUR_POLICY_NAME)
-        : policyEntries(PLAIN_POLICY_NAME, OUR_POLICY_NAME),
+        ? policyEntries(PLAIN_POLICY_NAME, CULLING_POLICY_NAME, EVALUATED_POLICY_NAME)
+        : policyEntries(PLAIN_POLICY_NAME, EVALUATED_POLICY_NAME),
     clusters: [{ label: 'one server', config: serverConfig(DEFAULT_SERVER) }],
     options: Object.entries(sets).map(([label, config]) => ({ label, config })),
     seeds: heldOutSeeds(days),
@@ -120,7 +120,7 @@ function conclude(rows: readonly ResultRow[]): Findings {
         each.trace === trace &&
         each.options === options,
     );
-  const ours = groups.filter(({ policy }) => policy === OUR_POLICY_NAME);
+  const ours = groups.filter(({ policy }) => policy === EVALUATED_POLICY_NAME);
   const table: ResultTable = {
     name: 'sharing',
     title: 'Minutes lost per user and day, and out-of-memory errors per day',
@@ -128,18 +128,18 @@ function conclude(rows: readonly ResultRow[]): Findings {
     columns: [
       'workload',
       'days',
-      OUR_POLICY_NAME,
+      EVALUATED_POLICY_NAME,
       PLAIN_POLICY_NAME,
       CULLING_POLICY_NAME,
-      `errors, ${OUR_POLICY_NAME}`,
+      `errors, ${EVALUATED_POLICY_NAME}`,
       `errors, ${PLAIN_POLICY_NAME}`,
     ],
     rows: ours.map((own) => [
       `${own.trace}, ${own.options}`,
       own.rows.length,
-      ...[OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map((policy) => {
+      ...[EVALUATED_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map((policy) => {
         const rival = rivalOf(own, policy);
-        return rival === undefined ? '-' : intervalText(lostBy(rival));
+        return rival === undefined ? '-' : minutesIntervalText(lostBy(rival));
       }),
       ...[own, rivalOf(own, PLAIN_POLICY_NAME)!].map((each) => errorsOf(each).toFixed(2)),
     ]),
@@ -149,10 +149,10 @@ function conclude(rows: readonly ResultRow[]): Findings {
     ({ part, trace }) => part === PART.profiles && trace === CLASS_PROFILE_NAME,
   )!;
   const plain = rivalOf(lesson, PLAIN_POLICY_NAME)!;
-  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}${tieText(lesson.rows, plain.rows, OOM_ERRORS_COLUMN)}`;
-  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}${tieText(lesson.rows, plain.rows, LOST_MINUTES_COLUMN)}`;
+  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}${tieSuffix(lesson.rows, plain.rows, OOM_ERRORS_COLUMN)}`;
+  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}${tieSuffix(lesson.rows, plain.rows, LOST_MINUTES_COLUMN)}`;
   return {
-    finding: `A lesson of ${CLASS_USER_COUNT} under ${OUR_POLICY_NAME} and ${PLAIN_POLICY_NAME}: ${errors}, and ${minutes}.`,
+    finding: `A lesson of ${CLASS_USER_COUNT} under ${EVALUATED_POLICY_NAME} and ${PLAIN_POLICY_NAME}: ${errors}, and ${minutes}.`,
     tables: [table],
     figures: [
       barsFigure(
@@ -164,18 +164,20 @@ function conclude(rows: readonly ResultRow[]): Findings {
           .map((own) => ({
             title: own.trace,
             unit: 'minutes lost per user and day',
-            values: [OUR_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map((policy) => ({
-              group: policy,
-              policy,
-              value: lostBy(rivalOf(own, policy)!),
-            })),
+            values: [EVALUATED_POLICY_NAME, PLAIN_POLICY_NAME, CULLING_POLICY_NAME].map(
+              (policy) => ({
+                group: policy,
+                policy,
+                value: lostBy(rivalOf(own, policy)!),
+              }),
+            ),
           })),
       ),
     ],
     lines: [
       table.title,
       textTable(table.columns, table.rows),
-      goalText(
+      goalOutcomeText(
         PLAIN_POLICY_NAME,
         `on a lesson, under ${GOAL_ERRORS} errors a day and fewer minutes lost`,
         `${errors}, and ${minutes}`,
@@ -203,5 +205,10 @@ function errorsOf({ rows }: SeedGroup): number {
 function crampedGoal(own: SeedGroup, plain: SeedGroup): string {
   const factor = lostBy(own).mean / lostBy(plain).mean;
   const wanted = `${GOAL_CRAMPED_FACTOR} times the minutes lost (${own.trace}, ${own.options})`;
-  return goalText(PLAIN_POLICY_NAME, wanted, factor.toFixed(2), factor <= GOAL_CRAMPED_FACTOR);
+  return goalOutcomeText(
+    PLAIN_POLICY_NAME,
+    wanted,
+    factor.toFixed(2),
+    factor <= GOAL_CRAMPED_FACTOR,
+  );
 }

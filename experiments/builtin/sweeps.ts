@@ -2,7 +2,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { measureNamed } from '../../sim/record/measures.ts';
 import { curvesFigure, type Figure } from '../figures/index.ts';
-import { type Matrix, NO_OPTIONS } from '../matrix/matrix.ts';
+import { type Matrix, SINGLE_EMPTY_OPTION_SET } from '../matrix/matrix.ts';
 import {
   type BaselineLookup,
   createBaselineLookup,
@@ -14,9 +14,9 @@ import { measureDisplayFormat } from '../report/default-analysis.ts';
 import type { ResultTable } from '../report/findings.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
-  excerptOfMonth,
-  excerptTrace,
+  monthWindowTraceSpec,
   PAPER_CLUSTER,
+  paperLengthTraceEntry,
   policyEntries,
   type StudyOptions,
   seedsUpTo,
@@ -91,16 +91,25 @@ export function sweepMatrices(options: StudyOptions, seeds: number): Matrix[] {
     if (config === undefined) {
       const traces = values.map((value) => ({
         label: String(value),
-        spec: excerptOfMonth(options, { gapScale: value }),
+        spec: monthWindowTraceSpec(options, { gapScale: value }),
       }));
       const names = policyEntries('reservation', ...sweep.policies);
-      return [{ ...shared, name, traces, policies: names, options: NO_OPTIONS, cells: 'none' }];
+      return [
+        {
+          ...shared,
+          name,
+          traces,
+          policies: names,
+          options: SINGLE_EMPTY_OPTION_SET,
+          cells: 'none',
+        },
+      ];
     }
-    const traces = [excerptTrace(options)];
+    const traces = [paperLengthTraceEntry(options)];
     const settings = values.map((value) => ({ label: String(value), config: config(value) }));
     const base = policyEntries('reservation');
     return [
-      { ...shared, name, traces, policies: base, options: NO_OPTIONS, cells: 'none' },
+      { ...shared, name, traces, policies: base, options: SINGLE_EMPTY_OPTION_SET, cells: 'none' },
       {
         ...shared,
         name,

@@ -43,7 +43,10 @@ export function seedsUpTo(count: number): number[] {
  * A 17.5-hour workload that fits the paper's cluster: a window of the user's trace if one is given,
  * else the synthetic demo workload.
  */
-export function excerptTrace({ trace }: StudyOptions, changes: TraceChanges = {}): TraceEntry {
+export function paperLengthTraceEntry(
+  { trace }: StudyOptions,
+  changes: TraceChanges = {},
+): TraceEntry {
   if (trace === undefined) return { label: 'demo', spec: { demo: {}, ...changes } };
   const spec: TraceSpec = { path: trace, ...windowed(changes) };
   return { label: `${basename(trace)}, ${WINDOW_HOURS} h`, spec };
@@ -53,7 +56,7 @@ export function excerptTrace({ trace }: StudyOptions, changes: TraceChanges = {}
  * A 17.5-hour window of the user's trace, or else of a synthetic month. Unlike the demo workload,
  * that month has full-length sessions, so splitting sessions affects it as it affects a real trace.
  */
-export function excerptOfMonth(options: StudyOptions, changes: TraceChanges): TraceSpec {
+export function monthWindowTraceSpec(options: StudyOptions, changes: TraceChanges): TraceSpec {
   if (options.trace !== undefined) return { path: options.trace, ...windowed(changes) };
   return { synthesize: month(), ...windowed(changes) };
 }
@@ -107,7 +110,7 @@ export function splitRuleLabel({
 export function tracesBySplitRule(options: StudyOptions): TraceEntry[] {
   return allSessionSplitRules().map((cut) => ({
     label: splitRuleLabel(cut),
-    spec: excerptOfMonth(options, {
+    spec: monthWindowTraceSpec(options, {
       ...(cut.splitGapHours === undefined ? {} : { splitGapHours: cut.splitGapHours }),
       ...(cut.endPadMin > 0 ? { endPadMin: cut.endPadMin } : {}),
       ...(cut.splitOnGpuChange ? { splitOnGpuChange: true } : {}),

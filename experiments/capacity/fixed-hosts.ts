@@ -48,11 +48,11 @@ export async function simulateFixedCluster(
   try {
     return await simulateToFolder({ trace, policy: cluster.policy, config, signal });
   } catch (error) {
-    if (isOversize(error)) return undefined;
+    if (isTraceOversizeError(error)) return undefined;
     throw error;
   }
 }
 
-export function isOversize(error: unknown): error is NbosError {
+export function isTraceOversizeError(error: unknown): error is NbosError {
   return error instanceof NbosError && error.code === 'trace-oversize';
 }

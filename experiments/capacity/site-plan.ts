@@ -1,11 +1,11 @@
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
-import { delayMinutes } from '../../sim/record/measures.ts';
+import { dailyWaitOrLostMinutes } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
-import { totalCellWork } from '../../traces/native/import-notes.ts';
-import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
+import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
+import { sessionsByUser, withMoreUsers } from '../../traces/native/resample-users.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import {
   type FixedCluster,
@@ -13,14 +13,14 @@ import {
   simulateFixedCluster,
   workThatFitsCluster,
 } from './fixed-hosts.ts';
-import { findFewestHosts } from './plan.ts';
-import { type CapacitySearch, runSearches, type SearchOptions } from './searches.ts';
+import { findFewestHosts } from './plan-hosts.ts';
+import { findLargestFittingCount } from './plan-users.ts';
+import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
 import { notebooksNeverOverlap } from './small-workload.ts';
 import { isTargetMet, parseTarget, type ServiceLevelTarget } from './target.ts';
-import { maxThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
-export const MAX_GROWTH = 5;
+export const MAX_SITE_GROWTH_FACTOR = 5;
 const DAY_MS = 86_400_000;
 /**
  * When searching for how many more users fit on a cluster, the longest total wait of any user may
@@ -135,7 +135,7 @@ export async function planSite(
     ...policies.map((each) => ({ ...asked, policy: each })),
     ...variations.map((variation) => ({ ...asked, policy: policies[0]!, variation })),
   ];
-  const sizings = await runSearches(SITE_SEARCH, searches, options);
+  const sizings = await runSearches(SITE_SIZING_SEARCH_TASK, searches, options);
   return {
     users,
     isApart,
@@ -144,16 +144,17 @@ export async function planSite(
   };
 }
 
-export const SITE_SEARCH: CapacitySearch<SiteSearch, ClusterSizing | PolicySizing> = {
-  name: 'site',
-  async perform(search, signal) {
-    const { policy } = await resolvePolicy(search.policy, { fixed: true });
-    const trials = new Trials({ ...search, policy }, search, signal);
-    if (search.variation !== undefined) return size(search.variation.name, search, trials);
-    const room = await roomForUsers(search, trials);
-    return { ...(await size(policy.name, search, trials)), ...room };
-  },
-};
+export const SITE_SIZING_SEARCH_TASK: CapacitySearchTask<SiteSearch, ClusterSizing | PolicySizing> =
+  {
+    name: 'site',
+    async perform(search, signal) {
+      const { policy } = await resolvePolicy(search.policy, { fixed: true });
+      const trials = new Trials({ ...search, policy }, search, signal);
+      if (search.variation !== undefined) return size(search.variation.name, search, trials);
+      const room = await roomForUsers(search, trials);
+      return { ...(await size(policy.name, search, trials)), ...room };
+    },
+  };
 
 function variationsOf(usual: Config, users: number): Variation[] {
   const models = (name: string, factor: number): Variation => ({
@@ -183,10 +184,10 @@ function variationsOf(usual: Config, users: number): Variation[] {
 }
 
 /** The largest cluster that the searches for a site try. */
-export function largestCluster(today: FixedCluster): FixedCluster {
+export function largestClusterToSearch(today: FixedCluster): FixedCluster {
   const { hostTypes } = fixedConfig(today);
   const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
-  return { ...today, hosts: Math.min(allowed, MAX_GROWTH * today.hosts) };
+  return { ...today, hosts: Math.min(allowed, MAX_SITE_GROWTH_FACTOR * today.hosts) };
 }
 
 /** The simulations of one search. Each is run once, however often the search asks for it. */
@@ -205,7 +206,7 @@ class Trials {
     const config = { ...today.config, ...variation?.config };
     const { replicas, seed } = fixedConfig({ ...today, config });
     this.replicas = replicas;
-    this.#cluster = largestCluster({ ...today, config: { ...config, replicas } });
+    this.#cluster = largestClusterToSearch({ ...today, config: { ...config, replicas } });
     this.maxHosts = this.#cluster.hosts;
     const factor = variation?.modelFactor;
     const scaled = factor === undefined ? trace : scaleGpuMemory(trace, factor);
@@ -220,7 +221,7 @@ class Trials {
     const gpus = Math.max(1, ...hostTypesOf(fixedConfig(this.#cluster)).map((type) => type.gpus));
     const growth = 1 + this.#addedUsers / sessionsByUser(this.#trace).length;
     return Math.ceil(
-      (growth * totalCellWork(this.#trace)) / 1000 / Math.max(1, this.#trace.endMs) / gpus,
+      (growth * totalCellGpuMillisMs(this.#trace)) / 1000 / Math.max(1, this.#trace.endMs) / gpus,
     );
   }
 
@@ -276,8 +277,10 @@ async function roomForUsers(
   const isGood = (run: RunSummary): boolean =>
     isTargetMet(target, run) && Number(run['worst_user_waited_hours']) <= maxHours;
   const users = sessionsByUser(trace).length;
-  const limit = (MAX_GROWTH - 1) * users;
-  const moreUsers = await maxThatFit(users, limit, (more) => trials.every(hosts, isGood, more));
+  const limit = (MAX_SITE_GROWTH_FACTOR - 1) * users;
+  const moreUsers = await findLargestFittingCount(users, limit, (more) =>
+    trials.every(hosts, isGood, more),
+  );
   return { moreUsers, isAtLimit: moreUsers === limit };
 }
 
@@ -293,7 +296,7 @@ async function size(name: string, search: SiteSearch, trials: Trials): Promise<C
   const hosts = await fewestFor(search.target);
   const summaries = await trials.all(hosts ?? maxHosts);
   const worst = (column: string): number => worstOf(summaries, column);
-  const dailyWaitMinutes = Math.max(...summaries.map((each) => delayMinutes(each)));
+  const dailyWaitMinutes = Math.max(...summaries.map((each) => dailyWaitOrLostMinutes(each)));
   const nearlyAsGood = {
     ...parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`),
     dailyWaitMinutes: 1.1 * dailyWaitMinutes + 1,
@@ -313,7 +316,7 @@ async function size(name: string, search: SiteSearch, trials: Trials): Promise<C
     delayP99Ms: worst('delay_p99_ms'),
     dailyWaitMinutes,
     worstUserDailyWaitMinutes: Math.max(
-      ...summaries.map((each) => delayMinutes(each, 'worst_user_')),
+      ...summaries.map((each) => dailyWaitOrLostMinutes(each, 'worst_user_')),
     ),
     worstUserHours: worst('worst_user_waited_hours'),
     waitedHours: worst('waited_hours'),

@@ -32,7 +32,7 @@ export function smallWorkloadWarning(
 /** A trace shows contention only if this share of its notebooks opened while another was open. */
 const MIN_TOGETHER_SHARE = 0.25;
 
-export const NO_OVERLAP_TEXT =
+export const NO_NOTEBOOK_OVERLAP_WARNING =
   'these notebooks were seldom or never open together, so they do not show how many people a server carries. Record a busy week of your site with nbos trace recorder, or try your numbers with nbos demo --server.';
 
 /** Whether the notebooks ran one after another, as those of one person or of a collection do. */

@@ -1,7 +1,7 @@
 import { DURATION_FORMAT_HINT, formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { delayMinutes } from '../../sim/record/measures.ts';
+import { dailyWaitOrLostMinutes } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 
@@ -68,7 +68,7 @@ function numberIn(text: string): number {
 const MINUTE_MS = 60_000;
 /** A user is locked out who waits this long for one cell to start, or twice as long a day. */
 const LOCKED_OUT_MS = 60 * MINUTE_MS;
-export const LOCK_OUT_TEXT =
+export const LOCKOUT_RULE_TEXT =
   'No user may be locked out: wait an hour for one cell to start, or two hours a day, unless your limit allows longer waits.';
 
 /**
@@ -76,7 +76,7 @@ export const LOCK_OUT_TEXT =
  */
 export function locksOutUser(summary: RunSummary, acceptedMs: number): boolean {
   const limitMs = Math.max(LOCKED_OUT_MS, acceptedMs);
-  const dailyMs = MINUTE_MS * delayMinutes(summary, 'worst_user_');
+  const dailyMs = MINUTE_MS * dailyWaitOrLostMinutes(summary, 'worst_user_');
   return Number(summary['delay_max_ms']) > limitMs || dailyMs > 2 * limitMs;
 }
 
@@ -87,7 +87,7 @@ export function isTargetMet(target: ServiceLevelTarget, summary: RunSummary): bo
   if (typeof measured !== 'number' || Number(summary['unfinished']) > 0) return false;
   const msPerUnit = column.endsWith('_minutes') ? MINUTE_MS : Number(column.startsWith('delay_'));
   if (locksOutUser(summary, msPerUnit * value)) return false;
-  if (delayMinutes(summary) > dailyWaitMinutes) return false;
+  if (dailyWaitOrLostMinutes(summary) > dailyWaitMinutes) return false;
   return isMost ? measured < value : measured > value;
 }
 

@@ -9,16 +9,22 @@ import {
 } from '../../sim/record/measures.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import type { MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
+import { mergeRecordings, type RecordedWork } from '../../sim/recorded/merge-recordings.ts';
+import {
+  recordedWorkToTrace,
+  type TraceWithOptions,
+} from '../../sim/recorded/recording-to-trace.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
-import { recordedWorkToTrace, type TraceWithOptions } from '../../sim/recorded/workload.ts';
 import { buildRunConfig, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { textTable } from '../../util/text/text-table.ts';
-import { fittedLatencies, noTransferTimeOptions, parkingWarnings } from './fitted-latencies.ts';
-import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
+import {
+  fewParkingSamplesWarnings,
+  fittedLatencies,
+  noTransferTimeOptions,
+} from './fitted-latencies.ts';
 import {
   type JournalPart,
   joinLastRunParts,
@@ -27,9 +33,14 @@ import {
   readJournal,
   whyReplayDiverges,
 } from './journal.ts';
-import { recordedPeakCluster, sharedGpuMemoryOf, withFittingReplicas } from './recorded-site.ts';
-import { readHistory } from './run-history.ts';
-import { type StepSamples, stepSamples } from './step-samples.ts';
+import { stepSamplesFromHistory, summaryFromHistory } from './metrics-from-history.ts';
+import {
+  capReplicasToFittingHosts,
+  measuredGpuMemoryOfPart,
+  peakClusterOptions,
+} from './recorded-site.ts';
+import { readHistoryFromReports } from './run-history.ts';
+import { collectStepDurations, type StepDurationSamples } from './step-samples.ts';
 import { summarizeLiveRun } from './write-run.ts';
 
 /** One metric, such as the median delay, compared between a live run and its simulations. */
@@ -100,7 +111,7 @@ export async function measureFidelity(
   const summary = measured.summary();
   const samples = measured.samples();
   const fitted = fittedLatencies(samples);
-  warnings.push(...parkingWarnings(samples));
+  warnings.push(...fewParkingSamplesWarnings(samples));
   const simulated = await simulations(run, fitted);
   const headlines = headlinesOf(MEASURES, summary, simulated);
   const heldOut = await heldOutOf(run);
@@ -141,14 +152,14 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
   const { part } = joinLastRunParts(await readJournal(folder));
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
   const why = whyReplayDiverges(part);
-  const memory = why === '' ? sharedGpuMemoryOf(part) : undefined;
+  const memory = why === '' ? measuredGpuMemoryOfPart(part) : undefined;
   const measured = why === '' ? repeated(part, name, memory) : await recorded(folder, part);
   const workload = recordedWorkToTrace(measured.work, name);
   if (workload === undefined)
     throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
   const { trace, options } = workload;
-  const site = part.config.fixed ? recordedPeakCluster(part) : {};
-  const cluster = withFittingReplicas(site, trace);
+  const site = part.config.fixed ? peakClusterOptions(part) : {};
+  const cluster = capReplicasToFittingHosts(site, trace);
   const warnings =
     cluster.replicas === site.replicas
       ? []
@@ -165,7 +176,7 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
 interface Measured {
   readonly work: RecordedWork;
   summary(counts?: (session: number) => boolean): RunSummary;
-  samples(counts?: (session: number) => boolean): StepSamples;
+  samples(counts?: (session: number) => boolean): StepDurationSamples;
 }
 
 /**
@@ -177,22 +188,22 @@ function repeated(
   name: string,
   memory: MeasuredGpuMemory | undefined,
 ): Measured {
-  const work = recordedWork([{ ...journalPartHistory(part), gpuMemoryMb: memory?.sessionMb }]);
+  const work = mergeRecordings([{ ...journalPartHistory(part), gpuMemoryMb: memory?.sessionMb }]);
   return {
     work,
     summary: (counts) => summarizeLiveRun(part, work, name, { counts }).summary,
-    samples: (counts) => stepSamples(part, counts),
+    samples: (counts) => collectStepDurations(part, counts),
   };
 }
 
 async function recorded(folder: string, part: JournalPart): Promise<Measured> {
-  const reports = await readHistory(folder);
+  const reports = await readHistoryFromReports(folder);
   const history = reports.hasCells && reports.hosts.length > 0 ? reports : journalPartHistory(part);
   return {
-    work: recordedWork([history]),
+    work: mergeRecordings([history]),
     summary: (counts) =>
-      (counts === undefined ? reports.summary : undefined) ?? summaryOfRecord(history, counts),
-    samples: (counts) => samplesOfRecord(history, counts),
+      (counts === undefined ? reports.summary : undefined) ?? summaryFromHistory(history, counts),
+    samples: (counts) => stepSamplesFromHistory(history, counts),
   };
 }
 

@@ -1,14 +1,14 @@
 import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.ts';
 import { pluralize } from '../../core/text.ts';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import type { StepSamples } from './step-samples.ts';
+import type { StepDurationSamples } from './step-samples.ts';
 
 /**
  * Simulator options that reproduce a live run's step durations, as quantiles of each step. Steps
  * that did not occur keep their defaults. Model and data set sizes are cleared, because loading
  * them would add time that no live cell spent.
  */
-export function fittedLatencies(samples: StepSamples): PartialConfig {
+export function fittedLatencies(samples: StepDurationSamples): PartialConfig {
   const { election, executorChange } = samples;
   const deviceStartMs = mean(samples.deviceLoad);
   return {
@@ -86,7 +86,7 @@ function starts({
   prewarmedStart,
   openingStart,
   renewal,
-}: StepSamples): PartialConfig {
+}: StepDurationSamples): PartialConfig {
   return {
     // If no cell waited for a cold start, use the start times of the prewarm pool's containers.
     ...table('coldStartMs', coldStart.length > 0 ? coldStart : poolStart),
@@ -109,7 +109,7 @@ function hostStarts(samples: readonly number[]): PartialConfig {
  * host memory), and to restore, end and rebuild a process. The simulator adds no transfer time on
  * top, because `fittedLatencies` clears the model sizes.
  */
-function gpuTimes(samples: StepSamples): PartialConfig {
+function gpuTimes(samples: StepDurationSamples): PartialConfig {
   const median = (list: readonly number[]): number | undefined =>
     list.length === 0 ? undefined : quantileSorted(sortedCopy(Float64Array.from(list)), 0.5);
   const both = median(samples.parkAndRestore);
@@ -133,7 +133,7 @@ function gpuTimes(samples: StepSamples): PartialConfig {
 const ENOUGH_PARKINGS = 10;
 
 /** Warns if the simulated times for parking and restoring rest on few measurements. */
-export function parkingWarnings(samples: StepSamples): string[] {
+export function fewParkingSamplesWarnings(samples: StepDurationSamples): string[] {
   const count = samples.park.length + samples.restore.length + samples.parkAndRestore.length;
   if (count === 0 || count >= ENOUGH_PARKINGS) return [];
   const { parkMs = 0, unparkMs = 0 } = gpuTimes(samples);

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { recordedConfig } from '../../core/config/config.ts';
+import { resolveRecordedConfig } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
@@ -11,9 +11,9 @@ import {
   effectsTextForHash,
   JOURNAL_FILE,
   JOURNAL_VERSION,
-  type JournalEffects,
+  type JournalEffectsHash,
   type JournalLine,
-  type JournalSession,
+  type JournalSessionLine,
   type JournalStart,
 } from '../../core/record/journal.ts';
 import { historyOfJournalPart, type JournalHistory } from '../../core/record/journal-history.ts';
@@ -38,10 +38,10 @@ export interface JournalPart {
   readonly lines: readonly JournalLine[];
   readonly events: readonly SchedulerEvent[];
   /** the journal lines that identify each notebook session, by the session number in events */
-  readonly sessions: ReadonlyMap<number, JournalSession>;
+  readonly sessions: ReadonlyMap<number, JournalSessionLine>;
   /** each host's id, by the host number that events use */
   readonly hosts: ReadonlyMap<number, string>;
-  readonly hashes: readonly JournalEffects[];
+  readonly hashes: readonly JournalEffectsHash[];
 }
 
 /** Reads journal.ndjson of a run folder. @throws NbosError file-not-found, as `parseJournal` */
@@ -92,9 +92,9 @@ export async function parseJournal(text: string, where: string): Promise<Journal
 interface Mutable extends JournalPart {
   readonly lines: JournalLine[];
   readonly events: SchedulerEvent[];
-  readonly sessions: Map<number, JournalSession>;
+  readonly sessions: Map<number, JournalSessionLine>;
   readonly hosts: Map<number, string>;
-  readonly hashes: JournalEffects[];
+  readonly hashes: JournalEffectsHash[];
 }
 
 function lineOf(row: string): JournalLine | undefined {
@@ -124,7 +124,7 @@ async function startedPart(start: JournalStart, place: string): Promise<Mutable>
       throw error;
     },
   );
-  const config = recordedConfig(start.config);
+  const config = resolveRecordedConfig(start.config);
   const names = { sessions: new Map(), hosts: new Map() };
   return { start, policy, config, lines: [], events: [], ...names, hashes: [] };
 }

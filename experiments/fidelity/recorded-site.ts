@@ -9,7 +9,7 @@ import { type JournalPart, replayJournalPart } from './journal.ts';
 const MAX_ADDED_HOSTS = 1_000_000;
 
 /** Options for the largest set of hosts that were up at once, as those described themselves. */
-export function recordedPeakCluster({ start, config, events }: JournalPart): PartialConfig {
+export function peakClusterOptions({ start, config, events }: JournalPart): PartialConfig {
   const types = start.snapshot?.live?.hostTypes ?? [];
   const up = new Map<number, HostType | undefined>();
   for (const { id, type, upAt, endAt } of start.snapshot?.hosts ?? [])
@@ -40,7 +40,7 @@ export function recordedPeakCluster({ start, config, events }: JournalPart): Par
  * Limits `replicas` to the number of hosts with enough GPUs for every notebook. A live site gives a
  * large notebook fewer replicas, but the simulator has one number for all, and would not run it.
  */
-export function withFittingReplicas(
+export function capReplicasToFittingHosts(
   cluster: PartialConfig,
   { sessions, shapes }: Trace,
 ): PartialConfig {
@@ -55,7 +55,7 @@ export function withFittingReplicas(
  * Reads the GPU memory that a live run used; undefined if it had no shared GPU. Replaying the
  * journal must reproduce the run's decisions.
  */
-export function sharedGpuMemoryOf(part: JournalPart): MeasuredGpuMemory | undefined {
+export function measuredGpuMemoryOfPart(part: JournalPart): MeasuredGpuMemory | undefined {
   if (part.config.gpuSharing !== 'managed') return undefined;
   let memory: GpuMemoryCollector | undefined;
   replayJournalPart(part, {

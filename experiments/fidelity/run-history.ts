@@ -1,17 +1,17 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { hostTypesOf, recordedConfig } from '../../core/config/config.ts';
+import { hostTypesOf, resolveRecordedConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { type ReportName, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import {
   anyCellWasSuspended,
   type ClusterCountsSample,
-  ORDER_UNKNOWN_TEXT,
   type PastCell,
   type PastHost,
   type PastSession,
-  type RecordedHistory,
-} from '../../core/record/history.ts';
+  type RecordedRunHistory,
+  SUSPENSION_ORDER_UNKNOWN_TEXT,
+} from '../../core/record/recorded-run-history.ts';
 import { CELL_STEPS } from '../../core/state/execution.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
@@ -25,7 +25,7 @@ import {
 const FIRST_DATE_MS = Date.UTC(1980);
 
 /** The hosts, sessions and cells of a finished run, as read from its CSV reports. */
-export interface RunHistory extends RecordedHistory {
+export interface HistoryFromReports extends RecordedRunHistory {
   /** false for a run without cells.csv, which experiments omit for most seeds */
   readonly hasCells: boolean;
   /** the row of summary.csv; undefined when the run has none */
@@ -37,9 +37,9 @@ export interface RunHistory extends RecordedHistory {
  * the run's trace nor its policy.
  * @throws NbosError as `readRun` and `readReport`
  */
-export async function readHistory(folder: string): Promise<RunHistory> {
+export async function readHistoryFromReports(folder: string): Promise<HistoryFromReports> {
   const run = readRun(folder);
-  const config = recordedConfig(run['config'] as PartialConfig);
+  const config = resolveRecordedConfig(run['config'] as PartialConfig);
   const cellTable = await readReportIfPresent(folder, 'cells.csv');
   const sessions = sessionsOf(await readReportIfPresent(folder, 'sessions.csv'), cellTable);
   const cells = { [Symbol.iterator]: () => cellsOf(cellTable, sessions) };
@@ -63,7 +63,9 @@ export async function readHistory(folder: string): Promise<RunHistory> {
     cells,
     levels,
     missing:
-      isWhole && anyCellWasSuspended(cells) ? ORDER_UNKNOWN_TEXT : missingText(hasCells, isWhole),
+      isWhole && anyCellWasSuspended(cells)
+        ? SUSPENSION_ORDER_UNKNOWN_TEXT
+        : missingText(hasCells, isWhole),
     isSimulated: run['live'] !== true,
     hasCells,
     summary,

@@ -10,13 +10,13 @@ import type {
   ReplicaJoined,
   SchedulerEvent,
 } from '../../core/events.ts';
-import type { GpuHandoverWork } from '../../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport } from '../../core/state/idle-gpu-state.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { type JournalPart, replayJournalPart } from './journal.ts';
 import { prewarmRenewalSamples } from './prewarm-renewal.ts';
 
 /** Durations in ms, one per occurrence in a live run, of each step that the simulator models. */
-export interface StepSamples {
+export interface StepDurationSamples {
   /** time for a cell's request to travel from the client to the scheduler */
   readonly requestHop: number[];
   readonly replyHop: number[];
@@ -67,18 +67,18 @@ export interface StepSamples {
 }
 
 /** Whether a process was moved or ended for the cell. Parking for a reserve delays no cell. */
-function hasDelayed(work: GpuHandoverWork | undefined): work is GpuHandoverWork {
+function hasDelayed(work: GpuHandoverReport | undefined): work is GpuHandoverReport {
   return work !== undefined && (work.process !== 'kept' || work.parkings + work.restarts > 0);
 }
 
-function gpuStep(gpus: GpuHandoverWork | undefined): keyof StepSamples {
+function gpuStep(gpus: GpuHandoverReport | undefined): keyof StepDurationSamples {
   if (!hasDelayed(gpus)) return 'deviceLoad';
   if (gpus.process === 'rebuilt') return 'rebuild';
   if (gpus.process === 'restored') return gpus.parkings > 0 ? 'parkAndRestore' : 'restore';
   return gpus.parkings > 0 ? 'park' : 'processEnd';
 }
 
-export function emptyStepSamples(): StepSamples {
+export function emptyStepDurationSamples(): StepDurationSamples {
   return {
     requestHop: [],
     replyHop: [],
@@ -109,10 +109,10 @@ export function emptyStepSamples(): StepSamples {
  * Collects the step durations of a recorded run by replaying it.
  * @param isCounted selects the sessions; steps that belong to no session always count
  */
-export function stepSamples(
+export function collectStepDurations(
   part: JournalPart,
   isCounted: (session: number) => boolean = () => true,
-): StepSamples {
+): StepDurationSamples {
   const collector = new Collector(isCounted);
   replayJournalPart(part, {
     watch: () => undefined,
@@ -160,7 +160,7 @@ interface SeenRun {
 
 /** Derives step durations from the events and effects of a replay. */
 class Collector {
-  readonly samples = emptyStepSamples();
+  readonly samples = emptyStepDurationSamples();
   readonly #isCounted: (session: number) => boolean;
   readonly #starts: SeenStart[] = [];
   /** the most recent start request of each container, by container number */
@@ -255,7 +255,7 @@ class Collector {
     }
   }
 
-  #add(step: keyof StepSamples, session: number, ms: number): void {
+  #add(step: keyof StepDurationSamples, session: number, ms: number): void {
     if (session === -1 || this.#isCounted(session)) this.samples[step].push(ms);
   }
 

@@ -1,20 +1,18 @@
 import { NbosError } from '../../core/errors.ts';
-import { cellRow } from '../../core/record/cell-row.ts';
-import { GpuSamples } from '../../core/record/gpu-rows.ts';
-import { notReplayedText } from '../../core/record/history.ts';
+import { fillCellRow } from '../../core/record/cell-row.ts';
+import { GpuUsageSampler } from '../../core/record/gpu-rows.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { JournalHistory } from '../../core/record/journal-history.ts';
+import { notReplayedText } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, type Execution } from '../../core/state/execution.ts';
 import { pluralize } from '../../core/text.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type RunSummary, summarize } from '../../sim/record/summary.ts';
 import { TimelineWriter } from '../../sim/record/timeline.ts';
-import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
-import { idealGpuUsageOf } from '../../traces/inspect/oracle.ts';
+import { mergeRecordings, type RecordedWork } from '../../sim/recorded/merge-recordings.ts';
+import { idealGpuUsageOf } from '../../traces/inspect/ideal-gpu-usage.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
-import { summaryOfRecord } from './from-record.ts';
-import { indexedTrace } from './indexed-trace.ts';
 import {
   type JournalPart,
   joinLastRunParts,
@@ -24,9 +22,11 @@ import {
   replayJournalPart,
   whyReplayDiverges,
 } from './journal.ts';
+import { traceWithJournalIndexes } from './journal-indexed-trace.ts';
+import { summaryFromHistory } from './metrics-from-history.ts';
 
 /** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
-export interface RecordedRun {
+export interface WriteRecordedRunOptions {
   readonly folder: string;
   readonly replace: boolean;
   /** the text of the run's journal, as newline-delimited JSON */
@@ -46,7 +46,7 @@ export interface RecordedRun {
  * @throws NbosError journal-invalid, file-exists, file-unwritable
  */
 export async function writeRecordedRun(
-  run: RecordedRun,
+  run: WriteRecordedRunOptions,
 ): Promise<{ summary: RunSummary; warnings: string[] }> {
   const parts = await parseJournal(run.journal, JOURNAL_FILE);
   const { part, isWhole } = joinLastRunParts(parts);
@@ -57,7 +57,7 @@ export async function writeRecordedRun(
     const { history, leftOut } = withoutOtherNotebooks(journalPartHistory(part), run.kernels);
     const summary =
       why === ''
-        ? writeReports(part, recordedWork([history]), run.name, folder, leftOut)
+        ? writeReports(part, mergeRecordings([history]), run.name, folder, leftOut)
         : writeFromRecord(history, run.name, folder);
     const warnings = why === '' ? [] : [notReplayedText(why, history).slice(0, -1)];
     warnings.push(...(run.warnings ?? []));
@@ -85,7 +85,7 @@ export async function writeRecordedRun(
 /** Drops the sessions that a replay has not played, with their cells. */
 function withoutOtherNotebooks(
   all: JournalHistory,
-  kernels: RecordedRun['kernels'],
+  kernels: WriteRecordedRunOptions['kernels'],
 ): { history: JournalHistory; leftOut: ReadonlySet<number> } {
   const others = all.sessions.filter(({ id }) => kernels?.has(id) === false);
   const leftOut = new Set(others.map(({ session }) => session));
@@ -95,7 +95,7 @@ function withoutOtherNotebooks(
 }
 
 function writeFromRecord(history: JournalHistory, name: string, folder: RunFolder): RunSummary {
-  const { sessions } = recordedWork([history]);
+  const { sessions } = mergeRecordings([history]);
   const cells = folder.csv('cells.csv');
   for (const cell of history.cells) {
     const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
@@ -110,10 +110,10 @@ function writeFromRecord(history: JournalHistory, name: string, folder: RunFolde
       ...cell.need,
       warmup: false,
     };
-    cells.row(cellRow([], cell, { ...facts, status }));
+    cells.row(fillCellRow([], cell, { ...facts, status }));
   }
   cells.close();
-  const summary = { trace: name, ...summaryOfRecord(history) };
+  const summary = { trace: name, ...summaryFromHistory(history) };
   writeSummary(folder.csv('summary.csv'), summary);
   return summary;
 }
@@ -128,11 +128,11 @@ function writeReports(
   const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
-  const trace = indexedTrace(work, name);
+  const trace = traceWithJournalIndexes(work, name);
   const oracle = idealGpuUsageOf(trace);
   const timeline = new TimelineWriter(rows, part.config.timelineMs, oracle, work.endMs);
   const gpuRows = folder.csv('gpus.csv');
-  const gpus = new GpuSamples((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
+  const gpus = new GpuUsageSampler((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
   const measured = summarizeLiveRun(part, work, name, { cells, events, timeline, gpus, leftOut });
   for (const writer of [cells, events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;
@@ -154,7 +154,7 @@ export function summarizeLiveRun(
 ) {
   const { config } = part;
   const policy = journalPartPolicy(part);
-  const trace = indexedTrace(work, name);
+  const trace = traceWithJournalIndexes(work, name);
   const recorder = new Recorder(trace, config, work.endMs, targets);
   const { core } = replayJournalPart(part, recorder);
   recorder.finish();

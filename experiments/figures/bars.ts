@@ -2,13 +2,13 @@ import * as Plot from '@observablehq/plot';
 import type { ConfidenceInterval } from '../statistics.ts';
 import { drawPanel, gridLines } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
-import { formatThreeDigits, tickNumber } from './drawing/numbers.ts';
+import { formatThreeDigits, formatTickNumber } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import { TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** The data of one panel of a bar chart: a metric, its unit and its bars. */
-export interface BarMeasure {
+export interface BarPanelData {
   readonly title: string;
   readonly unit: string;
   /** the panel's bars: the metric's value for each policy in each group, such as a fault kind */
@@ -35,7 +35,7 @@ export function barsFigure(
   name: string,
   title: string,
   caption: string,
-  measures: readonly BarMeasure[],
+  measures: readonly BarPanelData[],
 ): Figure {
   const policies = measures.flatMap(({ values }) => values.map(({ policy }) => policy));
   const draw = (styles: SeriesStyles) =>
@@ -43,7 +43,7 @@ export function barsFigure(
   return { name, title, caption, policies, draw };
 }
 
-function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): string {
+function barPanel(title: string, measure: BarPanelData, styles: SeriesStyles): string {
   const policies = [...new Set(measure.values.map(({ policy }) => policy))];
   const groups = [...new Set(measure.values.map(({ group }) => group))];
   const heads: { group: string; y: number }[] = [];
@@ -82,7 +82,7 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
           x: {
             label: measure.unit || 'number',
             domain: [min, max],
-            tickFormat: tickNumber,
+            tickFormat: formatTickNumber,
             ticks: 5,
           },
           y: { domain: [0, y], range: [2, y + 2], axis: null },
@@ -135,7 +135,7 @@ function barMarks(
   ];
 }
 
-function wordsOf(measure: BarMeasure, group: string): string {
+function wordsOf(measure: BarPanelData, group: string): string {
   const values = measure.values
     .filter((each) => each.group === group)
     .map(({ policy, value }) => `${policy} ${formatThreeDigits(value.mean)}`);

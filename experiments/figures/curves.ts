@@ -1,11 +1,11 @@
 import type { ConfidenceInterval } from '../statistics.ts';
-import { linesPanel, type Series } from './drawing/lines.ts';
+import { drawLineChart, type Series } from './drawing/lines.ts';
 import { formatThreeDigits, spacedTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** The data of one panel of a line chart: a metric, its unit and each policy's points. */
-export interface CurveMeasure {
+export interface CurvePanelData {
   readonly title: string;
   readonly unit: string;
   readonly values: readonly CurveValue[];
@@ -31,7 +31,7 @@ export function curvesFigure(
   title: string,
   caption: string,
   axis: CurveAxis,
-  measures: readonly CurveMeasure[],
+  measures: readonly CurvePanelData[],
 ): Figure {
   const place = (x: number) => (axis.log ? Math.log2(x) : x);
   const xs = [...new Set(measures.flatMap((m) => m.values.map((v) => v.x)))].sort((a, b) => a - b);
@@ -42,8 +42,8 @@ export function curvesFigure(
       formatThreeDigits(axis.log ? Math.round(2 ** tick * 1e6) / 1e6 : tick),
     inset: 8,
   };
-  const panel = (measure: CurveMeasure, styles: SeriesStyles) =>
-    linesPanel({
+  const panel = (measure: CurvePanelData, styles: SeriesStyles) =>
+    drawLineChart({
       title,
       heading: measure.title,
       x,

@@ -19,7 +19,7 @@ export interface TimelineColumns {
 }
 
 /** The data of one run that figures are drawn from: its timeline, cell delays and summary. */
-export interface RunColumns {
+export interface RunPlotData {
   /**
    * The run's name in legends: its policy, plus any setting that distinguishes it from other runs.
    */
@@ -33,7 +33,7 @@ export interface RunColumns {
   /** the row of summary.csv; numbers where the column is numeric */
   readonly summary: Readonly<Record<string, string | number>>;
   /** the summaries of all seeds of this policy, from which figures draw their spread */
-  readonly seeds?: readonly RunColumns['summary'][];
+  readonly seeds?: readonly RunPlotData['summary'][];
   readonly money: MoneyRates;
 }
 
@@ -82,7 +82,7 @@ export function integrateHours(timeMs: Float64Array, y: Float64Array): Float64Ar
 }
 
 /** The runs' shared time axis: in hours, or in days if the longest run exceeds five days. */
-export function timeAxis(runs: readonly RunColumns[]): { label: string; perMs: number } {
+export function timeAxis(runs: readonly RunPlotData[]): { label: string; perMs: number } {
   const endMs = Math.max(0, ...runs.map((run) => run.timeline.timeMs.at(-1) ?? 0));
   const isLong = endMs > 5 * DAY_MS;
   return {
@@ -93,14 +93,14 @@ export function timeAxis(runs: readonly RunColumns[]): { label: string; perMs: n
 
 const DAY_MS = 86_400_000;
 
-export function summaryNumberOf(run: RunColumns, column: string): number {
+export function summaryNumberOf(run: RunPlotData, column: string): number {
   const value = run.summary[column];
   return typeof value === 'number' ? value : Number.NaN;
 }
 
 /** A column's mean over a run's seeds, with its interval; undefined with fewer than two values. */
 export function seedIntervalOf(
-  { seeds = [] }: RunColumns,
+  { seeds = [] }: RunPlotData,
   column: string,
 ): ConfidenceInterval | undefined {
   const values = seeds.map((summary) => summaryValue(summary, column));

@@ -1,14 +1,14 @@
 import * as Plot from '@observablehq/plot';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { downsampledCdf } from '../statistics.ts';
-import { type RunColumns, seedIntervalOf } from './data.ts';
+import { type RunPlotData, seedIntervalOf } from './data.ts';
 import { drawPanel, gridLines, seriesLine } from './drawing/document.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** Plots the CDF of the delay from a cell's submission until it starts, with one curve per run. */
-export function delayFigure(runs: readonly RunColumns[]): Figure {
+export function delayFigure(runs: readonly RunPlotData[]): Figure {
   return distribution(
     {
       name: 'delay-cdf',
@@ -24,7 +24,7 @@ export function delayFigure(runs: readonly RunColumns[]): Figure {
 }
 
 /** Plots the CDF of the time from a cell's submission until its reply, with one curve per run. */
-export function completionFigure(runs: readonly RunColumns[]): Figure {
+export function completionTimeFigure(runs: readonly RunPlotData[]): Figure {
   return distribution(
     {
       name: 'tct-cdf',
@@ -44,12 +44,12 @@ const PERCENTILES = [50, 90, 99];
 /** The policies' intervals are this many px apart, so that none hides another. */
 const STAGGER = 3;
 
-type Values = (run: RunColumns) => Float64Array;
+type Values = (run: RunPlotData) => Float64Array;
 
 function distribution(
   words: Pick<Figure, 'name' | 'title' | 'caption'>,
   axis: string,
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   values: Values,
   measure: 'delay' | 'tct',
 ): Figure {
@@ -63,7 +63,7 @@ function distribution(
 function curvesPanel(
   title: string,
   axis: string,
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   values: Values,
   measure: 'delay' | 'tct',
   styles: SeriesStyles,
@@ -91,7 +91,7 @@ function curvesPanel(
   const min = ends.reduce((a, b) => Math.min(a, b), 0);
   const max = ends.reduce((a, b) => Math.max(a, b), min + 1);
   const ticks = durationTicks(min - 0.1, max, 330);
-  const shown = (run: RunColumns, q: number) =>
+  const shown = (run: RunPlotData, q: number) =>
     durationLabel(quantileSorted(values(run), q) / 1000);
   return drawPanel({
     title,

@@ -3,17 +3,17 @@ import {
   downsampleIndexes,
   downsampleMeans,
   integrateHours,
-  type RunColumns,
+  type RunPlotData,
   timeAxis,
 } from './data.ts';
 import { drawPanel, gridLines } from './drawing/document.ts';
-import { linesPanel, type Series } from './drawing/lines.ts';
-import { formatThreeDigits, tickNumber } from './drawing/numbers.ts';
+import { drawLineChart, type Series } from './drawing/lines.ts';
+import { formatThreeDigits, formatTickNumber } from './drawing/numbers.ts';
 import { ORACLE_STYLE, relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
 /** Plots the GPUs of all running hosts and the GPUs that run cells over time, one row per run. */
-export function gpusFigure(runs: readonly RunColumns[]): Figure {
+export function gpusOverTimeFigure(runs: readonly RunPlotData[]): Figure {
   const title = 'GPUs over time';
   return {
     name: 'gpus',
@@ -32,7 +32,7 @@ interface Sample {
   readonly y: number;
 }
 
-function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
+function rowsPanel(title: string, runs: readonly RunPlotData[], styles: SeriesStyles): string {
   const { label, perMs } = timeAxis(runs);
   const sampled = (column: 'provisionedGpus' | 'boundGpus') =>
     runs.flatMap((run) =>
@@ -66,7 +66,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
             zero: true,
             nice: true,
             ticks: 2,
-            tickFormat: tickNumber,
+            tickFormat: formatTickNumber,
           },
           fy: { domain: runs.map((run) => run.label), label: null, axis: null, padding: 0.28 },
           marks: [
@@ -77,7 +77,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
             Plot.text([...runs], {
               fy: 'label',
               frameAnchor: 'top-left',
-              text: (run: RunColumns) => run.label,
+              text: (run: RunPlotData) => run.label,
               fontWeight: 600,
               dy: -13,
               dx: 2,
@@ -89,7 +89,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
   });
 }
 
-function meansOf({ label, timeline }: RunColumns): string {
+function meansOf({ label, timeline }: RunPlotData): string {
   const hours = (timeline.timeMs.at(-1)! - timeline.timeMs[0]!) / 3_600_000;
   const mean = (gpus: Float64Array) =>
     formatThreeDigits(integrateHours(timeline.timeMs, gpus).at(-1)! / hours);
@@ -101,7 +101,7 @@ function meansOf({ label, timeline }: RunColumns): string {
  * reserve, and those of the oracle, which holds GPUs only while cells run.
  * @param isBounded whether the oracle is a lower bound for all runs, and is drawn
  */
-export function gpuHoursFigure(runs: readonly RunColumns[], isBounded = true): Figure {
+export function gpuHoursFigure(runs: readonly RunPlotData[], isBounded = true): Figure {
   const title = 'GPU-hours so far';
   return {
     name: 'gpu-hours',
@@ -117,7 +117,7 @@ const ORACLE_CAPTION =
 
 function sumsPanel(
   title: string,
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   styles: SeriesStyles,
   isBounded: boolean,
 ): string {
@@ -142,7 +142,7 @@ function sumsPanel(
   if (!runs.some((run) => run.policy === 'reservation'))
     lines.unshift(series('if reserved', RESERVED, timeMs, demandedGpus));
   if (isBounded) lines.push(series('oracle', ORACLE_STYLE, timeMs, oracleGpus));
-  return linesPanel({
+  return drawLineChart({
     title,
     x: { label, zero: true },
     y: { label: 'GPU-hours', zero: true },

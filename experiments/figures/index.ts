@@ -1,17 +1,22 @@
-export { type BarMeasure, type BarValue, barsFigure } from './bars.ts';
-export { type CurveMeasure, type CurveValue, curvesFigure } from './curves.ts';
-export type { RunColumns, TimelineColumns } from './data.ts';
-export { completionFigure, delayFigure } from './distributions.ts';
-export { escapeText, LEGEND_LINE_PX, legendLineSample, withFootnote } from './drawing/document.ts';
+export { type BarPanelData, type BarValue, barsFigure } from './bars.ts';
+export { type CurvePanelData, type CurveValue, curvesFigure } from './curves.ts';
+export type { RunPlotData, TimelineColumns } from './data.ts';
+export { completionTimeFigure, delayFigure } from './distributions.ts';
+export {
+  escapeMarkup,
+  LEGEND_LINE_PX,
+  legendLineSample,
+  withFootnote,
+} from './drawing/document.ts';
 export { distinctValueFormatter, durationLabel, formatThreeDigits } from './drawing/numbers.ts';
 export type { PolicyDisplayNames, SeriesStyle } from './drawing/series-styles.ts';
 export { darkModeCss } from './drawing/theme.ts';
 export { type DrawnFigure, type DrawnFigures, drawFigures, type Figure } from './figure.ts';
 export { frontierFigure, paretoFront } from './frontier.ts';
-export { gpuHoursFigure, gpusFigure } from './gpu-hours.ts';
+export { gpuHoursFigure, gpusOverTimeFigure } from './gpu-hours.ts';
 export { costFigure, moneyFigure } from './money.ts';
+export { overheadStepsFigure } from './overhead-steps.ts';
 export { overviewFigure } from './overview.ts';
-export { stepsFigure } from './steps.ts';
 export { subscriptionFigure } from './subscription.ts';
 export { type TornadoRow, tornadoFigure } from './tornado.ts';
 export { type WinnerMapCell, winnerMapFigure } from './winner-map.ts';

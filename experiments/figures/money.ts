@@ -2,13 +2,13 @@ import * as Plot from '@observablehq/plot';
 import {
   downsampleIndexes,
   integrateHours,
-  type RunColumns,
+  type RunPlotData,
   summaryNumberOf,
   timeAxis,
 } from './data.ts';
 import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
-import { linesPanel } from './drawing/lines.ts';
+import { drawLineChart } from './drawing/lines.ts';
 import { formatThreeDigits } from './drawing/numbers.ts';
 import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
@@ -16,7 +16,7 @@ import type { Figure } from './figure.ts';
 const TITLE = "Provider's cost, revenue and margin";
 
 /** Cost, revenue and margin of each run, and cost and margin as they develop over the trace. */
-export function moneyFigure(runs: readonly RunColumns[]): Figure {
+export function moneyFigure(runs: readonly RunPlotData[]): Figure {
   return {
     name: 'cost',
     title: TITLE,
@@ -28,7 +28,7 @@ export function moneyFigure(runs: readonly RunColumns[]): Figure {
 }
 
 /** The cost alone, for a site that owns its servers and sells nothing. */
-export function costFigure(runs: readonly RunColumns[]): Figure {
+export function costFigure(runs: readonly RunPlotData[]): Figure {
   return {
     name: 'cost',
     title: 'Cost',
@@ -41,7 +41,7 @@ export function costFigure(runs: readonly RunColumns[]): Figure {
 /** Lower limit, in percent, of the axis that shows the provider's profit margin. */
 const MIN_MARGIN = -100;
 
-function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TITLE): string[] {
+function overTime(runs: readonly RunPlotData[], styles: SeriesStyles, title = TITLE): string[] {
   const { label, perMs } = timeAxis(runs);
   const over = runs.map((run) => ({
     label: run.label,
@@ -49,7 +49,7 @@ function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TIT
     points: moneyOverTime(run, perMs),
   }));
   const lines = (name: 'cost' | 'margin', heading: string, y: Plot.ScaleOptions) =>
-    linesPanel({
+    drawLineChart({
       title,
       heading,
       x: { label, zero: true },
@@ -70,7 +70,7 @@ function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TIT
   ];
 }
 
-function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string {
+function totalsPanel(runs: readonly RunPlotData[], styles: SeriesStyles): string {
   const labels = runs.map((run) => run.label);
   const names = labelBoxSize(labels);
   const left = 8 + names.width;
@@ -78,12 +78,12 @@ function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string 
   const height = (names.height + 12) * runs.length + 8;
   const column = (title: string, measure: string, unit: '$' | '%', isFirst = false): Axes => {
     const factor = unit === '%' ? 100 : 1;
-    const value = (run: RunColumns) => factor * summaryNumberOf(run, measure);
+    const value = (run: RunPlotData) => factor * summaryNumberOf(run, measure);
     const values = runs.map(value).filter(Number.isFinite);
-    const shown = (run: RunColumns) =>
+    const shown = (run: RunPlotData) =>
       unit === '%' ? `${formatThreeDigits(value(run))} %` : `$${formatThreeDigits(value(run))}`;
     const beside = { y: 'label', frameAnchor: 'left', textAnchor: 'end', dx: -6 } as const;
-    const name = (run: RunColumns) => wrapLabel(run.label).join('\n');
+    const name = (run: RunPlotData) => wrapLabel(run.label).join('\n');
     return {
       title,
       width: Math.floor(rest / 3) + (isFirst ? left : 0),
@@ -99,10 +99,10 @@ function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string 
           Plot.barX([...runs], {
             x: value,
             y: 'label',
-            fill: (run: RunColumns) => styles.get(run.label)!.color,
+            fill: (run: RunPlotData) => styles.get(run.label)!.color,
           }),
           Plot.text([...runs], {
-            x: (run: RunColumns) => Math.max(0, value(run)),
+            x: (run: RunPlotData) => Math.max(0, value(run)),
             y: 'label',
             text: shown,
             textAnchor: 'start',
@@ -114,7 +114,7 @@ function totalsPanel(runs: readonly RunColumns[], styles: SeriesStyles): string 
       },
     };
   };
-  const sums = (run: RunColumns) =>
+  const sums = (run: RunPlotData) =>
     `${run.label}: cost $${formatThreeDigits(summaryNumberOf(run, 'cost'))}, revenue $${formatThreeDigits(summaryNumberOf(run, 'revenue'))}.`;
   return drawPanel({
     title: TITLE,
@@ -138,7 +138,7 @@ interface MoneyPoint {
  * revenue are scaled to end at the exact totals of summary.csv, because the timeline shows neither
  * host types nor work between two samples.
  */
-function moneyOverTime(run: RunColumns, perMs: number): MoneyPoint[] {
+function moneyOverTime(run: RunPlotData, perMs: number): MoneyPoint[] {
   const { timeline, money } = run;
   const n = timeline.timeMs.length;
   const earning = new Float64Array(n);
@@ -159,7 +159,7 @@ function moneyOverTime(run: RunColumns, perMs: number): MoneyPoint[] {
   }));
 }
 
-function scaledTo(total: Float64Array, run: RunColumns, column: string): Float64Array {
+function scaledTo(total: Float64Array, run: RunPlotData, column: string): Float64Array {
   const end = total.at(-1) ?? 0;
   const exact = summaryNumberOf(run, column);
   return end > 0 && Number.isFinite(exact) ? total.map((value) => (value * exact) / end) : total;

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { paidGpuHours } from '../../sim/record/measures.ts';
-import { type RunColumns, seedIntervalOf, summaryNumberOf } from './data.ts';
+import { type RunPlotData, seedIntervalOf, summaryNumberOf } from './data.ts';
 import { type Axes, drawPanel, gridLines, PANEL_WIDTH } from './drawing/document.ts';
 import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
 import {
@@ -20,7 +20,7 @@ const BOTTOM = 22;
  * Builds a report's overview chart, which shows each policy's GPU-hours and cell delay in one row.
  * @param isBounded whether the lower bound holds for all runs, and is drawn
  */
-export function overviewFigure(runs: readonly RunColumns[], isBounded = true): Figure {
+export function overviewFigure(runs: readonly RunPlotData[], isBounded = true): Figure {
   const title = 'GPU-hours and delay';
   return {
     name: 'overview',
@@ -34,7 +34,7 @@ export function overviewFigure(runs: readonly RunColumns[], isBounded = true): F
 
 function rowsPanel(
   title: string,
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   styles: SeriesStyles,
   isBounded: boolean,
 ): string {
@@ -61,20 +61,20 @@ function rowsPanel(
 type DrawnAxes = Pick<Axes, 'title' | 'note' | 'options'>;
 
 function hoursAxes(
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   styles: SeriesStyles,
   shared: Plot.PlotOptions,
   isBounded: boolean,
 ): DrawnAxes {
-  const paid = (run: RunColumns) => paidGpuHours(run.summary);
-  const end = (run: RunColumns) => seedIntervalOf(run, 'paid_gpu_hours')?.high ?? paid(run);
+  const paid = (run: RunPlotData) => paidGpuHours(run.summary);
+  const end = (run: RunPlotData) => seedIntervalOf(run, 'paid_gpu_hours')?.high ?? paid(run);
   // Policies that drop different work have different bounds, of which the least holds for all.
   const least = Math.min(...runs.map((run) => summaryNumberOf(run, 'oracle_host_gpu_hours')));
   const bound = isBounded ? [least] : [];
   // Cells that share a GPU are busy side by side, but the GPU is bound only once.
-  const busy = (run: RunColumns) =>
+  const busy = (run: RunPlotData) =>
     Math.min(summaryNumberOf(run, 'busy_gpu_hours'), summaryNumberOf(run, 'bound_gpu_hours'));
-  const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => styles.get(run.label)!.color };
+  const bar = { y: 'label', x1: 0, fill: (run: RunPlotData) => styles.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
   return {
     title: 'GPU-hours',
@@ -98,14 +98,14 @@ function hoursAxes(
         Plot.text([...runs], {
           ...text,
           x: end,
-          text: (run: RunColumns) => formatThreeDigits(paid(run)),
+          text: (run: RunPlotData) => formatThreeDigits(paid(run)),
           textAnchor: 'start',
           dx: 5,
         }),
         Plot.text([...runs], {
           ...text,
           frameAnchor: 'left',
-          text: (run: RunColumns) => wrapLabel(run.label).join('\n'),
+          text: (run: RunPlotData) => wrapLabel(run.label).join('\n'),
           textAnchor: 'end',
           dx: -6,
         }),
@@ -115,16 +115,16 @@ function hoursAxes(
 }
 
 function delayAxes(
-  all: readonly RunColumns[],
+  all: readonly RunPlotData[],
   styles: SeriesStyles,
   shared: Plot.PlotOptions,
 ): DrawnAxes {
   const runs = all.filter((run) => Number.isFinite(summaryNumberOf(run, 'delay_p50_ms')));
   // A logarithmic axis has no zero: delays below 1 ms are drawn at 1 ms.
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
-  const half = (run: RunColumns) => place(summaryNumberOf(run, 'delay_p50_ms'));
-  const max = (run: RunColumns) => place(summaryNumberOf(run, 'delay_p99_ms'));
-  const end = (run: RunColumns) =>
+  const half = (run: RunPlotData) => place(summaryNumberOf(run, 'delay_p50_ms'));
+  const max = (run: RunPlotData) => place(summaryNumberOf(run, 'delay_p99_ms'));
+  const end = (run: RunPlotData) =>
     Math.max(
       max(run),
       ...['delay_p50_ms', 'delay_p99_ms'].map((name) =>
@@ -134,7 +134,7 @@ function delayAxes(
   const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(end))];
   const within = (ms: number) => Math.max(domain[0]!, place(ms));
   const ticks = durationTicks(domain[0]!, domain[1]!, 110);
-  const color = (run: RunColumns) => styles.get(run.label)!.color;
+  const color = (run: RunPlotData) => styles.get(run.label)!.color;
   return {
     title: 'Delay until code runs',
     note: 'dot: median, line: to p99',
@@ -165,7 +165,7 @@ function delayAxes(
         Plot.text(runs, {
           y: 'label',
           x: half,
-          text: (run: RunColumns) => formatRoughDuration(summaryNumberOf(run, 'delay_p50_ms')),
+          text: (run: RunPlotData) => formatRoughDuration(summaryNumberOf(run, 'delay_p50_ms')),
           fill: TEXT_COLOR,
           stroke: BACKGROUND_COLOR,
           strokeWidth: 4,
@@ -179,7 +179,7 @@ function delayAxes(
 
 /** Thin lines for the 95 % interval of a column, in the rows of the runs that have several seeds. */
 function whiskers(
-  runs: readonly RunColumns[],
+  runs: readonly RunPlotData[],
   column: string,
   place: (value: number) => number,
 ): Plot.Markish[] {
@@ -191,7 +191,7 @@ function whiskers(
   return spreads.length === 0 ? [] : [Plot.ruleY(spreads, line)];
 }
 
-function wordsOf(run: RunColumns): string {
+function wordsOf(run: RunPlotData): string {
   const [half, max] = ['delay_p50_ms', 'delay_p99_ms'].map((name) =>
     formatRoughDuration(summaryNumberOf(run, name)),
   );

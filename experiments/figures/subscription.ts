@@ -1,5 +1,5 @@
-import { downsampleMeans, type RunColumns, timeAxis } from './data.ts';
-import { linesPanel } from './drawing/lines.ts';
+import { downsampleMeans, type RunPlotData, timeAxis } from './data.ts';
+import { drawLineChart } from './drawing/lines.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
@@ -7,7 +7,7 @@ import type { Figure } from './figure.ts';
  * Plots each run's subscription ratio (GPUs promised to kernels over GPUs provisioned) over time,
  * and the limit above which the scheduler refuses a placement.
  */
-export function subscriptionFigure(all: readonly RunColumns[]): Figure {
+export function subscriptionFigure(all: readonly RunPlotData[]): Figure {
   const subscribed = all.filter((run) => run.timeline.subscriptionRatio.some((ratio) => ratio > 0));
   const runs = subscribed.length > 0 ? subscribed : all;
   const title = 'Subscription ratio over time';
@@ -17,7 +17,7 @@ export function subscriptionFigure(all: readonly RunColumns[]): Figure {
     heading: string,
     column: 'subscriptionRatio' | 'subscriptionLimit',
   ) =>
-    linesPanel({
+    drawLineChart({
       title,
       heading,
       x: { label, zero: true },

@@ -9,7 +9,7 @@ import { parseConfig, readJsonFile } from '../../util/config/config.ts';
 import { MAX_RUNS } from './limits.ts';
 import {
   type ExperimentDefinition,
-  type ListedTrace,
+  type ExperimentFileTraceEntry,
   parseExperimentDefinition,
   parseScenario,
 } from './schema.ts';
@@ -38,7 +38,7 @@ export interface OptionSet {
 }
 
 /** The `options` list of an experiment that varies no options: a single empty set. */
-export const NO_OPTIONS: readonly OptionSet[] = [{ label: '', config: {} }];
+export const SINGLE_EMPTY_OPTION_SET: readonly OptionSet[] = [{ label: '', config: {} }];
 
 /** One entry of an experiment's `traces` list: how to obtain the workload, and its label. */
 export interface TraceEntry {
@@ -125,7 +125,7 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
     resample: shape.resample,
     cells: shape.cells,
   };
-  pointCount([matrix]);
+  countMatrixRuns([matrix]);
   return matrix;
 }
 
@@ -146,7 +146,7 @@ function refuseMixedScenarios(shape: ExperimentDefinition, where: string): void 
 }
 
 /** Counts the runs of these experiment matrices. Throws `experiment-invalid` above MAX_RUNS. */
-export function pointCount(matrices: readonly Matrix[]): number {
+export function countMatrixRuns(matrices: readonly Matrix[]): number {
   let total = 0;
   for (const m of matrices) {
     const { traces, policies, clusters, options, seeds } = m;
@@ -248,7 +248,10 @@ export function formatOptionSet(set: Readonly<Record<string, unknown>>): string 
     .join(' ');
 }
 
-function traceEntries({ spec, arrivalRates }: ListedTrace, index: number): TraceEntry[] {
+function traceEntries(
+  { spec, arrivalRates }: ExperimentFileTraceEntry,
+  index: number,
+): TraceEntry[] {
   const label = spec.label ?? traceLabel(spec, index);
   if (arrivalRates.length === 0) return [{ label, spec }];
   return arrivalRates.map((arrivalRate) => ({

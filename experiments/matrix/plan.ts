@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { AUTO_POLICY } from '../../core/auto-policy.ts';
+import { AUTO_POLICY_DESCRIPTION } from '../../core/auto-policy.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
@@ -11,8 +11,8 @@ import {
   validateAndGuardPolicy,
 } from '../../sim/policy-file.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
-import { codeVersion } from './code-version.ts';
-import { type Matrix, type MatrixPoint, matrixPoints, pointCount } from './matrix.ts';
+import { countMatrixRuns, type Matrix, type MatrixPoint, matrixPoints } from './matrix.ts';
+import { sourceCodeHash } from './source-code-hash.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
 
 /** Everything that one run needs. Plain data, unless the trace or policy is an in-memory object. */
@@ -55,14 +55,14 @@ const HASH_LENGTH = 16;
  * which its result is stored. Throws what `resolvePolicy` and `buildRunConfig` throw.
  */
 export async function planMatrices(matrices: readonly Matrix[]): Promise<PlannedPoint[]> {
-  pointCount(matrices);
+  countMatrixRuns(matrices);
   const policies = new Map<string | Policy, ResolvedPolicy>();
   const planned: PlannedPoint[] = [];
   for (const matrix of matrices) {
     for (const point of matrixPoints(matrix)) {
       const named = point.policy.policy;
       let policy =
-        named === AUTO_POLICY.name
+        named === AUTO_POLICY_DESCRIPTION.name
           ? await resolvePolicy(named, ...layersOf(point))
           : policies.get(named);
       if (policy === undefined) policies.set(named, (policy = await resolved(named)));
@@ -102,7 +102,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
   const identity = canonicalJson({
     format: FORMAT,
     node: process.versions.node.split('.')[0],
-    code: codeVersion(),
+    code: sourceCodeHash(),
     trace: await traceIdentity(trace.spec),
     policy: resolved.policy.name,
     policyHash: resolved.hash,

@@ -123,14 +123,14 @@ const EXPERIMENT = z.strictObject({
 });
 
 /** An entry of an experiment file's `traces`, which may stand for several arrival rates. */
-export interface ListedTrace {
+export interface ExperimentFileTraceEntry {
   readonly spec: TraceSpec & { readonly label?: string };
   /** empty if the entry has no `arrivalRate` */
   readonly arrivalRates: readonly number[];
 }
 
 export type ExperimentDefinition = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
-  readonly traces: readonly ListedTrace[];
+  readonly traces: readonly ExperimentFileTraceEntry[];
 };
 
 /**
@@ -143,9 +143,9 @@ export function parseExperimentDefinition(
   base: string,
 ): ExperimentDefinition {
   const shape = check(EXPERIMENT, value, where);
-  const traces = shape.traces.map((trace, i): ListedTrace => {
+  const traces = shape.traces.map((trace, i): ExperimentFileTraceEntry => {
     const { arrivalRate = [], ...spec } = traceSpec(trace, `${where}: traces[${i}]`, base);
-    return { spec: spec as ListedTrace['spec'], arrivalRates: [arrivalRate].flat() };
+    return { spec: spec as ExperimentFileTraceEntry['spec'], arrivalRates: [arrivalRate].flat() };
   });
   const policies = shape.policies.map((entry) => {
     if (typeof entry === 'string') return placed(entry, base);

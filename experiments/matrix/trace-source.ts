@@ -5,15 +5,15 @@ import { NbosError } from '../../core/errors.ts';
 import type { ImportOptions, TraceFormat } from '../../traces/formats/import-options.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { findNotebooks, isNotebookName } from '../../traces/formats/notebooks/folder.ts';
+import type { Trace } from '../../traces/native/trace.ts';
 import {
-  padSessions,
+  extendSessionEnds,
   resample,
   sample,
   scaleArrivals,
   scaleGaps,
   splitSessions,
-} from '../../traces/native/sample.ts';
-import type { Trace } from '../../traces/native/trace.ts';
+} from '../../traces/native/trace-transforms.ts';
 import {
   type SynthesisRequest,
   synthesize,
@@ -201,7 +201,7 @@ async function source(spec: TraceSpec, seed: number | undefined): Promise<Trace>
 function changed(trace: Trace, spec: TraceSpec): Trace {
   const { splitGapHours, splitOnGpuChange, endPadMin = 0, gapScale, arrivalRate = 1 } = spec;
   // Pad first: splitting pads the ends that it creates, and those must not be padded twice.
-  let result = endPadMin > 0 ? padSessions(trace, endPadMin * 60_000) : trace;
+  let result = endPadMin > 0 ? extendSessionEnds(trace, endPadMin * 60_000) : trace;
   if (splitGapHours !== undefined || splitOnGpuChange) {
     result = splitSessions(result, {
       ...(splitGapHours === undefined ? {} : { gapMs: splitGapHours * HOUR_MS }),

@@ -2,7 +2,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { removeRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
-import { readVersioned } from '../../util/files/versioned.ts';
+import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
 
 export const COMPARISON_FORMAT = { format: 'nbos-comparison', version: 1 } as const;
 const INDEX = 'compare.json';
@@ -31,7 +31,7 @@ export function readComparisonIndex(out: string): ComparisonIndex | undefined {
     /^\w/.test(run.folder) &&
     basename(run.folder) === run.folder;
   try {
-    return readVersioned(join(out, INDEX), COMPARISON_FORMAT, {
+    return readVersionedJsonFile(join(out, INDEX), COMPARISON_FORMAT, {
       hint: '',
       hasShape: ({ runs, remarks, settings }) =>
         [runs, remarks, settings].every(Array.isArray) && (runs as []).every(isInFolder),

@@ -1,8 +1,8 @@
 import { unitOf } from '../../core/record/columns.ts';
 import { isSameWork, type WorkRemark, workRemarks } from '../../sim/record/completed-work.ts';
 import {
-  hasLowerBound,
   isLowerBoundMeasure,
+  lowerBoundApplies,
   MEASURES,
   type Measure,
   measureNamed,
@@ -172,7 +172,7 @@ export function comparisonsOf(
     const { trace, cluster, options, policy, rows: first } = groups[0]!;
     const seeds = first.length;
     const drawn = first[0]!.resample ? 'workloads' : 'latencies';
-    const isBounded = members.every(({ summary, config }) => hasLowerBound(summary, config));
+    const isBounded = members.every(({ summary, config }) => lowerBoundApplies(summary, config));
     const shown = measures.map((each) =>
       isLowerBoundMeasure(each.name) && !isBounded ? { ...each, of: () => Number.NaN } : each,
     );

@@ -1,9 +1,10 @@
-import { AUTO_POLICY, autoPolicyChoiceText } from '../../core/auto-policy.ts';
+import { AUTO_POLICY_DESCRIPTION, autoPolicyChoiceText } from '../../core/auto-policy.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
-import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';
+import { type BarPanelData, barsFigure, type Figure } from '../figures/index.ts';
 import type { ConfidenceInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
+import { arrivalRateFigures } from './arrival-rate-figure.ts';
 import {
   type Comparison,
   comparisonsOf,
@@ -11,16 +12,15 @@ import {
   groupAcrossSeeds,
   measureGroup,
 } from './comparison.ts';
-import type { Findings, ResultTable } from './findings.ts';
-import { arrivalRateFigures } from './load-curves.ts';
 import {
   comparisonFootnotes,
+  comparisonTablesOf,
   differingOptions,
-  overviewOf,
   traceNotesOf,
+  unfinishedWorkRemarks,
   withoutRevenueMeasures,
-  workRemarksOf,
-} from './overview.ts';
+} from './comparison-tables.ts';
+import type { Findings, ResultTable } from './findings.ts';
 import { policyFigures, rowsOfFirstSetting } from './run-figures.ts';
 import { comparisonLabel, verdictsOf } from './verdict.ts';
 
@@ -38,7 +38,10 @@ export async function analyzePolicyComparison(rows: readonly ResultRow[]): Promi
   const shown = comparisons.length <= MAX_OVERVIEWS ? comparisons : [];
   const isFixed = rows.every(({ config }) => config.fixed);
   const overviews = shown.map((each) =>
-    overviewOf(isFixed ? withoutRevenueMeasures(each) : each, comparisonLabel(each, comparisons)),
+    comparisonTablesOf(
+      isFixed ? withoutRevenueMeasures(each) : each,
+      comparisonLabel(each, comparisons),
+    ),
   );
   const options = differingOptions(rowsOfFirstSetting(rows));
   const figures: Figure[] = arrivalRateFigures(rows);
@@ -56,11 +59,11 @@ export async function analyzePolicyComparison(rows: readonly ResultRow[]): Promi
     ],
     figures,
     remarks: [
-      ...workRemarksOf(comparisons),
+      ...unfinishedWorkRemarks(comparisons),
       ...traceNotesOf(comparisons),
       ...new Set(
         rows
-          .filter(({ policy }) => policy.policy === AUTO_POLICY.name)
+          .filter(({ policy }) => policy.policy === AUTO_POLICY_DESCRIPTION.name)
           .map(
             ({ cluster, summary }) =>
               `On ${cluster.label}, ${autoPolicyChoiceText(String(summary['policy']))}.`,
@@ -153,7 +156,7 @@ function settingBars(rows: readonly ResultRow[], comparisons: readonly Compariso
     'settings',
     'Headline measures by setting',
     'Each group is one trace, cluster and set of options. Bars are means over seeds, lines their 95 % confidence intervals.',
-    BARS.map(measureNamed).map((measure): BarMeasure => {
+    BARS.map(measureNamed).map((measure): BarPanelData => {
       const { title, unit, scale } = measureDisplayFormat(measure);
       return {
         title,

@@ -1,5 +1,5 @@
 import { readReport, readRun } from '../../traces/runs/run-folder.ts';
-import type { MemorySample } from '../figures/memory.ts';
+import type { MemorySample } from '../figures/gpu-memory-figure.ts';
 
 const HOUR_MS = 3_600_000;
 

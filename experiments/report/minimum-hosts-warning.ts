@@ -1,4 +1,4 @@
-import { hostBoundsOf } from '../../core/config/config.ts';
+import { hostCountBoundsOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { ResultRow } from '../store/result.ts';
 
@@ -26,7 +26,7 @@ export function minimumHostsWarning(rows: readonly ResultRow[]): string {
 }
 
 function floorOf(config: Config): number {
-  const { min, max } = hostBoundsOf(config);
+  const { min, max } = hostCountBoundsOf(config);
   const buffer = config.loadBufferHosts < 0 ? config.bufferHosts : config.loadBufferHosts;
   const spare = config.scaling === 'predictive' ? buffer : 0;
   return Math.min(max, Math.max(min, config.replicas, spare));

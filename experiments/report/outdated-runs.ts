@@ -11,7 +11,7 @@ const REMARK =
  * Returns a warning for the report if any of these runs was stored by an earlier release, which
  * computed waiting times and GPU-hours wrongly (see REMARK).
  */
-export async function outdatedRemarks(folders: readonly string[]): Promise<string[]> {
+export async function outdatedRunWarnings(folders: readonly string[]): Promise<string[]> {
   for (const folder of folders) {
     if (!existsSync(join(folder, 'summary.csv')) || !existsSync(join(folder, 'run.json'))) continue;
     const summary = await readReport(folder, 'summary.csv', ['busy_gpu_hours', 'work_gpu_hours']);

@@ -4,14 +4,14 @@ import {
   type DrawnFigure,
   type DrawnFigures,
   darkModeCss,
-  escapeText,
+  escapeMarkup,
   type Figure,
   formatThreeDigits,
   LEGEND_LINE_PX,
   legendLineSample,
 } from '../figures/index.ts';
+import { splitMajorAndMinorRows } from './comparison-tables.ts';
 import type { ResultTable } from './findings.ts';
-import { splitRows } from './overview.ts';
 import { summarizeVerdicts } from './summary-text.ts';
 import type { Verdict } from './verdict.ts';
 
@@ -91,7 +91,7 @@ const MAIN_ROWS = 40;
 /** Renders a report as one self-contained HTML file, without scripts or external resources. */
 export function reportPage(page: ReportPageContent, { figures, styles }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
-  const main = page.tables.find((table) => splitRows(table).major.length <= MAIN_ROWS);
+  const main = page.tables.find((table) => splitMajorAndMinorRows(table).major.length <= MAIN_ROWS);
   // The differences decide what a comparison shows, so they stand beside its main table.
   const next = main && page.tables[page.tables.indexOf(main) + 1];
   const leading = [main, next?.name === 'differences' ? next : undefined].flatMap((t) => t ?? []);
@@ -119,13 +119,13 @@ function headerHtml({ title, verdicts, remarks, finding: own }: ReportPageConten
     text.replace(/(\d) /g, '$1\u00a0'),
   );
   const paragraphs = (texts: readonly string[]): string =>
-    texts.map((text) => `<p>${escapeText(text)}</p>`).join('');
+    texts.map((text) => `<p>${escapeMarkup(text)}</p>`).join('');
   return [
     '<header>',
-    `<h1>${escapeText(title)}</h1>`,
-    ...(finding === undefined ? [] : [`<p class="result">${escapeText(finding)}</p>`]),
+    `<h1>${escapeMarkup(title)}</h1>`,
+    ...(finding === undefined ? [] : [`<p class="result">${escapeMarkup(finding)}</p>`]),
     ...[...caveats, ...remarks.filter(isCaveat)].map(
-      (text) => `<p class="caveat">${escapeText(text)}</p>`,
+      (text) => `<p class="caveat">${escapeMarkup(text)}</p>`,
     ),
     ...(more.length === 0
       ? []
@@ -142,7 +142,7 @@ export function htmlDocument(title: string, body: string, style: string): string
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>${escapeText(title)}</title>
+<title>${escapeMarkup(title)}</title>
 <style>${STYLE}
 ${style}</style>
 </head>
@@ -162,7 +162,7 @@ export function figureHtml({ title, caption, panels }: DrawnFigure): string {
   const drawn = panels.map((svg) => svg.trim().replace(/<style>.*?<\/style>\n/s, ''));
   const size = ['one', 'two', 'three', 'four'][drawn.length - 1] ?? 'whole';
   return `<figure class="${size}">
-<figcaption><h2>${escapeText(title)}</h2><p>${escapeText(caption)}</p></figcaption>
+<figcaption><h2>${escapeMarkup(title)}</h2><p>${escapeMarkup(caption)}</p></figcaption>
 <div class="panels">${drawn.join('\n')}</div></figure>`;
 }
 
@@ -172,16 +172,16 @@ function isShort(table: ResultTable): boolean {
 
 export function tableHtml(table: ResultTable, styles: DrawnFigures['styles']): string {
   const size = table.columns.length > 7 ? 'whole' : 'two';
-  const { major, minor } = splitRows(table);
+  const { major, minor } = splitMajorAndMinorRows(table);
   const more = { ...table, title: `${minor.length} more measures`, rows: minor };
   const folded = minor.length === 0 ? '' : foldedTable(more, styles);
-  return `<section class="${size}"><h2>${escapeText(table.title)}</h2>
+  return `<section class="${size}"><h2>${escapeMarkup(table.title)}</h2>
 ${gridHtml({ ...table, rows: major }, styles)}${folded}</section>`;
 }
 
 function foldedTable(table: ResultTable, styles: DrawnFigures['styles']): string {
   const file = table.isForPeople ? '' : `${table.rows.length} rows, also in ${table.name}.csv`;
-  return `<details><summary>${escapeText(table.title)} <small>${escapeText(file)}</small></summary>
+  return `<details><summary>${escapeMarkup(table.title)} <small>${escapeMarkup(file)}</small></summary>
 ${gridHtml(table, styles)}</details>`;
 }
 
@@ -193,13 +193,13 @@ function gridHtml(table: ResultTable, styles: DrawnFigures['styles']): string {
     const sample = style
       ? `<svg width="${LEGEND_LINE_PX}" height="6" aria-hidden="true">${legendLineSample(style, 0, 3)}</svg>`
       : '';
-    return `<th scope="col"${kind(c)}>${sample}${escapeText(column)}</th>`;
+    return `<th scope="col"${kind(c)}>${sample}${escapeMarkup(column)}</th>`;
   });
   const rows = table.rows.map(([name, ...cells]) => {
     const values = cells.map((value, c) => `<td${kind(c + 1)}>${cellHtml(value)}</td>`);
     return `<tr><th scope="row">${cellHtml(name!)}</th>${values.join('')}</tr>`;
   });
-  return `<div class="scroll" role="region" tabindex="0" aria-label="${escapeText(table.title)}">
+  return `<div class="scroll" role="region" tabindex="0" aria-label="${escapeMarkup(table.title)}">
 <table style="--columns:${table.columns.length - 1}"><thead><tr>${head.join('')}</tr></thead>
 <tbody>${rows.join('\n')}</tbody></table></div>`;
 }
@@ -214,19 +214,19 @@ function isWord(value: string | number | null | undefined): boolean {
  */
 function cellHtml(value: string | number | null): string {
   if (value === null || Number.isNaN(value)) return '–';
-  return typeof value === 'number' ? formatThreeDigits(value) : escapeText(value);
+  return typeof value === 'number' ? formatThreeDigits(value) : escapeMarkup(value);
 }
 
 function viewHtml(runs: readonly string[]): string {
   if (runs.length === 0) return '';
-  const commands = runs.map((run) => `<br><code>npx nbos view ${escapeText(quote(run))}</code>`);
+  const commands = runs.map((run) => `<br><code>npx nbos view ${escapeMarkup(quote(run))}</code>`);
   return `<p>To see any moment of a run in a browser, type in this report's folder:${commands.join('')}</p>`;
 }
 
 function settingsHtml(settings: ReportPageContent['settings']): string {
   if (settings.length === 0) return '';
   const entries = settings.map(
-    ([name, value]) => `<dt>${escapeText(name)}</dt><dd><code>${escapeText(value)}</code></dd>`,
+    ([name, value]) => `<dt>${escapeMarkup(name)}</dt><dd><code>${escapeMarkup(value)}</code></dd>`,
   );
   return `<details><summary>How to repeat it: configuration</summary>
 <dl>${entries.join('\n')}</dl></details>`;

@@ -1,14 +1,14 @@
 import { existsSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../util/files/output.ts';
-import { readVersioned } from '../../util/files/versioned.ts';
+import { writeFileAtomicallySync } from '../../util/files/output.ts';
+import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
 import type { Figure } from '../figures/index.ts';
-import { figureFiles } from './files.ts';
 import type { ReportPageContent } from './page.ts';
+import { figureFiles } from './report-page-files.ts';
 
 /** The file that holds the content of an experiment's or comparison's report page. */
-export const REPORT_INDEX = 'report.json';
+export const REPORT_INDEX_FILE = 'report.json';
 /**
  * Format of report.json. Files of version 1 have no `format` field, and may lack `verdicts` and
  * each figure's `caption` and `policies`.
@@ -24,7 +24,7 @@ export interface ReportIndex extends Omit<ReportPageContent, 'figures'> {
 export function writeReportIndex(folder: string, page: ReportPageContent): void {
   const figures = page.figures.map(({ draw: _, ...words }) => words);
   const text = JSON.stringify({ ...REPORT_FORMAT, ...page, figures });
-  writeWholeFile(join(folder, REPORT_INDEX), `${text}\n`);
+  writeFileAtomicallySync(join(folder, REPORT_INDEX_FILE), `${text}\n`);
 }
 
 /**
@@ -33,9 +33,9 @@ export function writeReportIndex(folder: string, page: ReportPageContent): void 
  * @throws NbosError file-corrupt, format-version
  */
 export function readReportIndex(folder: string): ReportIndex | undefined {
-  const path = join(folder, REPORT_INDEX);
+  const path = join(folder, REPORT_INDEX_FILE);
   if (!existsSync(path)) return undefined;
-  const stored = readVersioned(path, REPORT_FORMAT, {
+  const stored = readVersionedJsonFile(path, REPORT_FORMAT, {
     hint: 'Move it away, then run the comparison or experiment again: stored runs are reused.',
     hasShape: ({ title, remarks, tables, figures, settings }) =>
       typeof title === 'string' && [remarks, tables, figures, settings].every(Array.isArray),

@@ -1,19 +1,19 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
+import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { RUN_FILE, readRun, removeRunFigures } from '../../traces/runs/run-folder.ts';
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
-import { firstRunIn } from '../store/manifest.ts';
+import { firstRunFolderIn } from '../store/manifest.ts';
 import type { ResultRow } from '../store/result.ts';
 import { type ComparisonIndex, readComparisonIndex } from './comparison-index.ts';
+import { sameWorkNote } from './comparison-tables.ts';
 import { analyzePolicyComparison } from './default-analysis.ts';
-import { readPanels, writePage } from './files.ts';
-import { outdatedRemarks } from './outdated-runs.ts';
-import { sameWorkNote } from './overview.ts';
+import { outdatedRunWarnings } from './outdated-runs.ts';
 import { type ReportIndex, readReportIndex } from './report-index.ts';
+import { readPanels, writeReportPageFiles } from './report-page-files.ts';
 import { loadRun } from './run-data.ts';
 
 /**
@@ -82,7 +82,7 @@ async function rowOf(folder: string, label?: string): Promise<ResultRow> {
     key: '',
     config,
     summary,
-    notes: byShare((record['notes'] ?? []) as ImportNote[]).map(importNoteText),
+    notes: sortNotesByShare((record['notes'] ?? []) as ImportNote[]).map(importNoteText),
     warnings: (record['warnings'] ?? []) as string[],
     timings: {},
     folder,
@@ -97,11 +97,11 @@ async function writeRunsReport(
   const { tables, figures, verdicts = [], remarks } = await analyzePolicyComparison(rows);
   const { trace } = rows[0]!;
   removeRunFigures(folder);
-  return writePage(folder, {
+  return writeReportPageFiles(folder, {
     title: `${rows.map(({ policy }) => policy.label).join(', ')} on ${trace.label}`,
     verdicts,
     remarks: [
-      ...(await outdatedRemarks(rows.map((row) => row.folder))),
+      ...(await outdatedRunWarnings(rows.map((row) => row.folder))),
       ...(comparison?.remarks ?? []),
       ...withVersionRemark(remarks, rows),
     ],
@@ -145,6 +145,6 @@ async function rewriteIndexed(folder: string, report: ReportIndex): Promise<stri
     return { ...figure, draw: () => panels };
   });
   // Check only the first run for outdated results: all runs of an experiment come from one release.
-  const remarks = [...(await outdatedRemarks(firstRunIn(folder))), ...report.remarks];
-  return writePage(folder, { ...report, figures, remarks });
+  const remarks = [...(await outdatedRunWarnings(firstRunFolderIn(folder))), ...report.remarks];
+  return writeReportPageFiles(folder, { ...report, figures, remarks });
 }

@@ -4,10 +4,10 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts';
 import { type RunMetadata, readReport, readRun } from '../../traces/runs/run-folder.ts';
-import type { RunColumns, TimelineColumns } from '../figures/data.ts';
+import type { RunPlotData, TimelineColumns } from '../figures/data.ts';
 
 /** A run folder, loaded in the form that figures need. */
-export interface LoadedRun extends RunColumns {
+export interface LoadedRun extends RunPlotData {
   readonly record: RunMetadata;
   readonly config: Config;
 }

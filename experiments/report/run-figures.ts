@@ -1,22 +1,22 @@
 import { existsSync } from 'node:fs';
 import { pluralize } from '../../core/text.ts';
-import { hasLowerBound, minutesText } from '../../sim/record/measures.ts';
+import { lowerBoundApplies, minutesText } from '../../sim/record/measures.ts';
 import { tablePath } from '../../traces/native/header.ts';
+import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/gpu-memory-figure.ts';
 import {
-  completionFigure,
+  completionTimeFigure,
   costFigure,
   delayFigure,
   type Figure,
   gpuHoursFigure,
-  gpusFigure,
+  gpusOverTimeFigure,
   moneyFigure,
+  overheadStepsFigure,
   overviewFigure,
-  type RunColumns,
-  stepsFigure,
+  type RunPlotData,
   subscriptionFigure,
   withFootnote,
 } from '../figures/index.ts';
-import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/memory.ts';
 import type { ResultRow } from '../store/result.ts';
 import { groupAcrossSeeds, type SeedGroup } from './comparison.ts';
 import { readMemoryTimeline } from './memory-timeline.ts';
@@ -30,7 +30,7 @@ const MAX_POLICIES = 8;
  */
 export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
   const groups = groupsShownInFigures(rows);
-  const runs: RunColumns[] = [];
+  const runs: RunPlotData[] = [];
   for (const { policy, rows: seeds } of groups)
     if (seeds[0]!.folder !== '') {
       const run = await loadRun(seeds[0]!.folder, policy);
@@ -40,7 +40,7 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
   if (first === undefined || runs.length === 0) return [];
   const means = runs.map((run, i) => ({ ...run, summary: meanSummary(groups[i]!) }));
   const isBounded = groups.every((group) =>
-    group.rows.every((row) => hasLowerBound(row.summary, row.config)),
+    group.rows.every((row) => lowerBoundApplies(row.summary, row.config)),
   );
   const seeds = first.rows.length;
   const where = [`trace ${first.trace}`, `cluster ${first.cluster}`, first.options];
@@ -60,17 +60,17 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
   const withCells = runs.filter((run) => run.delaysMs.length > 0);
   const money = first.rows[0]!.config.fixed ? costFigure : moneyFigure;
   const of = (
-    shown: readonly RunColumns[],
-    ...figures: ((all: readonly RunColumns[]) => Figure)[]
+    shown: readonly RunPlotData[],
+    ...figures: ((all: readonly RunPlotData[]) => Figure)[]
   ) => (shown.length > 0 ? figures.map((figure) => figure(shown)) : []);
   const summed = means.filter((run) => Object.keys(run.summary).length > 0);
   return [
     ...of(summed, (all) => overviewFigure(all, isBounded)).map(allSeeds),
     ...(await memoryFigures(groups)).map(oneSeed),
-    ...of(withTimeline, gpusFigure, (all) => gpuHoursFigure(all, isBounded)).map(oneSeed),
-    ...of(withCells, delayFigure, completionFigure).map(bothSeeds),
+    ...of(withTimeline, gpusOverTimeFigure, (all) => gpuHoursFigure(all, isBounded)).map(oneSeed),
+    ...of(withCells, delayFigure, completionTimeFigure).map(bothSeeds),
     ...of(withTimeline, subscriptionFigure, money).map(oneSeed),
-    ...of(summed, stepsFigure).map(allSeeds),
+    ...of(summed, overheadStepsFigure).map(allSeeds),
   ];
 }
 
@@ -88,14 +88,14 @@ async function memoryFigures(groups: readonly SeedGroup[]): Promise<Figure[]> {
     if (!shares || !existsSync(tablePath(folder, 'gpus.csv'))) continue;
     const samples = await readMemoryTimeline(folder);
     if (samples.length > 1 && samples.some(({ totalGb }) => totalGb > 0))
-      courses.push({ name: policy, result: lossText(summary), samples });
+      courses.push({ name: policy, result: userLossText(summary), samples });
   }
   const caption = `The memory that notebooks and jobs hold or wait for. ${MEMORY_CAPTION}`;
   return courses.length === 0 ? [] : [memoryFigure("The GPUs' memory", caption, courses)];
 }
 
 /** What a run cost its users; '' for a run without a summary. */
-export function lossText(summary: ResultRow['summary']): string {
+export function userLossText(summary: ResultRow['summary']): string {
   const minutes = Number(summary['daily_lost_minutes']);
   const errors = pluralize(Number(summary['oom_errors']), 'out-of-memory error');
   return Number.isFinite(minutes) ? `${minutesText(minutes)} minutes lost per user, ${errors}` : '';

@@ -7,18 +7,23 @@ import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/script-input.ts';
+import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
 import { MAX_SEEDS } from '../matrix/limits.ts';
-import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
+import {
+  clusterLabel,
+  type Matrix,
+  policyLabel,
+  SINGLE_EMPTY_OPTION_SET,
+} from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
 import { readComparisonIndex } from '../report/comparison-index.ts';
+import { differingOptions } from '../report/comparison-tables.ts';
 import { analyzePolicyComparison } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import { minimumHostsWarning } from '../report/minimum-hosts-warning.ts';
-import { differingOptions } from '../report/overview.ts';
-import { REPORT_INDEX } from '../report/report-index.ts';
+import { REPORT_INDEX_FILE } from '../report/report-index.ts';
 import type { ResultRow } from '../store/result.ts';
 import { runExperiment } from './runner.ts';
 
@@ -156,7 +161,7 @@ async function conclude(rows: readonly ResultRow[], caveat = ''): Promise<Findin
 }
 
 function holdsResults(out: string): boolean {
-  return readComparisonIndex(out) !== undefined || existsSync(join(out, REPORT_INDEX));
+  return readComparisonIndex(out) !== undefined || existsSync(join(out, REPORT_INDEX_FILE));
 }
 
 async function matrixOf({
@@ -175,7 +180,7 @@ async function matrixOf({
     traces: [{ label: nameOf(spec), spec }],
     policies: policies.map((policy, at) => ({ label: labels[at]!, policy, config: {} })),
     clusters: [{ label: clusterLabel({ hosts, gpusPerHost, fixed }), config }],
-    options: NO_OPTIONS,
+    options: SINGLE_EMPTY_OPTION_SET,
     seeds: seedList(seeds, config.seed ?? 1),
     resample: resample ?? false,
     cells: 'first-seed',

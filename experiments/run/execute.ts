@@ -2,7 +2,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { byShare, importNoteText } from '../../traces/native/import-notes.ts';
+import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 import { buildTrace, loadTraceFile, type TraceSpec } from '../matrix/trace-source.ts';
 import type { RunOutcome } from '../store/result.ts';
@@ -10,7 +10,7 @@ import type { PoolOptions } from './pool.ts';
 import type { RunCallbacks } from './worker-loop.ts';
 
 /** How to repeat a run: kept in its run.json. */
-export interface RunSource {
+export interface RunReproductionInfo {
   readonly trace: TraceSpec;
   readonly seed: number;
   /** whether `seed` was also used to resample the trace's sessions */
@@ -48,7 +48,7 @@ export async function performRun(
     },
     ...news,
   });
-  const all = byShare([...read, ...notes]);
+  const all = sortNotesByShare([...read, ...notes]);
   const noteFacts = all.map(({ code, share }) => ({ code, ...(share !== undefined && { share }) }));
   return { summary, notes: all.map(importNoteText), noteFacts, warnings, timings };
 }

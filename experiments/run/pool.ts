@@ -3,7 +3,7 @@ import { finished } from 'node:stream/promises';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { cpuMsOf } from './cpu-time.ts';
-import { heapFullError } from './memory.ts';
+import { heapFullError } from './heap-limits.ts';
 import { type RunWorkerMessage, type SerializedError, serializeError } from './worker-loop.ts';
 
 /** Options of `runPool`: the worker processes, their timeout, and callbacks for results. */

@@ -6,16 +6,16 @@ import {
   type PlannedRun,
   planMatrices,
 } from '../matrix/plan.ts';
-import { writeExperimentResults } from '../report/assemble.ts';
 import { removeComparisonFiles } from '../report/comparison-index.ts';
 import { analyzePolicyComparison } from '../report/default-analysis.ts';
 import { readReportIndex } from '../report/report-index.ts';
 import type { Study } from '../report/study.ts';
+import { writeExperimentResults } from '../report/write-results.ts';
 import { checkExperimentManifest, writeExperimentManifest } from '../store/manifest.ts';
 import type { ResultRow, RunOutcome } from '../store/result.ts';
 import { FolderStore, MemoryStore, type ResultStore } from '../store/store.ts';
 import { runInProcess } from './execute.ts';
-import { longestFirst } from './order.ts';
+import { longestFirst } from './longest-first.ts';
 import { MAX_TIMEOUT_MS, type PoolOptions, runPool, workerScript } from './pool.ts';
 import { runsOfShard, type Shard } from './shard.ts';
 import { causeOf, deserializeError, type SerializedError } from './worker-loop.ts';

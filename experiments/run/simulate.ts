@@ -6,7 +6,7 @@ import {
   type SimulateOptions,
   simulateToFolder as simulateRun,
 } from '../../sim/simulate.ts';
-import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/script-input.ts';
+import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 
 /** Options of `simulate`: the trace, the scheduling policy, and any options to override. */
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {

@@ -1,5 +1,5 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { toOutOfMemoryError } from './memory.ts';
+import { toOutOfMemoryError } from './heap-limits.ts';
 
 /** Callbacks through which a run reports progress and warnings. */
 export interface RunCallbacks {

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { writeWholeFile } from '../../util/files/output.ts';
-import { readVersioned } from '../../util/files/versioned.ts';
-import { codeVersion } from '../matrix/code-version.ts';
+import { writeFileAtomicallySync } from '../../util/files/output.ts';
+import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
+import { sourceCodeHash } from '../matrix/source-code-hash.ts';
 
 const MARK = 'experiment.json';
 /**
@@ -24,18 +24,18 @@ export interface ExperimentManifest {
 
 /** Writes experiment.json, which records the experiment that is being started in `out`. */
 export function writeExperimentManifest(out: string, mark: ExperimentManifest): void {
-  const text = JSON.stringify({ ...MANIFEST_FORMAT, code: codeVersion(), ...mark });
-  writeWholeFile(join(out, MARK), `${text}\n`);
+  const text = JSON.stringify({ ...MANIFEST_FORMAT, code: sourceCodeHash(), ...mark });
+  writeFileAtomicallySync(join(out, MARK), `${text}\n`);
 }
 
 /**
  * Returns the folder of the first run that experiment.json in `out` lists, as an array of one path.
  * The array is empty if that file is missing.
  */
-export function firstRunIn(out: string): string[] {
+export function firstRunFolderIn(out: string): string[] {
   const path = join(out, MARK);
   if (!existsSync(path)) return [];
-  const { runs } = readVersioned(path, MANIFEST_FORMAT, {
+  const { runs } = readVersionedJsonFile(path, MANIFEST_FORMAT, {
     hint: 'Move it away, or run the experiment again.',
     hasShape: (stored) => Array.isArray(stored['runs']),
   });
@@ -61,13 +61,13 @@ export function checkExperimentManifest(
       'Leave --resume out to begin it.',
     );
   }
-  const stored = readVersioned(path, MANIFEST_FORMAT, {
+  const stored = readVersionedJsonFile(path, MANIFEST_FORMAT, {
     hint: 'Results would overwrite it. Move it away, or name another folder with --out.',
     hasShape: ({ runs }) => Array.isArray(runs),
   });
   if (!resume) return [];
   // A run's key includes the build, so the keys that another build stored cannot be compared.
-  if (stored['name'] === mark.name && stored['code'] !== codeVersion())
+  if (stored['name'] === mark.name && stored['code'] !== sourceCodeHash())
     return [
       `Another version of NotebookOS began this experiment. Results of two versions are never mixed, so its runs are performed again. The earlier results stay in ${join(out, 'runs')}.`,
     ];

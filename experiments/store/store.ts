@@ -3,8 +3,8 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { removeRun } from '../../traces/runs/run-folder.ts';
-import { makeFolder, unwritableError, writeWholeFile } from '../../util/files/output.ts';
-import { readVersioned } from '../../util/files/versioned.ts';
+import { makeFolder, unwritableError, writeFileAtomicallySync } from '../../util/files/output.ts';
+import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
 import type { RunOutcome } from './result.ts';
 
 /** A run's result as saved in its result.json, with the run's cache key and display name. */
@@ -107,7 +107,7 @@ export class FolderStore implements ResultStore {
     const to = this.folder(result.key);
     try {
       mkdirSync(from, { recursive: true });
-      writeWholeFile(
+      writeFileAtomicallySync(
         join(from, RESULT_FILE),
         `${JSON.stringify({ ...RESULT_FORMAT, ...result })}\n`,
       );
@@ -127,7 +127,7 @@ export class FolderStore implements ResultStore {
     const path = join(this.#runs, key, RESULT_FILE);
     if (!existsSync(path))
       throw new NbosError('run-incomplete', `${path}: there is no such result`, 'Run it first.');
-    const stored = readVersioned(path, RESULT_FORMAT, {
+    const stored = readVersionedJsonFile(path, RESULT_FORMAT, {
       hint: `Remove the folder ${this.folder(key)} and run the experiment again.`,
       hasShape: ({ summary }) => typeof summary === 'object',
     });

@@ -4,17 +4,17 @@ import type { KeyAuthorizer } from '../protocol/keys/zap-authentication.ts';
 import type { KernelMeta } from '../protocol/log/entries.ts';
 import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
 import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
-import type { HostAddress, HostOptions, MemberAddress } from '../protocol/wire/messages.ts';
+import type { HostAddress, HostOptionValues, MemberAddress } from '../protocol/wire/messages.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
-import type { GpuAccess } from './gpu/access.ts';
-import type { KernelDevices } from './gpu/kernel-devices.ts';
+import type { GpuAccessControl } from './gpu/access.ts';
+import type { KernelGpuHandle } from './gpu/kernel-gpu-handle.ts';
 import type { HostSetupService } from './grants/host-setup.ts';
 import type {
   HostBlobStore,
-  LogStore,
   NotifyGateway,
   OutputBackpressure,
-  Peers,
+  PeerTransport,
+  RaftLogStore,
   ReplicaHandle,
 } from './interfaces.ts';
 import type {
@@ -25,16 +25,16 @@ import type {
 } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayEndpoint } from './links/gateway-link.ts';
-import type { LogReader } from './links/log-reader.ts';
-import type { HostSaver } from './saving/host-saver.ts';
-import type { MemoryBudget } from './supervisor/memory-budget.ts';
+import type { AgentLogReader } from './links/log-reader.ts';
+import type { HostStoreSaver } from './saving/host-saver.ts';
+import type { SpareMemoryBudget } from './supervisor/memory-budget.ts';
 import type { ImportPreloader } from './undo/preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
-export interface ClusterHostsInfo {
+export interface HostListAndOptions {
   readonly hosts: readonly HostAddress[];
   readonly revoked: readonly string[];
-  readonly options?: HostOptions | undefined;
+  readonly options?: HostOptionValues | undefined;
 }
 
 /** The resources that a host offers to kernels. */
@@ -68,10 +68,10 @@ export const LOOPBACK_PEER_ADDRESS: PeerListenAddress = {
 };
 
 /** The dependencies that an agent gives each replica. */
-export interface ReplicaParts {
+export interface AgentReplicaDependencies {
   kernel: string;
-  store: LogStore;
-  peers: Peers;
+  store: RaftLogStore;
+  peers: PeerTransport;
   blobs: HostBlobStore;
   notify: NotifyGateway;
   room: OutputBackpressure;
@@ -84,13 +84,13 @@ export interface ReplicaParts {
   rests: boolean;
   /** folder for outputs that do not fit into memory */
   outputs: string;
-  devices: KernelDevices;
-  memory: MemoryBudget;
+  devices: KernelGpuHandle;
+  memory: SpareMemoryBudget;
   /**
    * Starts processes in advance for an undo or a fork. If undefined, none are started in advance.
    */
   preloader?: ImportPreloader;
-  saver: HostSaver | undefined;
+  saver: HostStoreSaver | undefined;
   /**
    * Creates the runtime of a kernel process without starting it. A replica's first runtime
    * (`first`) may use a prewarmed process.
@@ -100,12 +100,12 @@ export interface ReplicaParts {
     niced: boolean,
     first: boolean,
     events: KernelEvents,
-    role?: SpecialRuntimeOptions,
+    role?: RuntimeRoleOptions,
   ): KernelRuntime;
 }
 
 /** Options for a runtime that is not an ordinary, newly started process of a kernel. */
-export interface SpecialRuntimeOptions extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
+export interface RuntimeRoleOptions extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
   /** A runtime that was started in advance, and whose process the new runtime takes over. */
   readonly inherited?: KernelRuntime | undefined;
 }
@@ -123,7 +123,7 @@ export interface NewReplicaOptions {
  * member exists. The process starts in the background.
  */
 export type ReplicaOpener = (
-  parts: ReplicaParts,
+  parts: AgentReplicaDependencies,
   fresh: NewReplicaOptions | undefined,
 ) => Promise<ReplicaHandle>;
 
@@ -153,14 +153,14 @@ export interface AgentOptions {
   /** Where the agent listens for other agents. Defaults to the loopback interface. */
   reach?: PeerListenAddress | undefined;
   /** Receives the list of hosts: first the copy on disk, then each update from the gateway. */
-  onHosts?: ((known: ClusterHostsInfo, from: 'memory' | 'gateway') => void) | undefined;
+  onHosts?: ((known: HostListAndOptions, from: 'memory' | 'gateway') => void) | undefined;
   /** Called when the gateway refuses this host's connection. The agent keeps retrying. */
   onRefused?: ((why: string) => void) | undefined;
   /** Called on each heartbeat once no gateway has been heard from for `withoutGatewayMs`. */
   onAbandoned?: () => void;
   capacity: OfferedResources;
   /** Controls access to the GPUs of `capacity`. Undefined if access is not controlled. */
-  gpuAccess?: GpuAccess | undefined;
+  gpuAccess?: GpuAccessControl | undefined;
   runtimes: RuntimeFactory;
   /**
    * Whether to ask the gateway for a grant (the user's account, environment and secrets) before
@@ -177,7 +177,7 @@ export interface AgentOptions {
   storeUrl?: string;
   log: Logger;
   /** Lets the gateway copy the log of a host that has its own data directory. */
-  logReader?: LogReader | undefined;
+  logReader?: AgentLogReader | undefined;
   limits?: Partial<AgentLimits>;
 }
 

@@ -3,41 +3,41 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { runInBackground } from '../../util/async/background.ts';
 import { PeriodicTimer } from '../../util/async/periodic.ts';
-import { DiskReserve } from '../../util/files/disk-reserve.ts';
+import { DiskBallast } from '../../util/files/disk-ballast.ts';
 import { keyProof } from '../protocol/keys/key-proof.ts';
 import type { LogEntry } from '../protocol/log/entries.ts';
 import { bracketIpv6 } from '../protocol/wire/addresses.ts';
 import type { WireMessageHead } from '../protocol/wire/codec.ts';
-import { startIterationTimer } from '../protocol/wire/loop-iterations.ts';
+import { startIterationTimer } from '../protocol/wire/event-loop-timing.ts';
 import { type AgentHello, WIRE_FORMAT } from '../protocol/wire/messages.ts';
 import {
   type Agent,
   type AgentOptions,
-  type ClusterHostsInfo,
+  type HostListAndOptions,
   LOOPBACK_PEER_ADDRESS,
 } from './agent-options.ts';
-import { PeerBlobs } from './blobs/blobs.ts';
+import { ReplicatedBlobStore } from './blobs/blobs.ts';
 import { GatewayMessageDispatcher } from './dispatcher.ts';
 import { waitUntilDrained } from './drain-wait.ts';
-import { DeviceGuard } from './gpu/device-guard.ts';
-import { GpuHealth } from './gpu/gpu-health.ts';
-import { machineSize } from './gpu/memory-limit.ts';
+import { GpuAccessGuard } from './gpu/gpu-access-guard.ts';
+import { GpuHealthMonitor } from './gpu/gpu-health.ts';
+import { hostCpusAndMemory } from './gpu/host-ram-limit.ts';
 import { GrantClient } from './grants/grant-client.ts';
 import { AgentHealthMonitor } from './health-monitor.ts';
 import { readAgentState, writeAgentState } from './host-files.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from './interfaces.ts';
 import { removeTree } from './kernel/remove-tree.ts';
 import { AGENT_LIMITS, type AgentLimits } from './limits.ts';
-import { LinkFaults } from './links/faults.ts';
+import { LinkFaultInjector } from './links/faults.ts';
 import { GatewayLink } from './links/gateway-link.ts';
 import { GatewayVoter } from './links/gateway-voter.ts';
-import { PeerLinks, type PeerOptions } from './links/peers.ts';
-import { truncateReports } from './links/report-size.ts';
+import { PeerLinks, type PeerLinksOptions } from './links/peers.ts';
+import { truncateReports } from './links/truncate-reports.ts';
 import { PrewarmedProcessPool } from './prewarm-pool.ts';
 import { LevelDbLogStore } from './raft/log-store.ts';
 import { DiskFullRestarter } from './replica/disk-full-restarter.ts';
-import { Replicas } from './replica/replicas.ts';
-import { HostSaver } from './saving/host-saver.ts';
+import { HostReplicas } from './replica/host-replicas.ts';
+import { HostStoreSaver } from './saving/host-saver.ts';
 import { Ticker } from './ticker.ts';
 import { GpuFeatureTrials } from './trial/trials.ts';
 import { UndoStatePruner } from './undo/undo-state-pruner.ts';
@@ -57,7 +57,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   for (const part of ['blobs', 'resting'])
     await mkdir(join(folder, part), { recursive: true, mode: 0o700 });
   await mkdir(root, { recursive: true, mode: 0o700 });
-  const reserve = new DiskReserve(folder, LOG_RESERVE_BYTES);
+  const reserve = new DiskBallast(folder, LOG_RESERVE_BYTES);
   const waitsForRoom = (kernel: string): boolean => running.waitsForRoom(kernel);
   const store = await LevelDbLogStore.open(join(folder, 'log'), log, waitsForRoom).catch(
     (error) => {
@@ -91,19 +91,19 @@ class RunningAgent implements Agent {
   readonly #options: AgentOptions;
   readonly #limits: AgentLimits;
   readonly #store: LevelDbLogStore;
-  readonly #reserve: DiskReserve;
-  readonly #faults: LinkFaults;
+  readonly #reserve: DiskBallast;
+  readonly #faults: LinkFaultInjector;
   #peers: PeerLinks | undefined;
-  #blobs: PeerBlobs | undefined;
+  #blobs: ReplicatedBlobStore | undefined;
   #processes: PrewarmedProcessPool | undefined;
   #grants: GrantClient | undefined;
-  #replicas: Replicas | undefined;
-  #saver: HostSaver | undefined;
+  #replicas: HostReplicas | undefined;
+  #saver: HostStoreSaver | undefined;
   #link: GatewayLink | undefined;
   #dispatcher: GatewayMessageDispatcher | undefined;
   #ticker: Ticker | undefined;
   #heartbeats: PeriodicTimer | undefined;
-  #known: ClusterHostsInfo = { hosts: [], revoked: [] };
+  #known: HostListAndOptions = { hosts: [], revoked: [] };
   readonly #silent = new Set<string>();
   readonly #remembering = pLimit(1);
   #closed = false;
@@ -112,8 +112,8 @@ class RunningAgent implements Agent {
   #restarts: DiskFullRestarter | undefined;
   #diskRoom: UndoStatePruner | undefined;
   #vitals: AgentHealthMonitor | undefined;
-  #guard: DeviceGuard | undefined;
-  #gpuHealth: GpuHealth | undefined;
+  #guard: GpuAccessGuard | undefined;
+  #gpuHealth: GpuHealthMonitor | undefined;
   /**
    * performance.now() before which no peer is reported as silent, so that peers have time to
    * connect after this agent starts.
@@ -124,14 +124,14 @@ class RunningAgent implements Agent {
     options: AgentOptions,
     limits: AgentLimits,
     store: LevelDbLogStore,
-    reserve: DiskReserve,
+    reserve: DiskBallast,
   ) {
     this.#reserve = reserve;
     this.host = options.host;
     this.#options = options;
     this.#limits = limits;
     this.#store = store;
-    this.#faults = new LinkFaults((error) =>
+    this.#faults = new LinkFaultInjector((error) =>
       options.log.warn({ err: error }, 'a late message could not be handled'),
     );
   }
@@ -145,7 +145,7 @@ class RunningAgent implements Agent {
     const { saveAfterMs, savesAtOnce, storeCheckMs, orphanMs } = this.#limits;
     const diskRoom = new UndoStatePruner(folder, (work) => this.#replicas?.each(work), log);
     this.#diskRoom = diskRoom;
-    const blobs = new PeerBlobs(
+    const blobs = new ReplicatedBlobStore(
       host,
       join(folder, 'blobs'),
       (to, message, frames) => peers.send(to, message, frames),
@@ -158,7 +158,8 @@ class RunningAgent implements Agent {
     const limits = { settleMs: saveAfterMs, atOnce: savesAtOnce, checkMs: storeCheckMs };
     const onFull = (kernel: string, bytes: number): void => diskRoom.inStore(kernel, bytes);
     const saver =
-      options.store && new HostSaver({ store: options.store, blobs, log, now, limits, onFull });
+      options.store &&
+      new HostStoreSaver({ store: options.store, blobs, log, now, limits, onFull });
     this.#saver = saver;
     const notify = (...said: Parameters<GatewayLink['notify']>): void => {
       this.#ticker?.wake();
@@ -167,7 +168,7 @@ class RunningAgent implements Agent {
     if (options.asksGrants) this.#grants = new GrantClient(notify, options.setup);
     const processes = new PrewarmedProcessPool(runtimes, root, orphanMs, notify, log, this.#grants);
     this.#processes = processes;
-    const guard = new DeviceGuard(
+    const guard = new GpuAccessGuard(
       options.capacity.gpus,
       options.gpuAccess,
       log,
@@ -176,8 +177,8 @@ class RunningAgent implements Agent {
       this.#trials(processes, blobs),
     );
     this.#guard = guard;
-    this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
-    const replicas = new Replicas({
+    this.#gpuHealth = new GpuHealthMonitor(guard, options.gpuAccess, this.#limits, log);
+    const replicas = new HostReplicas({
       options,
       store: this.#store,
       peers,
@@ -222,7 +223,10 @@ class RunningAgent implements Agent {
     this.#heartbeats = new PeriodicTimer(this.#limits.hostBeatMs, () => this.#heartbeat());
   }
 
-  #trials(processes: PrewarmedProcessPool, blobs: PeerBlobs): GpuFeatureTrials | undefined {
+  #trials(
+    processes: PrewarmedProcessPool,
+    blobs: ReplicatedBlobStore,
+  ): GpuFeatureTrials | undefined {
     const { gpuAccess: access, folder, log } = this.#options;
     if (access?.models === undefined) return undefined;
     return new GpuFeatureTrials({
@@ -300,7 +304,7 @@ class RunningAgent implements Agent {
     const { host, keys, allowed, log, nearby, reach = LOOPBACK_PEER_ADDRESS } = this.#options;
     const on = `tcp://${bracketIpv6(reach.listen)}:`;
     const isKnown = reach.port === 0 && known.startsWith(on);
-    const options: PeerOptions = {
+    const options: PeerLinksOptions = {
       host,
       keys,
       allowed,
@@ -340,7 +344,7 @@ class RunningAgent implements Agent {
     return replica?.proposeHere(entries) ?? { ok: false, code: 'unknown-kernel', leader: '' };
   }
 
-  #greet(replicas: Replicas, processes: PrewarmedProcessPool, following: GatewayVoter): void {
+  #greet(replicas: HostReplicas, processes: PrewarmedProcessPool, following: GatewayVoter): void {
     const { gateway, keys, log, nearby, workspace } = this.#options;
     const { heldNotices, heldBytes, outputWindowBytes } = this.#limits;
     const dispatcher = new GatewayMessageDispatcher({
@@ -386,7 +390,7 @@ class RunningAgent implements Agent {
     });
   }
 
-  #hello(replicas: Replicas, processes: PrewarmedProcessPool): AgentHello {
+  #hello(replicas: HostReplicas, processes: PrewarmedProcessPool): AgentHello {
     const { host, keys, capacity, gateway, workspace, storeUrl } = this.#options;
     return {
       t: 'hello',
@@ -408,7 +412,7 @@ class RunningAgent implements Agent {
       ...(this.#options.logReader && { offersLog: true }),
       ...this.#guard?.report(undefined),
       ...capacity,
-      machine: machineSize(this.#options.runtimes.hasContainers === true),
+      machine: hostCpusAndMemory(this.#options.runtimes.hasContainers === true),
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),
       kernels: truncateReports(replicas.reports(), this.#limits.reportBytes),
@@ -422,7 +426,7 @@ class RunningAgent implements Agent {
     return reason === undefined ? {} : { unguardedGpus: reason };
   }
 
-  #learnHosts(known: ClusterHostsInfo): void {
+  #learnHosts(known: HostListAndOptions): void {
     const { folder, log } = this.#options;
     const changed = JSON.stringify(known) !== JSON.stringify(this.#known);
     this.#known = known;
@@ -487,7 +491,7 @@ class RunningAgent implements Agent {
   }
 
   /** Deletes the blobs of kernels that ended while this host was down. */
-  async #removeStrayBlobs(blobs: PeerBlobs, replicas: Replicas): Promise<void> {
+  async #removeStrayBlobs(blobs: ReplicatedBlobStore, replicas: HostReplicas): Promise<void> {
     const unusable = new Set(Array.from(replicas.unusable(), ([kernel]) => kernel));
     for (const kernel of await blobs.kernels())
       if (replicas.find(kernel) === undefined && !unusable.has(kernel)) await blobs.remove(kernel);

@@ -12,7 +12,7 @@ import {
   type GpuSelection,
 } from './gpu/discovery.ts';
 import { HostGpuAccess, type HostGpuAccessOptions } from './gpu/host-access.ts';
-import type { NvidiaPaths } from './gpu/nvidia.ts';
+import type { NvidiaQueryOptions } from './gpu/nvidia.ts';
 
 /**
  * Starts a host whose NVIDIA driver does not answer, as between a driver update and the reboot. The
@@ -31,7 +31,7 @@ export async function findGpusOrLastKnown(
   selection: GpuSelection,
   folder: string,
   log: Logger,
-  places?: NvidiaPaths,
+  places?: NvidiaQueryOptions,
 ): Promise<{ inventory: GpuInventory; failure?: string }> {
   try {
     const inventory = await findGpus(selection, places);
@@ -70,7 +70,7 @@ async function recall(folder: string, { devices }: GpuSelection): Promise<Discov
 /** Keeps the last known GPUs out of use until the driver lists exactly the same GPUs again. */
 export class BrokenDriverGpuAccess extends HostGpuAccess {
   readonly #gpus: readonly DiscoveredGpu[];
-  readonly #places: NvidiaPaths | undefined;
+  readonly #places: NvidiaQueryOptions | undefined;
   #isBack = false;
 
   constructor(inventory: GpuInventory, log: Logger, setting: HostGpuAccessOptions) {

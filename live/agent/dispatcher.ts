@@ -11,34 +11,34 @@ import type {
   RequestOf,
 } from '../protocol/wire/messages.ts';
 import { answerError, answerOk, type WireAnswer } from '../protocol/wire/requests.ts';
-import type { ClusterHostsInfo } from './agent-options.ts';
+import type { HostListAndOptions } from './agent-options.ts';
 import type { GrantClient } from './grants/grant-client.ts';
 import type { HostSetupService } from './grants/host-setup.ts';
 import type { UserCgroups } from './kernel/users/user-cgroups.ts';
-import type { LinkFaults } from './links/faults.ts';
+import type { LinkFaultInjector } from './links/faults.ts';
 import type { GatewayVoter } from './links/gateway-voter.ts';
-import type { LogReader } from './links/log-reader.ts';
-import { truncateReports } from './links/report-size.ts';
+import type { AgentLogReader } from './links/log-reader.ts';
+import { truncateReports } from './links/truncate-reports.ts';
 import { PortForwards } from './port-forwards.ts';
 import type { PrewarmedProcessPool } from './prewarm-pool.ts';
-import { asNbosError, type Replicas } from './replica/replicas.ts';
+import { asNbosError, type HostReplicas } from './replica/host-replicas.ts';
 import { isMarkerVisible } from './workspace-probe.ts';
 
 /** The parts of the agent to which the Dispatcher routes the gateway's messages. */
 export interface DispatcherDependencies {
-  replicas: Replicas;
+  replicas: HostReplicas;
   processes: PrewarmedProcessPool;
   grants?: GrantClient | undefined;
   setup?: HostSetupService | undefined;
-  logReader?: LogReader | undefined;
+  logReader?: AgentLogReader | undefined;
   userGroups?: UserCgroups | undefined;
-  faults: LinkFaults;
+  faults: LinkFaultInjector;
   following: GatewayVoter;
   log: Logger;
   answer(answer: WireAnswer, request: WireMessageHead): void;
   /** Replaces the connection to the gateway by a new one. */
   reconnect(): void;
-  setHosts(known: ClusterHostsInfo): void;
+  setHosts(known: HostListAndOptions): void;
   /** The kernels' workspace directory, if known. */
   workspace: string | undefined;
   reportBytes: number;

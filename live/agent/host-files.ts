@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { writeFileAtomically } from '../../util/files/atomic-write.ts';
 import { parseVersionedJson } from '../../util/files/format-version.ts';
-import type { HostAddress, HostOptions } from '../protocol/wire/messages.ts';
+import type { HostAddress, HostOptionValues } from '../protocol/wire/messages.ts';
 
 /** What an agent stores beside its logs, so that it can find its peers without a gateway. */
 export interface StoredAgentState {
@@ -13,7 +13,7 @@ export interface StoredAgentState {
   /** Revoked public keys, if any. */
   revoked?: readonly string[];
   /** The options that the gateway last sent, if any. */
-  options?: HostOptions | undefined;
+  options?: HostOptionValues | undefined;
 }
 
 const NOTHING: StoredAgentState = { v: 1, peer: '', hosts: [] };

@@ -4,9 +4,11 @@ export { startAgent } from './agent.ts';
 export type { Agent, OfferedResources, PeerListenAddress } from './agent-options.ts';
 export { BrokenDriverGpuAccess, findGpusOrLastKnown } from './broken-driver.ts';
 export { raiseAgentPriority } from './container/agent-priority.ts';
+export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/container-constants.ts';
+export { bindMountOf, containerCreateOptions } from './container/container-create-options.ts';
 export { containerLogTail, demuxDockerLog } from './container/container-exit.ts';
-export { bindMountOf, containerCreateOptions } from './container/container-request.ts';
-export { containerFactory } from './container/containers.ts';
+export { chownToContainerUser } from './container/container-state-folder.ts';
+export { createContainerKernelFactory } from './container/containers.ts';
 export { datasetMountsOf } from './container/dataset-mounts.ts';
 export { DEFAULT_DOCKER_SETTINGS, type DockerSettings } from './container/docker-settings.ts';
 export {
@@ -15,25 +17,28 @@ export {
   createEngineClient,
   engineErrorStatus,
 } from './container/engine.ts';
-export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/names.ts';
 export { allowsContainerTraffic, ensureIsolatedNetwork } from './container/network.ts';
-export { chownToContainerUser } from './container/state-share.ts';
 export { parseContainerUser, workspaceMountOf } from './container/workspace-mount.ts';
-export type { GpuAccess } from './gpu/access.ts';
+export type { GpuAccessControl } from './gpu/access.ts';
 export { whyNoBpftool } from './gpu/bpftool.ts';
 export { cdiDevices, cdiNames } from './gpu/cdi.ts';
 export {
+  type DiscoveredGpu,
+  findGpus,
+  type GpuSelection,
+  usableGpuMemoryMb,
+} from './gpu/discovery.ts';
+export {
   disableFailedOptions,
-  recordDoctorTrial,
-  trialFailureReason,
-} from './gpu/disabled-options.ts';
-export { cellMemoryMb, type DiscoveredGpu, findGpus, type GpuSelection } from './gpu/discovery.ts';
+  readOptionFailureReason,
+  recordGpuOptionResults,
+} from './gpu/doctor-failed-options.ts';
 export { HostGpuAccess } from './gpu/host-access.ts';
 export {
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
   gpuUuidsByPid,
-  minParkingDriver,
-  NVIDIA_PATHS,
-  type NvidiaPaths,
+  minParkingDriverVersion,
+  type NvidiaQueryOptions,
   nvidiaDriverVersion,
   queryNvidiaSmi,
   type UnusableGpu,
@@ -49,24 +54,24 @@ export { readAgentState } from './host-files.ts';
 export {
   inheritedEnvironment,
   isReservedVariable,
-  ownUserVariableNames,
-  withheldVariables,
+  ownerEnvVarNames,
+  withheldPasswordVarNames,
 } from './kernel/environment/environment.ts';
 export { findKernelSpecs, type InstalledSpecs } from './kernel/environment/kernelspecs.ts';
-export { prepareLaunch } from './kernel/environment/launch.ts';
+export { precreateDefaultPackageEnv } from './kernel/environment/launch.ts';
 export { findPython, probeWorkspaceVenvs } from './kernel/environment/python.ts';
-export { helperSource } from './kernel/helper-injection.ts';
+export { readHelperModuleSource } from './kernel/helper-injection.ts';
 export { KernelFactory } from './kernel/kernel-factory.ts';
 export { createLocalLauncher } from './kernel/local/local-launcher.ts';
 export { loadLibcudaStandIn } from './kernel/memory-requests/libcuda-stand-in.ts';
 export { removeTree } from './kernel/remove-tree.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
-export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
-export { LogReader } from './links/log-reader.ts';
-export { replicaOpener } from './replica/open.ts';
+export { AGENT_GPU_DEFAULTS, AGENT_LIMITS, type AgentLimits } from './limits.ts';
+export { AgentLogReader } from './links/log-reader.ts';
+export { createReplicaOpener } from './replica/open.ts';
 export {
   forgetVerdicts,
-  hasFailed,
+  isFailedVerdict,
   UNFINISHED_TRIAL_REASON,
   verdictsOfSite,
 } from './trial/verdicts.ts';

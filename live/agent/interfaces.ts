@@ -5,16 +5,16 @@ import type { Blob, KernelMeta, LogEntry } from '../protocol/log/entries.ts';
 import type {
   AgentFault,
   AgentNotification,
-  BorrowedVariables,
   FingerprintRequest,
   ForkedState,
-  ForkSource,
+  ForkPointOptions,
   KernelReport,
   MemberAddress,
+  OtherNotebookVariables,
   ReplicaHeartbeat,
   ResumeAnswer,
-  SaveAnswer,
-  StateReport,
+  SaveCheckAnswer,
+  SavedStateReport,
   SuspendAnswer,
 } from '../protocol/wire/messages.ts';
 import type { PortBridge } from './kernel/runtime.ts';
@@ -22,32 +22,32 @@ import type { PortBridge } from './kernel/runtime.ts';
 /** The interfaces between the parts of an agent. Parts depend on these, not on the classes. */
 
 /** Durable storage for the Raft logs of all kernels on this host. */
-export interface LogStore {
+export interface RaftLogStore {
   kernels(): Promise<readonly string[]>;
-  load(kernel: string): Promise<StoredGroup | undefined>;
+  load(kernel: string): Promise<StoredRaftGroup | undefined>;
   /** Writes a new group's identity and optional snapshot. Durable when it resolves. */
-  create(kernel: string, group: StoredGroup): Promise<void>;
+  create(kernel: string, group: StoredRaftGroup): Promise<void>;
   /**
    * Writes one batch of a kernel's Raft updates atomically, and syncs if `mustSync`. Writes of
    * several kernels in one event loop iteration share a sync. After a failure the kernel's Raft
    * group must stop. Writes for the same kernel must not overlap.
    */
-  write(kernel: string, update: StoredUpdate): Promise<void>;
+  write(kernel: string, update: RaftLogUpdate): Promise<void>;
   remove(kernel: string): Promise<void>;
   close(): Promise<void>;
 }
 
 /** Everything that this host keeps on disk of one kernel's Raft group. */
-export interface StoredGroup {
-  /** The group's GroupIdentity as JSON: own member id, addresses of members… */
+export interface StoredRaftGroup {
+  /** The group's RaftGroupIdentity as JSON: own member id, addresses of members… */
   identity: string;
   hardState: HardState;
   snapshot: RaftSnapshot | undefined;
   entries: readonly RaftEntry[];
 }
 
-/** The changes to a kernel's stored Raft log that `LogStore.write` makes atomically. */
-export interface StoredUpdate {
+/** The changes to a kernel's stored Raft log that `RaftLogStore.write` makes atomically. */
+export interface RaftLogUpdate {
   identity?: string;
   hardState?: HardState;
   snapshot?: RaftSnapshot;
@@ -61,7 +61,7 @@ export interface StoredUpdate {
 }
 
 /** The links to other agents. Sending never blocks and may lose messages, which Raft tolerates. */
-export interface Peers {
+export interface PeerTransport {
   readonly host: string;
   sendRaft(to: string, kernel: string, messages: readonly RaftMessage[]): void;
   /** Asks the agent on host `to` to propose log entries. Rejects `peer-unreachable` on timeout. */
@@ -178,12 +178,16 @@ export interface ReplicaHandle {
    * reveal a pin above `keepLevel`, keeps the process and resolves with a report. Here and in
    * `stop`, the user's exit handlers run only if the user has shut the kernel down (`isClosed`).
    */
-  rest(force?: boolean, keepLevel?: number, isClosed?: boolean): Promise<StateReport | undefined>;
+  rest(
+    force?: boolean,
+    keepLevel?: number,
+    isClosed?: boolean,
+  ): Promise<SavedStateReport | undefined>;
   /**
    * If this replica ran the latest cell, commits all of its process's variables to the log,
    * including those on GPUs, and checks that another process can load them.
    */
-  flush(): Promise<StateReport>;
+  flush(): Promise<SavedStateReport>;
   /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
   saveLast?(): Promise<void>;
   /** Whether the kernel's running cell is paused for other users' cells. */
@@ -191,16 +195,16 @@ export interface ReplicaHandle {
   /** After `saveLast`: ends the kernel's process for good, while the Raft log stays in use. */
   freeGpus?(): Promise<void>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
-  fork(source: ForkSource): Promise<ForkedState>;
+  fork(source: ForkPointOptions): Promise<ForkedState>;
   /** Keeps another notebook's variables for the `%restore` in this cell. */
-  borrow(cell: number, state: BorrowedVariables): void;
+  borrow(cell: number, state: OtherNotebookVariables): void;
   /**
    * Loads this standby's copies of variables and returns their fingerprints, for comparison with
    * the originals. Undefined if the replica has no process that could load them.
    */
   describe(request: FingerprintRequest): Promise<string | undefined>;
   /** Resolves once the log's current state is in the store and has been checked there. */
-  save(): Promise<SaveAnswer>;
+  save(): Promise<SaveCheckAnswer>;
   /** Size of the files that only unnamed undo states need. 0 while the log cannot drop them. */
   unnamedBytes(): number;
   report(): KernelReport;

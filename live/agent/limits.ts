@@ -1,11 +1,11 @@
 import { GPU_OPTIONS } from '../../core/config/gpu-options.ts';
 import {
-  BEYOND_TIMER_BOUNDS,
   HOST_SILENCE_BOUNDS,
+  LONG_DURATION_BOUNDS,
   limitDefaultsOf,
   limitsToOptions,
   ZERO_ALLOWED_BOUNDS,
-} from '../protocol/limits.ts';
+} from '../protocol/limit-definitions.ts';
 import { STORE_LIMITS } from '../stores/retrying-store.ts';
 
 const HOST = {
@@ -24,7 +24,7 @@ const HOST = {
   timeLimitMs: [
     0,
     'time after its start at which a joined host is taken away; 0: never',
-    BEYOND_TIMER_BOUNDS,
+    LONG_DURATION_BOUNDS,
   ],
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', ZERO_ALLOWED_BOUNDS],
@@ -103,7 +103,7 @@ const HOST = {
 } as const;
 
 /** Options of the scheduler that agents follow too, with their defaults; 1 and 0 for on and off. */
-export const GPU_LIMITS = {
+export const AGENT_GPU_DEFAULTS = {
   gpuContextMb: Number(GPU_OPTIONS.gpuContextMb.default),
   parking: Number(GPU_OPTIONS.parking.default),
   parkedMb: Number(GPU_OPTIONS.parkedMb.default),
@@ -125,7 +125,7 @@ export const ASK_FOR_ROOM_OPTION = {
 export const AGENT_LIMITS = {
   ...limitDefaultsOf(HOST),
   ...limitDefaultsOf(ASK_FOR_ROOM_OPTION),
-  ...GPU_LIMITS,
+  ...AGENT_GPU_DEFAULTS,
 };
 export type AgentLimits = typeof AGENT_LIMITS;
-export const AGENT_OPTIONS = limitsToOptions('host', HOST);
+export const AGENT_LIMIT_OPTIONS = limitsToOptions('host', HOST);

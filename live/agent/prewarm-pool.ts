@@ -3,10 +3,10 @@ import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { runInBackground } from '../../util/async/background.ts';
 import { PeriodicTimer } from '../../util/async/periodic.ts';
-import type { HostEnvironment } from '../protocol/grants/grant.ts';
-import { POOLED_HASH_SEED } from '../protocol/log/entries.ts';
+import type { HostPrewarmEnvironment } from '../protocol/grants/grant.ts';
+import { PREWARM_PYTHON_HASH_SEED } from '../protocol/log/entries.ts';
 import type { AgentNotification } from '../protocol/wire/messages.ts';
-import { EnvironmentPools } from './grants/environment-pools.ts';
+import { EnvironmentPrewarmPools } from './grants/environment-pools.ts';
 import type { GrantClient } from './grants/grant-client.ts';
 import type {
   KernelRuntime,
@@ -34,7 +34,7 @@ export class PrewarmedProcessPool {
   readonly #log: Logger;
   readonly #grants: GrantClient | undefined;
   readonly #closed = new AbortController();
-  readonly environments: EnvironmentPools;
+  readonly environments: EnvironmentPrewarmPools;
   readonly #pooled = new Map<string, PrewarmedProcess>();
   readonly #starting = new Set<string>();
   readonly #promised = new Set<string>();
@@ -60,7 +60,7 @@ export class PrewarmedProcessPool {
     this.#notify = notify;
     this.#log = log;
     this.#grants = grants;
-    this.environments = new EnvironmentPools({
+    this.environments = new EnvironmentPrewarmPools({
       runtimes,
       log,
       start: (environment, user, onDeath) =>
@@ -153,7 +153,7 @@ export class PrewarmedProcessPool {
 
   async #prewarm(
     pooled: string,
-    { spec, argv, env }: Pick<HostEnvironment, 'spec' | 'argv' | 'env'>,
+    { spec, argv, env }: Pick<HostPrewarmEnvironment, 'spec' | 'argv' | 'env'>,
     user: KernelUser,
     onDeath: (exit: string) => void,
   ): Promise<PrewarmedProcess> {
@@ -168,7 +168,7 @@ export class PrewarmedProcessPool {
       rights,
       onDeath,
       language: 'python',
-      hashSeed: POOLED_HASH_SEED,
+      hashSeed: PREWARM_PYTHON_HASH_SEED,
       directory: this.#folder(),
       niced: true,
       orphanMs: this.#orphanMs,

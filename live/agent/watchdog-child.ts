@@ -1,20 +1,20 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setStallAwareTimeout } from '../../util/async/timeout.ts';
+import { setStallAwareTimeout } from '../../util/async/stall-aware-timeout.ts';
 import { descendantsOf } from './kernel/tree/descendants.ts';
-import type { ProcessAddress } from './kernel/tree/process-tree.ts';
+import type { KernelProcessLocator } from './kernel/tree/process-tree.ts';
 import { signalPauseControls } from './kernel/tree/reaper.ts';
 
 /** Pause these processes and answer with `id`, unless another order comes within `ms`. 0: never. */
 export interface WatchdogCommand {
   readonly id: number;
   readonly ms: number;
-  readonly address: ProcessAddress;
+  readonly address: KernelProcessLocator;
 }
 
-const watched = new Map<number, { address: ProcessAddress; timer: NodeJS.Timeout }>();
+const watched = new Map<number, { address: KernelProcessLocator; timer: NodeJS.Timeout }>();
 
-async function pause(address: ProcessAddress): Promise<void> {
+async function pause(address: KernelProcessLocator): Promise<void> {
   if ('container' in address) return askEngine(address, 'pause');
   const { pid, cgroup, reaper } = address;
   if (cgroup !== undefined) writeFileSync(join(cgroup, 'cgroup.freeze'), '1');
@@ -22,7 +22,7 @@ async function pause(address: ProcessAddress): Promise<void> {
 }
 
 async function askEngine(
-  { engine, container }: Extract<ProcessAddress, { container: string }>,
+  { engine, container }: Extract<KernelProcessLocator, { container: string }>,
   action: 'pause' | 'kill',
 ): Promise<void> {
   const { createEngineClient } = await import('./container/engine.ts');

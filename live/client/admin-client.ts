@@ -20,12 +20,12 @@ import type {
   TokenRecord,
   UserUsage,
 } from '../protocol/api/admin-types.ts';
-import { withoutVsCodeIds } from '../protocol/api/session-path.ts';
-import { MAX_MOVE_MS } from '../protocol/limits.ts';
+import { withoutVsCodeIds } from '../protocol/api/vscode-session-path.ts';
+import { MAX_MIGRATION_TIMEOUT_MS } from '../protocol/limit-definitions.ts';
 import type { ForkAnswer, ForkRequest } from '../protocol/wire/fork.ts';
-import { STANDBY_HEADER } from '../protocol/wire/leadership.ts';
+import { STANDBY_HEADER } from '../protocol/wire/gateway-leadership.ts';
 import { fetchTrustOptions } from './certificate-trust.ts';
-import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
+import { errorFromHttpResponse, gatewayUnreachableError } from './http-errors.ts';
 import type { GatewayAddress } from './running-systems.ts';
 
 /**
@@ -33,7 +33,7 @@ import type { GatewayAddress } from './running-systems.ts';
  * downloading the event journal, have longer timeouts.
  */
 const ANSWER_MS = 20_000;
-const MIGRATION_MS = MAX_MOVE_MS + 5_000;
+const MIGRATION_MS = MAX_MIGRATION_TIMEOUT_MS + 5_000;
 const JOURNAL_MS = 300_000;
 
 interface Wanted {

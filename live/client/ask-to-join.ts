@@ -13,7 +13,7 @@ import {
   type JoinAnswer,
 } from '../protocol/keys/invitation.ts';
 import { unbracketIpv6 } from '../protocol/wire/addresses.ts';
-import { errorFromHttpResponse, gatewayUnreachableError } from './failures.ts';
+import { errorFromHttpResponse, gatewayUnreachableError } from './http-errors.ts';
 
 const PATH = '/nbos/join';
 const ANSWER_MS = 10_000;

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { rootCertificates } from 'node:tls';
-import { storedLogin } from './login.ts';
-import { runningSystems } from './running-systems.ts';
+import { readStoredLogin } from './login.ts';
+import { listRunningGateways } from './running-systems.ts';
 
 /**
  * TLS options that trust the certificate of this user's own gateway or login at `url`, even a
@@ -13,7 +13,8 @@ export function tlsTrustOptions(
 ): { ca: string[]; allowPartialTrustChain: true } | undefined {
   if (!url.startsWith('https:')) return undefined;
   const path =
-    given ?? [...runningSystems(), storedLogin()].find((each) => each?.url === url)?.certificate;
+    given ??
+    [...listRunningGateways(), readStoredLogin()].find((each) => each?.url === url)?.certificate;
   if (path === undefined) return undefined;
   try {
     // After a renewal the gateway serves the old certificate for some seconds, so keep the roots.

@@ -2,10 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import type { SystemStatus } from '../protocol/api/admin-types.ts';
 import {
-  kernelStopObstacle,
-  type StopCheckStatus,
-  stopObstacles,
-} from '../protocol/api/stop-obstacles.ts';
+  kernelRiskOfHostStop,
+  risksOfStoppingHost,
+  type StatusForStopCheck,
+} from '../protocol/api/host-stop-risks.ts';
 
 const POLL_MS = 500;
 /** A kernel begins to move a moment after its cell has ended, so one quiet poll proves nothing. */
@@ -21,7 +21,7 @@ export function assertDrainCanFinish(
   host: string,
 ): void {
   const losses = kernels
-    .flatMap((kernel) => kernelStopObstacle(kernel, host) ?? [])
+    .flatMap((kernel) => kernelRiskOfHostStop(kernel, host) ?? [])
     .filter(({ isLasting }) => isLasting);
   if (losses.length === 0) return;
   throw new NbosError(
@@ -38,7 +38,7 @@ export function assertDrainCanFinish(
  * @throws NbosError change-refused
  */
 export async function waitUntilSafeToStop(
-  status: () => Promise<StopCheckStatus>,
+  status: () => Promise<StatusForStopCheck>,
   host: string,
   limitMs: number,
   notify: (text: string) => void,
@@ -46,7 +46,7 @@ export async function waitUntilSafeToStop(
   const deadline = performance.now() + limitMs;
   let told = '';
   for (let quiet = 0; ; await sleep(POLL_MS)) {
-    const obstacles = stopObstacles(await status(), host);
+    const obstacles = risksOfStoppingHost(await status(), host);
     const text = obstacles.map((each) => each.text).join('; ');
     quiet = obstacles.every(({ isLasting }) => isLasting) ? quiet + 1 : 0;
     if (quiet === QUIET_POLLS && obstacles.length === 0) return;

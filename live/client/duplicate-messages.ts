@@ -1,4 +1,4 @@
-import { parseHeader, readField } from '../protocol/jupyter/fields.ts';
+import { parseHeader, readField } from '../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage, MessageHeader } from '../protocol/jupyter/message.ts';
 
 /**
@@ -12,7 +12,7 @@ const REBUILT = ['execute_reply', 'error', 'status'];
  * Remembers a client's latest messages. A new gateway repeats the messages that its predecessor had
  * sent but not yet acknowledged, and jupyter_client raises "Duplicate Signature" on a repetition.
  */
-export class ReceivedMessages {
+export class DuplicateMessageFilter {
   #newer = new Set<string>();
   #older = new Set<string>();
 

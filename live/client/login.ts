@@ -21,7 +21,7 @@ export function loginFile(env = process.env): string {
 }
 
 /** @throws NbosError file-corrupt, format-version */
-export function storedLogin(env = process.env): StoredLogin | undefined {
+export function readStoredLogin(env = process.env): StoredLogin | undefined {
   const path = loginFile(env);
   if (!existsSync(path)) return undefined;
   const { url, token, certificate } = Object(

@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto';
 import { WebSocket } from 'ws';
 import { NbosError } from '../../core/errors.ts';
-import { parseHeader, parseObject } from '../protocol/jupyter/fields.ts';
+import { parseHeader, parseObject } from '../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../protocol/jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../protocol/jupyter/websocket-v1.ts';
 import type { NotebookIdentity } from '../protocol/notebook/notebook-identity.ts';
 import type { AdminClient } from './admin-client.ts';
 import { tlsTrustOptions } from './certificate-trust.ts';
-import { ReceivedMessages } from './duplicate-messages.ts';
+import { DuplicateMessageFilter } from './duplicate-messages.ts';
 
 /**
  * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.
@@ -82,7 +82,7 @@ export class RemoteKernel {
   readonly #unanswered = new Map<string, Outgoing>();
   /** msg_id of the latest execute_request, until its reply */
   #lastCell = '';
-  readonly #received = new ReceivedMessages();
+  readonly #received = new DuplicateMessageFilter();
   #wasDisconnected = false;
   /** The latest `input()` prompt. Its answer is sent again if the gateway repeats the prompt. */
   #prompt: { id: string; header: Uint8Array; answer?: JupyterMessage } | undefined;

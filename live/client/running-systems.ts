@@ -3,10 +3,10 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { PreopenedFile } from '../../util/files/preopened-file.ts';
-import { storedLogin } from './login.ts';
+import { readStoredLogin } from './login.ts';
 
 /** The record that a running gateway writes, so that its user's commands can find it. */
-export interface RunningSystem {
+export interface RunningGatewayRecord {
   v: 1;
   /** the gateway's URL, such as http://127.0.0.1:PORT */
   url: string;
@@ -26,7 +26,7 @@ export interface RunningSystem {
  * The directory in which each of this user's running gateways registers itself with a private file:
  * ${XDG_STATE_HOME:-~/.local/state}/nbos/running.
  */
-export function runningSystemsFolder(env: NodeJS.ProcessEnv = process.env): string {
+export function runningGatewaysFolder(env: NodeJS.ProcessEnv = process.env): string {
   const state = env['XDG_STATE_HOME'] || join(homedir(), '.local', 'state');
   return join(state, 'nbos', 'running');
 }
@@ -37,10 +37,10 @@ export function runningSystemsFolder(env: NodeJS.ProcessEnv = process.env): stri
  * removes it.
  * @throws NbosError file-unwritable
  */
-export function registerRunningSystem(
-  folder = runningSystemsFolder(),
+export function registerRunningGateway(
+  folder = runningGatewaysFolder(),
   pid = process.pid,
-): (system: RunningSystem) => () => void {
+): (system: RunningGatewayRecord) => () => void {
   const path = join(folder, `${pid}.json`);
   try {
     const file = new PreopenedFile(path);
@@ -61,13 +61,13 @@ function withdraw(path: string): void {
   try {
     rmSync(path, { force: true });
   } catch {
-    // Deleting fails after dropping root. `runningSystems` deletes the file once this process is
+    // Deleting fails after dropping root. `listRunningGateways` deletes the file once this process is
     // gone.
   }
 }
 
 /** Lists this user's running gateways, newest first. Deletes the files of gateways that exited. */
-export function runningSystems(folder = runningSystemsFolder()): RunningSystem[] {
+export function listRunningGateways(folder = runningGatewaysFolder()): RunningGatewayRecord[] {
   let names: string[];
   try {
     names = readdirSync(folder).filter((name) => name.endsWith('.json'));
@@ -83,12 +83,12 @@ export function runningSystems(folder = runningSystemsFolder()): RunningSystem[]
   return systems.sort((a, b) => b.startedAt - a.startedAt || b.pid - a.pid);
 }
 
-function readSystem(file: string): RunningSystem | undefined {
+function readSystem(file: string): RunningGatewayRecord | undefined {
   try {
-    const system = JSON.parse(readFileSync(file, 'utf8')) as Partial<RunningSystem>;
+    const system = JSON.parse(readFileSync(file, 'utf8')) as Partial<RunningGatewayRecord>;
     const isWhole =
       system.v === 1 && typeof system.url === 'string' && typeof system.pid === 'number';
-    return isWhole ? (system as RunningSystem) : undefined;
+    return isWhole ? (system as RunningGatewayRecord) : undefined;
   } catch {
     return undefined;
   }
@@ -115,14 +115,14 @@ export interface GatewayAddress {
  * running one, or else that of `nbos login`. Two gateways are separated by a comma.
  * @throws NbosError system-not-found, usage for an invalid URL
  */
-export function findSystem(
+export function findGatewayAddress(
   env: NodeJS.ProcessEnv = process.env,
-  folder = runningSystemsFolder(env),
+  folder = runningGatewaysFolder(env),
 ): GatewayAddress {
   const urls = (env['NBOS_URL'] || undefined)?.split(',').map((each) => normalizeGatewayUrl(each));
   if (urls !== undefined)
     return { url: urls.join(), token: env['NBOS_TOKEN'] ?? tokenFor(urls, folder, env) };
-  const [newest = storedLogin(env), ...others] = runningSystems(folder);
+  const [newest = readStoredLogin(env), ...others] = listRunningGateways(folder);
   if (newest === undefined)
     throw new NbosError(
       'system-not-found',
@@ -143,15 +143,15 @@ export function findSystem(
  * those kernels.
  * @throws NbosError system-not-found
  */
-export function findSystemByDataFolder(
+export function findGatewayByDataFolder(
   data: string,
   env: NodeJS.ProcessEnv = process.env,
-  folder = runningSystemsFolder(env),
+  folder = runningGatewaysFolder(env),
 ): GatewayAddress {
-  const own = runningSystems(folder).find((system) => system.data === data);
+  const own = listRunningGateways(folder).find((system) => system.data === data);
   const named = env['NBOS_URL'] ?? '';
   if (own !== undefined && !isNamed(own.url, named)) return { url: own.url, token: own.token };
-  if (named !== '') return findSystem(env, folder);
+  if (named !== '') return findGatewayAddress(env, folder);
   throw new NbosError(
     'system-not-found',
     `no gateway of yours runs on ${data}`,
@@ -160,14 +160,14 @@ export function findSystemByDataFolder(
 }
 
 /**
- * The data directory of the gateway that commands talk to (see `findSystem`). Undefined if this
+ * The data directory of the gateway that commands talk to (see `findGatewayAddress`). Undefined if this
  * user does not run that gateway on this machine.
  */
 export function runningDataFolder(
   env: NodeJS.ProcessEnv = process.env,
-  folder = runningSystemsFolder(env),
+  folder = runningGatewaysFolder(env),
 ): string | undefined {
-  const systems = runningSystems(folder);
+  const systems = listRunningGateways(folder);
   const named = env['NBOS_URL'] || undefined;
   return (named === undefined ? systems[0] : systems.find(({ url }) => isNamed(url, named)))?.data;
 }
@@ -179,7 +179,7 @@ function isNamed(url: string, named: string): boolean {
 
 /** The token of this user's running system or login at one of `urls`; '' if there is none. */
 function tokenFor(urls: readonly string[], folder: string, env: NodeJS.ProcessEnv): string {
-  const known = [...runningSystems(folder), storedLogin(env)];
+  const known = [...listRunningGateways(folder), readStoredLogin(env)];
   return known.find((each) => each && urls.includes(each.url))?.token ?? '';
 }
 

@@ -20,7 +20,7 @@ import { PROBE_SCRIPT, PROBE_SOCKET_NAME } from './python-probe.ts';
 const RUN_MS = 40_000;
 
 /** How a throw-away container ended and what it printed. */
-export interface ProbeRun {
+export interface ProbeContainerResult {
   code: number;
   outOfMemory: boolean;
   /** the container's standard output, whose last line is the probe script's JSON result */
@@ -46,7 +46,7 @@ export interface ProbeOptions {
  * removes the container afterwards.
  * @throws NbosError engine-absent, engine-denied, engine-failed, image-missing, usage
  */
-export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
+export async function runContainerProbe(options: ProbeOptions): Promise<ProbeContainerResult> {
   const { engine, docker } = options;
   const owner = parseContainerUser(docker.user);
   const directory = await mkdtemp(join(tmpdir(), 'nbos-doctor-'));
@@ -71,7 +71,7 @@ export async function runProbe(options: ProbeOptions): Promise<ProbeRun> {
 async function ranIn(
   engine: ContainerEngineClient,
   name: string,
-): Promise<Omit<ProbeRun, 'socketSeen'>> {
+): Promise<Omit<ProbeContainerResult, 'socketSeen'>> {
   const container = engine.docker.getContainer(name);
   let refused = '';
   await engine

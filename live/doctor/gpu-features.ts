@@ -1,10 +1,10 @@
 import {
-  hasFailed,
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
+  isFailedVerdict,
   loadLibcudaStandIn,
-  minParkingDriver,
-  NVIDIA_PATHS,
+  minParkingDriverVersion,
   nvidiaDriverVersion,
-  trialFailureReason,
+  readOptionFailureReason,
   UNFINISHED_TRIAL_REASON,
   verdictsOfSite,
 } from '../agent/index.ts';
@@ -17,20 +17,27 @@ const WITHOUT_PARKING =
   'An idle notebook gives its GPU up by restarting with its saved variables, which is slower.';
 
 /** The major version of NVIDIA's driver; NaN if it is unknown. */
-export async function driverVersion(nvidia = NVIDIA_PATHS): Promise<number> {
+export async function readDriverMajorVersion(
+  nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS,
+): Promise<number> {
   return Number.parseInt(await nvidiaDriverVersion(nvidia).catch(() => ''), 10);
 }
 
 /** Whether the host parks processes. `data` is its agent's data directory. */
 export async function checkParking(
   data: string,
-  { isWanted = true, hasContainers = false, nvidia = NVIDIA_PATHS, arch = process.arch } = {},
+  {
+    isWanted = true,
+    hasContainers = false,
+    nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS,
+    arch = process.arch,
+  } = {},
 ): Promise<DoctorResult> {
   const off = (why: string, todo: string): DoctorResult =>
     warningResult(`${PARKING} is off: ${why}`, `${WITHOUT_PARKING} ${todo}`);
   const version = await nvidiaDriverVersion(nvidia).catch(() => '');
   const driver = Number.parseInt(version, 10);
-  const needed = minParkingDriver(arch);
+  const needed = minParkingDriverVersion(arch);
   if (driver < needed)
     return off(
       `it needs driver ${needed}, and this is ${driver}`,
@@ -38,14 +45,14 @@ export async function checkParking(
     );
   if (!isWanted) return off('the option parking is false', 'To turn it on: --set parking=true');
   const again = `To try again: nbos doctor --gpu --data ${data}, then restart the agent.`;
-  const failure = await trialFailureReason(data, 'parking');
+  const failure = await readOptionFailureReason(data, 'parking');
   if (failure !== undefined) return off(`its trial failed (${failure})`, again);
   if (Number.isNaN(driver)) return off("the driver's version is unknown", 'Check nvidia-smi.');
   const kernels = hasContainers ? 'containers' : 'processes';
   const verdicts = (await verdictsOfSite(data)).filter(
     (each) => each.driver === version && each.kernels === kernels,
   );
-  const bad = verdicts.find(hasFailed);
+  const bad = verdicts.find(isFailedVerdict);
   if (bad !== undefined) return off(bad.reason ?? UNFINISHED_TRIAL_REASON, again);
   return verdicts.length > 0 && verdicts.every(({ state }) => state === 'passed')
     ? okResult(`parking has passed its trial on this host, with driver ${version}`)
@@ -55,9 +62,9 @@ export async function checkParking(
 }
 
 /** Whether a failed allocation can ask idle notebooks for room. */
-export async function checkAskingForRoom(
+export async function checkGpuAllocationRetry(
   data: string,
-  nvidia = NVIDIA_PATHS,
+  nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS,
 ): Promise<DoctorResult> {
   const off = (why: string, todo: string): DoctorResult =>
     warningResult(
@@ -74,7 +81,7 @@ export async function checkAskingForRoom(
   const verdicts = (await verdictsOfSite(data, 'stand-in')).filter(
     (each) => each.driver === driver,
   );
-  const bad = verdicts.find(hasFailed);
+  const bad = verdicts.find(isFailedVerdict);
   if (bad === undefined) return okResult('failed GPU allocations can ask for room');
   return off(String(bad.reason), 'Please report this, with nbos doctor --gpu --report FILE.');
 }

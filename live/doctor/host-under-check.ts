@@ -1,7 +1,7 @@
-import type { ContainerEngineClient, DockerSettings, NvidiaPaths } from '../agent/index.ts';
+import type { ContainerEngineClient, DockerSettings, NvidiaQueryOptions } from '../agent/index.ts';
 import type { GatewayAddress } from '../client/running-systems.ts';
 import type { GrantSettings } from '../protocol/grants/settings.ts';
-import type { TrialRequest } from './gpu/trial.ts';
+import type { GpuTrialOptions } from './gpu/trial.ts';
 
 /**
  * The host configuration that `nbos doctor` checks. Parts that are not configured are undefined or
@@ -39,9 +39,9 @@ export interface HostUnderCheck {
   installationLacks?: readonly string[] | undefined;
   env: NodeJS.ProcessEnv;
   /** present with --gpu, which runs kernels on the idle GPUs */
-  gpuTrial?: TrialRequest;
+  gpuTrial?: GpuTrialOptions;
   /** replaces the program and paths through which the NVIDIA driver is queried, for tests */
-  nvidia?: NvidiaPaths;
+  nvidia?: NvidiaQueryOptions;
 }
 
 /** True if the workspace is a directory on this machine, false if Docker mounts it as a volume. */

@@ -1,9 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
-import { whyNotMoved } from '../../core/kernels/migrations.ts';
+import { whyCannotMoveToHost } from '../../core/kernels/migrations.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { countStates, type NotebookState } from '../../core/status/notebook-state.ts';
 import type { ExplanationAudience } from '../../core/wait-text.ts';
 import { finishesWithin } from '../../util/async/with-timeout.ts';
+import type { AdminIntervention } from '../protocol/api/admin-interventions.ts';
 import type {
   CellRecord,
   ClosedNotebook,
@@ -23,8 +24,7 @@ import type {
   UserUsage,
 } from '../protocol/api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../protocol/api/host-shortage.ts';
-import type { AdminIntervention } from '../protocol/api/interventions.ts';
-import { JOB_SESSION } from '../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
 import { senderOf } from '../protocol/log/cell-sender.ts';
 import { defaultCellResources } from '../protocol/log/entries.ts';
@@ -37,26 +37,26 @@ import {
   type PortForwardAnswer,
   type PortForwardOperation,
 } from '../protocol/wire/port-forward.ts';
-import { gpuReasonOf } from './control/cells/on-demand-gpus.ts';
-import { undoResultOf } from './control/cells/others-undos.ts';
-import { cellOutcome } from './control/cells/states.ts';
-import { loadProgressText } from './control/cells/wait-notices.ts';
+import type { AgentConnections } from './control/agent-connections.ts';
+import { cellOutcome } from './control/cells/notebook-state.ts';
+import { gpuNeedReasonText } from './control/cells/on-demand-gpus.ts';
+import { undoResultOf } from './control/cells/undo-notes.ts';
+import { variableLoadProgressText } from './control/cells/wait-notices.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { lacksBufferedOutputs } from './control/delivery/cell-outputs.ts';
 import { currentGpuUsage } from './control/hosts/gpu-usage.ts';
-import type { LiveHost } from './control/hosts/hosts.ts';
+import type { LiveHost } from './control/hosts/host-registry.ts';
+import { kernelDependsOnHost, shortageNotice } from './control/hosts/host-shortage.ts';
 import { schedulingStatusText } from './control/hosts/scheduling-status.ts';
-import { needsHost, shortageNotice } from './control/hosts/shortage.ts';
 import { driverProblem, hostStatus } from './control/hosts/status.ts';
 import { type GatewayCell, isUnstarted } from './control/kernels/cell.ts';
 import { cellSourceOf } from './control/kernels/execute-request.ts';
 import { type LiveKernel, replicaId } from './control/kernels/kernel.ts';
-import { hostOutageNotice } from './control/kernels/lifecycle/host-outage.ts';
-import { targetReplicas } from './control/kernels/lifecycle/resizing.ts';
-import { isWorthRetaining, whyNotHibernate } from './control/kernels/lifecycle/status.ts';
+import { kernelAwaitsHostNotice } from './control/kernels/lifecycle/host-outage.ts';
+import { isWorthRetaining, whyNotHibernate } from './control/kernels/lifecycle/predicates.ts';
+import { targetReplicaCount } from './control/kernels/lifecycle/replica-count.ts';
 import type { ReplicaRecord } from './control/kernels/lifecycle-state.ts';
 import { saveStatusOf } from './control/kernels/save-status.ts';
-import type { AgentConnections } from './control/links.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { DiskSpaceMonitor } from './record/disk-monitor.ts';
 import type { JournalChunkReader } from './record/journal-files.ts';
@@ -95,10 +95,10 @@ export interface GatewayHealth {
 }
 
 /** The public members of `Admin`, through which HTTP routes read status and act for operators. */
-export type AdminService = Pick<Admin, keyof Admin>;
+export type AdminService = Pick<GatewayAdmin, keyof GatewayAdmin>;
 
 /** Implements the admin API: status and operator actions. The /nbos routes check authorization. */
-export class Admin {
+export class GatewayAdmin {
   readonly #options: AdminOptions;
   readonly #startedAt = new Date().toISOString();
 
@@ -201,13 +201,13 @@ export class Admin {
       user: meta.userId,
       spec: meta.spec,
       path: meta.path,
-      ...(meta.sessionType === JOB_SESSION && { job: meta.name }),
+      ...(meta.sessionType === JOB_SESSION_ID && { job: meta.name }),
       state: isLost ? 'lost-quorum' : kernel.isHibernatedOrArchived ? 'asleep' : state,
       notebookState,
       ...(why !== '' && { why }),
       executor: executor === undefined ? '' : replicaId(kernel, executor),
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
-      targetReplicas: targetReplicas(this.#options.controlPlane.loop.core.state, meta),
+      targetReplicas: targetReplicaCount(this.#options.controlPlane.loop.core.state, meta),
       unreplicated: [...unreplicated],
       pinned: [...pinned],
       pinKinds: pinsOf(kernel.currentReport).map(({ kind }) => kind),
@@ -216,8 +216,8 @@ export class Admin {
       savedMs,
       ...saveStatusOf(kernel),
       ...(kernel.life.awaited &&
-        meta.sessionType !== JOB_SESSION && {
-          waitsForHost: hostOutageNotice(kernel, this.#options.controlPlane.hosts),
+        meta.sessionType !== JOB_SESSION_ID && {
+          waitsForHost: kernelAwaitsHostNotice(kernel, this.#options.controlPlane.hosts),
         }),
       ...this.#shortage(kernel),
       gpus: (dynamicRequests ? defaultCellResources(meta) : meta.need).gpuMillis / 1000,
@@ -265,7 +265,7 @@ export class Admin {
     reader: ExplanationAudience,
   ): KernelStatus['queue'][number] {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
-    const isLoading = cell === kernel.running && loadProgressText(kernel) !== '';
+    const isLoading = cell === kernel.running && variableLoadProgressText(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
     const { suspensionNotices, waiting } = this.#options.controlPlane;
     const isFirst = isLoading || (!running && at === 0 && kernel.running === undefined);
@@ -323,7 +323,7 @@ export class Admin {
     // Try the replica that ran the latest cell last: it moves only if no other replica can, or if
     // the request names it.
     indexes.sort((a, b) => Number(a === session.lastReplica) - Number(b === session.lastReplica));
-    const reasons = indexes.map((index) => whyNotMoved(state, session, index, target));
+    const reasons = indexes.map((index) => whyCannotMoveToHost(state, session, index, target));
     const at = reasons.indexOf('');
     if (at === -1) {
       const why = reasons[0] ?? 'the scheduler does not use this replica';
@@ -404,7 +404,7 @@ export class Admin {
   async removeHost(id: string): Promise<HostStatus> {
     const { hosts, table, drains } = this.#options.controlPlane;
     const host = this.#knownHost(id);
-    const needing = [...table].filter((kernel) => needsHost(hosts, kernel, id));
+    const needing = [...table].filter((kernel) => kernelDependsOnHost(hosts, kernel, id));
     if (needing.length > 0)
       throw new NbosError(
         'migrate-refused',
@@ -681,7 +681,7 @@ function hasCalledExit(replyContent: string): boolean {
 
 function record(cell: GatewayCell, state: CellRecord['state']): CellRecord {
   const { submit, count, decision } = cell;
-  const gpuReason = gpuReasonOf(cell);
+  const gpuReason = gpuNeedReasonText(cell);
   const source = { ...cellSourceOf(submit), sender: senderOf(submit).kind };
   const about = { ...source, ...(gpuReason && { gpuReason }) };
   const undo = undoResultOf(cell);

@@ -66,8 +66,8 @@ type Outside = NonNullable<Backup['outside']>;
 
 /** Creates a backup of a data directory. Its gateway may keep running. */
 export async function createBackup(data: string, state: Backup['state']): Promise<Backup> {
-  const files = await backedUpFiles(data, (name) => name !== SECRETS_FILE, [LAB_FOLDER]);
-  if (files[JOBS_FILE]) files[JOBS_FILE] = jobsForRestore(files[JOBS_FILE]).text;
+  const files = await readFilesForBackup(data, (name) => name !== SECRETS_FILE, [LAB_FOLDER]);
+  if (files[JOBS_FILE]) files[JOBS_FILE] = holdJobsForRestore(files[JOBS_FILE]).text;
   return { state, createdAt: new Date().toISOString(), files };
 }
 
@@ -75,7 +75,7 @@ export async function createBackup(data: string, state: Backup['state']): Promis
  * Holds the unfinished jobs of a list, since they may run or be cancelled after the backup. The
  * values of their variables are left out, for the same reason as secrets.
  */
-export function jobsForRestore(text: string): { text: string; held: number } {
+export function holdJobsForRestore(text: string): { text: string; held: number } {
   const list = JOBS.safeParse(parsed(text)).data;
   const open = list?.jobs.filter((job) => !job['end'] || job['isUnfinished']) ?? [];
   for (const job of open)
@@ -84,11 +84,11 @@ export function jobsForRestore(text: string): { text: string; held: number } {
 }
 
 export function countHeldJobs({ files }: Backup): number {
-  return jobsForRestore(files[JOBS_FILE] ?? '').held;
+  return holdJobsForRestore(files[JOBS_FILE] ?? '').held;
 }
 
 /** Reads the gateway's files that cannot be rebuilt from the hosts, filtered by `isWanted`. */
-export async function backedUpFiles(
+export async function readFilesForBackup(
   data: string,
   isWanted: (name: string) => boolean,
   moreFolders: readonly string[] = [],
@@ -174,7 +174,7 @@ export async function restoreBackup(data: string, { files }: Backup): Promise<st
       // Backups of 0.3.0 do not hold their jobs yet.
       await writeFileAtomically(
         join(coming, name),
-        name === JOBS_FILE ? jobsForRestore(text).text : text,
+        name === JOBS_FILE ? holdJobsForRestore(text).text : text,
       );
     }
     let isReplaced = false;

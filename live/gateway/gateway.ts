@@ -7,17 +7,17 @@ import { NbosError } from '../../core/errors.ts';
 import { cullingSavedPolicy } from '../../core/policies/culling-saved.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { runInBackground } from '../../util/async/background.ts';
-import { problemsReader } from '../../util/files/problems-file.ts';
-import { reconcileLimits } from '../options.ts';
+import { createDoctorProblemsReader } from '../../util/files/doctor-problems-file.ts';
+import { checkLimitConsistency } from '../options.ts';
 import { whyClaimRejected } from '../protocol/keys/key-proof.ts';
 import { AllowList, loadOrCreateKeyPair, revokedKeys, revokeKey } from '../protocol/keys/keys.ts';
-import { scheduledUser } from '../protocol/log/entries.ts';
+import { schedulingUserName } from '../protocol/log/entries.ts';
 import { endpointOf } from '../protocol/wire/addresses.ts';
 import { AgentLinks } from '../protocol/wire/agent-links.ts';
 import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
 import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
-import type { AgentHello, HostOptions } from '../protocol/wire/messages.ts';
-import { Admin, type AdminService } from './admin.ts';
+import type { AgentHello, HostOptionValues } from '../protocol/wire/messages.ts';
+import { type AdminService, GatewayAdmin } from './admin.ts';
 import type { TakeGpusMode } from './control/cells/on-demand-gpus.ts';
 import {
   ControlPlane,
@@ -25,10 +25,10 @@ import {
   type ControlPlaneOptions,
 } from './control/control-plane.ts';
 import { interventionsFile } from './control/delivery/admin-interventions.ts';
-import { StoredCells } from './control/delivery/stored-cells.ts';
+import { CellFileStore } from './control/delivery/stored-cells.ts';
 import { CommandProvisioner } from './control/hosts/command-provisioner.ts';
 import { persistDrainedHosts } from './control/hosts/drains.ts';
-import { Enrolment } from './control/hosts/enrolment.ts';
+import { HostEnroller } from './control/hosts/enrolment.ts';
 import type { Provisioner, ProvisionerHostView } from './control/hosts/provisioner.ts';
 import { rentalsFile } from './control/hosts/rental-list.ts';
 import { MachineRentals } from './control/hosts/rentals.ts';
@@ -36,32 +36,37 @@ import { SpareHostProvisioner } from './control/hosts/spare-host-provisioner.ts'
 import { archivedKernelsFile } from './control/kernel-actions/archived-kernels.ts';
 import { kernelHostsFile } from './control/kernel-actions/last-known-hosts.ts';
 import { persistDeletedKernelIds } from './control/kernels/deleted-kernels.ts';
-import type { KernelSpecs } from './control/kernels/service.ts';
-import { mergeDomainAliases } from './control/merge-aliases.ts';
+import type { KernelSpecs } from './control/kernels/service-interface.ts';
+import { mergeDomainAliases } from './control/merge-user-aliases.ts';
 import { quotasFile } from './control/quotas.ts';
 import { UsageHistory } from './control/usage-history.ts';
 import { domainAliasOf } from './grants/accounts.ts';
-import { type GrantOptions, openGrants } from './grants/open-grants.ts';
+import { createGrantServices, type GrantOptions } from './grants/create-services.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
-import { openNetworkError, usersExposedError } from './isolation-errors.ts';
-import { JobControl } from './jobs/jobs.ts';
+import { unisolatedNetworkError, usersNotIsolatedError } from './isolation-errors.ts';
+import { JobControl } from './jobs/job-control.ts';
 import { jobsFile } from './jobs/store.ts';
-import type { Leadership } from './leadership/leadership.ts';
+import type { LeaderElection } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { createCellLogger } from './record/cell-log.ts';
 import { DiskSpaceMonitor } from './record/disk-monitor.ts';
 import { HostLogCollector, type HostLogsOptions } from './record/host-logs.ts';
+import { registerJobAndHostMetrics } from './record/job-and-host-metrics.ts';
 import { JournalRecorder } from './record/journal.ts';
 import { KernelFactsRecorder } from './record/kernel-facts.ts';
-import { gatewayMetrics } from './record/metrics.ts';
+import { registerGatewayMetrics } from './record/metrics.ts';
 import { RunReportWriter } from './record/run-report-writer.ts';
-import { siteMetrics } from './record/site-metrics.ts';
-import { usageCounter } from './record/usage-metrics.ts';
+import { registerGpuSecondsCounter } from './record/usage-metrics.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './server/api/serve.ts';
-import { type LabSearchPaths, ServedJupyterLab } from './server/lab/lab.ts';
+import { type LabSearchPaths, ServedJupyterLab } from './server/lab/served-jupyterlab.ts';
 import { createInitialFolders, type WorkspaceSettings } from './users/folders.ts';
-import { FIRST_USER, openUsers, type Users, type UsersDependencies } from './users/users.ts';
-import { openWorkloads, type WorkloadDependencies } from './workloads/open-workloads.ts';
+import {
+  FIRST_ADMIN_NAME,
+  openUserTokenStore,
+  type UserTokenStore,
+  type UserTokenStoreDependencies,
+} from './users/users.ts';
+import { createWorkloadControl, type WorkloadDependencies } from './workloads/open-workloads.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */
 export interface GatewayOptions {
@@ -101,9 +106,9 @@ export interface GatewayOptions {
   /** Returns the command that starts the agent of a host, on that host's machine. */
   startCommandOf?: (host: string) => string | undefined;
   /** leader election between two gateways; undefined for a single gateway */
-  leadership?: Leadership | undefined;
+  leadership?: LeaderElection | undefined;
   /** scale between `config.minHosts` and the number of hosts; if omitted, all hosts are used */
-  elastic?: ElasticOptions | undefined;
+  elastic?: ElasticHostsOptions | undefined;
   policy: Policy;
   /** whether hosts save kernel state to a store */
   hasStore: boolean;
@@ -120,7 +125,7 @@ export interface GatewayOptions {
   /** see `JobControlOptions` */
   terminalsKeptBefore?: number | undefined;
   /** the options in force, which each host is sent when it connects */
-  hostOptions?: HostOptions | undefined;
+  hostOptions?: HostOptionValues | undefined;
   specs: () => Promise<KernelSpecs>;
   /** the Unix accounts, environments and data sets that kernels get; none if omitted */
   grants?: GrantOptions;
@@ -144,7 +149,7 @@ export interface GatewayOptions {
 }
 
 /** Settings for a system that acquires and releases hosts on demand. */
-export interface ElasticOptions {
+export interface ElasticHostsOptions {
   /** absolute path of a program that starts and stops hosts; undefined if they stay connected */
   command: string | undefined;
   /** Builds a rented machine's NBOS_INVITATION; undefined if the site takes no invited hosts. */
@@ -219,7 +224,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ),
   );
   const keys = await loadOrCreateKeyPair(keysFolder, 'gateway');
-  const { grants, ...ofUsers } = await openGrants(options, users, keys);
+  const { grants, ...ofUsers } = await createGrantServices(options, users, keys);
   await mergeDomainAliases(join(data, 'gateway'), { users, ...ofUsers }, log);
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
@@ -254,7 +259,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     onHeard: (host) => controlPlane.hosts.heard(host),
     onLost: (host) => controlPlane.gone(host),
   });
-  const storedCells = new StoredCells(
+  const storedCells = new CellFileStore(
     join(data, 'gateway', 'unseen-outputs'),
     limits.replayBytes,
     log,
@@ -317,11 +322,13 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   } catch (error) {
     await giveUp(error);
   }
-  siteMetrics(recording.registry, controlPlane, () => jobs!.list({ id: '', admin: true }));
+  registerJobAndHostMetrics(recording.registry, controlPlane, () =>
+    jobs!.list({ id: '', admin: true }),
+  );
   await links.open().catch(giveUp);
   options.leadership?.serves(links);
   let http: HttpServer | undefined;
-  const admin = new Admin({
+  const admin = new GatewayAdmin({
     controlPlane,
     links,
     policyName,
@@ -337,13 +344,16 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     parts: recording.journal.parts,
     disks,
     startCommandOf: options.startCommandOf,
-    problems: problemsReader(data),
+    problems: createDoctorProblemsReader(data),
     jobLogBytes: (id) =>
       jobs!.list({ id, admin: false }).reduce((sum, { output }) => sum + output.bytes, 0),
     waitingJobs: (user) =>
       jobs!.list(user).flatMap(({ state, record }) => (state === 'waiting' ? record.kernel : [])),
   });
-  const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
+  const workloads = createWorkloadControl(options, controlPlane, () => [
+    http?.url ?? '',
+    adminToken,
+  ]);
   http = await serveHttp({
     service: controlPlane.kernels,
     admin,
@@ -361,7 +371,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     ),
     enrolment:
       options.site &&
-      new Enrolment({
+      new HostEnroller({
         keysFolder,
         keys,
         allowed,
@@ -414,7 +424,7 @@ function change(
   if (now.tls !== undefined) http.useCertificate(now.tls);
   Object.assign(
     limits,
-    limitsOf({ ...options, limits: reconcileLimits({ ...options.limits, ...now.limits }) }),
+    limitsOf({ ...options, limits: checkLimitConsistency({ ...options.limits, ...now.limits }) }),
   );
 }
 
@@ -425,20 +435,20 @@ function limitsOf({ limits, hasStore }: GatewayOptions): GatewayLimits {
 
 /**
  * Loads the users and creates their folders.
- * @throws NbosError as openUsers
+ * @throws NbosError as openUserTokenStore
  */
 async function usersOf(
   options: GatewayOptions,
   keysFolder: string,
-  exposureOf: UsersDependencies['exposureOf'],
+  exposureOf: UserTokenStoreDependencies['exposureOf'],
 ) {
   const { workspace, trustUsers, token, log, http } = options;
   const hasAccounts = options.grants?.unix !== undefined;
   const maySeveral = workspace.isContained || trustUsers || hasAccounts;
   const others = http.jupyterhub ?? http.openid;
-  if (others !== undefined && !maySeveral) throw usersExposedError(['those who sign in']);
+  if (others !== undefined && !maySeveral) throw usersNotIsolatedError(['those who sign in']);
   const { mostTokens, mostUsers } = { ...HTTP_LIMITS, ...options.httpLimits };
-  const opened = await openUsers(keysFolder, token, maySeveral, mostTokens, {
+  const opened = await openUserTokenStore(keysFolder, token, maySeveral, mostTokens, {
     twinOf: (name) => domainAliasOf(name, options.grants?.settings().accounts),
     exposureOf,
     mostUsers,
@@ -460,16 +470,16 @@ function exposureOn(
 ): NbosError | undefined {
   if (options.trustUsers || users.length === 0) return undefined;
   const plain = hosts.filter((each) => each.hasContainers === false).map(({ host }) => host);
-  if (plain.length > 0 && !options.grants?.unix) return usersExposedError(users, plain);
+  if (plain.length > 0 && !options.grants?.unix) return usersNotIsolatedError(users, plain);
   const open = hosts.find((each) => each.openNetwork);
-  return open && openNetworkError(open.host, open.openNetwork!);
+  return open && unisolatedNetworkError(open.host, open.openNetwork!);
 }
 
 /** Why a host cannot serve the users that this system has; '' when it can. */
-function unfitForUsers(hello: AgentHello, options: GatewayOptions, users: Users): string {
+function unfitForUsers(hello: AgentHello, options: GatewayOptions, users: UserTokenStore): string {
   const { http, grants } = options;
   const others = new Set(users.list().map(({ name }) => name));
-  others.delete(FIRST_USER);
+  others.delete(FIRST_ADMIN_NAME);
   if (http.jupyterhub ?? http.openid ?? grants?.settings().accounts?.localLogin)
     others.add('those who sign in');
   const error = exposureOn([hello], [...others], options);
@@ -481,11 +491,13 @@ function createControlPlane(
   config: Config,
   limits: GatewayLimits,
   links: AgentLinks,
-  storedCells: StoredCells,
+  storedCells: CellFileStore,
   {
     users,
     ...ofUsers
-  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNotes'>>,
+  }: { users: UserTokenStore } & Required<
+    Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNotes'>
+  >,
 ): { controlPlane: ControlPlane; recording: Recording } {
   const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');
@@ -534,7 +546,11 @@ function createControlPlane(
   return { controlPlane, recording };
 }
 
-function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits: GatewayLimits) {
+function provisionerOf(
+  elastic: ElasticHostsOptions,
+  options: GatewayOptions,
+  limits: GatewayLimits,
+) {
   const { command: path, invitationOf = () => undefined } = elastic;
   const { log, leadership } = options;
   const runMs = limits.provisionCommandMs;
@@ -632,8 +648,8 @@ function recordingOf(
   const facts = new KernelFactsRecorder({ loop, table, states: controlPlane.states, journal });
   const record = new RunReportWriter({ folder, policy, version, loop, log });
   const registry = new Registry();
-  const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
-  usageCounter(registry, table, () => controlPlane.quotas.history().sinceStart);
+  const metrics = registerGatewayMetrics({ registry, loop, table, hosts, refused });
+  registerGpuSecondsCounter(registry, table, () => controlPlane.quotas.history().sinceStart);
   return {
     journal,
     registry,
@@ -657,7 +673,7 @@ function recordingOf(
     named: (kernel) => {
       const { id, session, meta } = kernel;
       const { path, name } = meta;
-      const user = scheduledUser(meta);
+      const user = schedulingUserName(meta);
       const adopted = meta.createdAt < startedAt && { isAdopted: true as const };
       journal.session({ t: 'session', session, kernel: id, user, path, name, ...adopted });
       // The facts of an adopted kernel are known only once its hosts' reports are applied.

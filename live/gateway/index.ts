@@ -11,27 +11,27 @@ export {
   SECRETS_FILE,
   writeBackup,
 } from './backup.ts';
-export { isHomeElsewhere } from './contents/accounts/new-home.ts';
-export { AccountProcesses } from './contents/accounts/processes.ts';
+export { needsLinkToHome } from './contents/accounts/new-home.ts';
+export { AccountFileProcessPool } from './contents/accounts/process-pool.ts';
 export { TAKE_GPUS_MODES } from './control/cells/on-demand-gpus.ts';
 export {
   containerSettingsOf,
   environmentKernelSpecs,
   ipykernelArgvOf,
 } from './control/kernels/environments.ts';
-export { readHints } from './control/kernels/hints.ts';
-export type { KernelSpecs } from './control/kernels/service.ts';
+export { parseSchedulingHints } from './control/kernels/hints.ts';
+export type { KernelSpecs } from './control/kernels/service-interface.ts';
 export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
 export { gatewayAccount } from './grants/accounts.ts';
-export type { GrantOptions } from './grants/open-grants.ts';
+export type { GrantOptions } from './grants/create-services.ts';
 export { SECRET_NAMES_SCHEMA } from './grants/secret-names.ts';
 export { HTTP_LIMITS } from './http/limits.ts';
-export { listen, reservePort } from './http/listen.ts';
-export { ONE_TIME_LINK_MINUTES, OneTimeLink } from './http/one-time-link.ts';
-export type { ApiContext, ApiEnvironment } from './http/responses.ts';
+export { listen, reservePrivilegedPort } from './http/listen.ts';
+export { ONE_TIME_LINK_MINUTES, OneTimeAdminLink } from './http/one-time-link.ts';
+export type { ApiContext, HonoRequestTypes } from './http/responses.ts';
 export { isHostHeaderAllowed, isLoopback } from './http/secret-path.ts';
 export type { JobRequest } from './jobs/record.ts';
-export { Leadership } from './leadership/leadership.ts';
+export { LeaderElection } from './leadership/leadership.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
 export { JournalChunkReader, journalFileName, listJournalFiles } from './record/journal-files.ts';
 export { RestartingGateway } from './restarting-gateway.ts';
@@ -39,11 +39,11 @@ export { dashboardRoutes } from './server/api/dashboard-routes.ts';
 export { JournalStreams } from './server/api/journal-streams.ts';
 export { findJupyterLab } from './server/lab/installation.ts';
 export { EXTENSION_NAME, loadNbosExtension } from './server/lab/nbos-extension.ts';
-export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './server/openid/provider.ts';
+export { OPENID_SETTINGS_SCHEMA, type OpenIdSettings } from './server/openid/client.ts';
 export { stateFile } from './state-file.ts';
 export { parseUserName, userNamesInClassList } from './users/class-list.ts';
-export { AmbiguousColumnError, readClassTable } from './users/class-table.ts';
+export { AmbiguousColumnError, readClassTable } from './users/class-list-table.ts';
 export { isInsideFolder, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { assertValidUserName, lowerCaseUserName } from './users/names.ts';
-export { pathSecret, userNamesInTokenFile } from './users/users.ts';
+export { pathSecretOfToken, userNamesInTokenFile } from './users/users.ts';
 export type { WorkloadDependencies } from './workloads/open-workloads.ts';

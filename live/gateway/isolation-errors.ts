@@ -1,8 +1,11 @@
 import { NbosError } from '../../core/errors.ts';
-import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../protocol/grants/network.ts';
+import {
+  SAFE_NETWORK_HINT,
+  unisolatedNetworkText,
+} from '../protocol/grants/docker-network-isolation.ts';
 
 /** The error for having several users on hosts that cannot isolate them from each other. */
-export function usersExposedError(
+export function usersNotIsolatedError(
   users: readonly string[],
   hosts: readonly string[] = [],
 ): NbosError {
@@ -18,7 +21,7 @@ export function usersExposedError(
 }
 
 /** The error for having several users on a host whose containers can reach each other. */
-export function openNetworkError(host: string, network: string): NbosError {
+export function unisolatedNetworkError(host: string, network: string): NbosError {
   return new NbosError(
     'users-exposed',
     `on ${host}, ${unisolatedNetworkText(network)}`,

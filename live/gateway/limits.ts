@@ -1,14 +1,14 @@
-import { INBOX_LIMITS } from '../protocol/jupyter/inbox.ts';
+import { INBOX_LIMITS } from '../protocol/jupyter/inbox-limits.ts';
 import {
-  BEYOND_TIMER_BOUNDS,
   HOST_ANSWER_TIMEOUT_MS,
   HOST_SILENCE_BOUNDS,
+  LONG_DURATION_BOUNDS,
   limitDefaultsOf,
   limitsToOptions,
-  MAX_MOVE_MS,
+  MAX_MIGRATION_TIMEOUT_MS,
   ZERO_ALLOWED_BOUNDS,
-} from '../protocol/limits.ts';
-import { GRACE_PERIOD } from '../protocol/log/grace-period.ts';
+} from '../protocol/limit-definitions.ts';
+import { DEFAULT_GRACE_PERIOD } from '../protocol/log/grace-period.ts';
 
 const MIB = 1024 * 1024;
 
@@ -40,7 +40,7 @@ const SLEEP = {
   keepDetachedMs: [
     0,
     'idle time until a kernel whose cells outlived their client is shut down; 0: never',
-    BEYOND_TIMER_BOUNDS,
+    LONG_DURATION_BOUNDS,
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
   archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
@@ -52,7 +52,7 @@ const SLEEP = {
 
 const GATEWAY = {
   suspectMs: [1_500, 'silence after which a host gets no new work', HOST_SILENCE_BOUNDS],
-  patienceLeastMs: [GRACE_PERIOD.leastMs, 'grace period for a silent host', { min: 1_000 }],
+  patienceLeastMs: [DEFAULT_GRACE_PERIOD.leastMs, 'grace period for a silent host', { min: 1_000 }],
   outageWaitMs: [
     600_000,
     'how long a running cell waits for a silent host, unless it is interrupted',
@@ -63,7 +63,7 @@ const GATEWAY = {
   restoreMs: [600_000, 'timeout of restoring a kernel from the store'],
   replayBytes: [512 * MIB, 'messages buffered for reconnecting clients, in total'],
   kernelReplayBytes: [32 * MIB, 'messages buffered for reconnecting clients, per kernel'],
-  moveMs: [120_000, 'timeout of `nbos migrate`', { max: MAX_MOVE_MS }],
+  moveMs: [120_000, 'timeout of `nbos migrate`', { max: MAX_MIGRATION_TIMEOUT_MS }],
   schedulerFailures: [
     5,
     'scheduler failures within schedulerFailuresMs that the gateway survives',
@@ -137,13 +137,13 @@ const GATEWAY = {
 } as const;
 
 const CELLS = {
-  maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', BEYOND_TIMER_BOUNDS],
+  maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', LONG_DURATION_BOUNDS],
   unattendedMs: [
     0,
     'time without a client after which a cell is interrupted; 0: never',
-    BEYOND_TIMER_BOUNDS,
+    LONG_DURATION_BOUNDS,
   ],
-  idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', BEYOND_TIMER_BOUNDS],
+  idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', LONG_DURATION_BOUNDS],
   maxOutputMb: [0, 'output after which a cell is interrupted; 0: never'],
   cellWarnShare: [
     0.9,
@@ -183,7 +183,7 @@ export const GATEWAY_LIMITS = {
 };
 /** Timeouts, size limits and default quotas for kernels, cells, jobs and hosts. */
 export type GatewayLimits = typeof GATEWAY_LIMITS;
-export const GATEWAY_OPTIONS = {
+export const GATEWAY_LIMIT_OPTIONS = {
   ...limitsToOptions('sleep', SLEEP),
   ...limitsToOptions('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 import { assertSupportedVersion } from '../../util/files/format-version.ts';
-import { writeWholeFile } from '../../util/files/output.ts';
+import { writeFileAtomicallySync } from '../../util/files/output.ts';
 
 const FORMAT = 1;
 
@@ -34,6 +34,6 @@ export function stateFile<State>(
         return undefined;
       }
     },
-    write: (state) => writeWholeFile(path, `${JSON.stringify(state)}\n`),
+    write: (state) => writeFileAtomicallySync(path, `${JSON.stringify(state)}\n`),
   };
 }

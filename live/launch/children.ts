@@ -9,7 +9,7 @@ import { MAX_STOP_MS } from '../protocol/shutdown-timeouts.ts';
 const CHILD = 'NBOS_CHILD';
 
 /** A process of the system that `nbos up --split` starts. */
-export interface SplitChildProcess {
+export interface NbosChildProcess {
   readonly name: string;
   readonly pid: number;
   /** resolves when the child process ends, with its exit code, signal or spawn error as text */
@@ -33,7 +33,7 @@ export async function startChild(
   words: readonly string[],
   limitMs: number,
   { variables = {}, detached = false }: { variables?: NodeJS.ProcessEnv; detached?: boolean } = {},
-): Promise<{ child: SplitChildProcess; ready: string }> {
+): Promise<{ child: NbosChildProcess; ready: string }> {
   const [node, ...program] = selfCommandLine();
   const process_ = spawn(node!, [...program, ...words], {
     // The child's stdin closes when this process ends, even if it is killed.

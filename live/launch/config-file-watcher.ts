@@ -4,9 +4,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
 import type { ChangeableSettings } from '../gateway/index.ts';
-import { forkSiblingModule } from '../protocol/grants/as-account.ts';
+import { forkSiblingModule } from '../protocol/grants/child-as-account.ts';
+import { readGivenOptions, readTlsFiles } from '../site/resolve-cluster-settings.ts';
 import type { Settings } from '../site/settings.ts';
-import { readGivenOptions, readTlsFiles } from '../site/system-options.ts';
 import type { CertificateReadResult, CertificateWatchRequest } from './certificate-watcher.ts';
 
 const POLL_MS = 5_000;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { supportsFolderHandles } from '../../util/files/open-folder.ts';
 import { type DockerSettings, parseContainerUser } from '../agent/index.ts';
 import type { GrantSettings } from '../protocol/grants/settings.ts';
-import type { ClusterFile } from '../site/cluster-file.ts';
+import type { StoredClusterSettings } from '../site/cluster-file.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
 /** The gateway's folders in the data directory. The rest belongs to the hosts. */
@@ -45,7 +45,7 @@ export interface GatewayFolderPaths {
  */
 export async function dropPrivileges(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
   own?: { uid: number; gid: number },
 ): Promise<GatewayFolderPaths> {
   const { uid, gid } = own ?? parseContainerUser(cluster.docker?.user ?? '');

@@ -1,15 +1,15 @@
 import { NbosError } from '../../core/errors.ts';
 import {
-  AccountProcesses,
+  AccountFileProcessPool,
   type GrantOptions,
   gatewayAccount,
   HTTP_LIMITS,
 } from '../gateway/index.ts';
-import { SYSTEM_DIRECTORY } from '../protocol/grants/user-directory.ts';
-import type { ClusterFile } from '../site/cluster-file.ts';
+import { NSS_USER_LOOKUP } from '../protocol/grants/unix-user-lookup.ts';
+import type { StoredClusterSettings } from '../site/cluster-file.ts';
 import { privateFolders } from '../site/private-folders.ts';
 import { mustDropPrivileges } from './drop-privileges.ts';
-import { hasLocalProcesses } from './local-hosts.ts';
+import { runsPlainKernelsLocally } from './local-hosts.ts';
 
 /**
  * With Unix accounts enabled: looks up the gateway's account, and starts the helper processes that
@@ -18,7 +18,7 @@ import { hasLocalProcesses } from './local-hosts.ts';
  */
 export async function setUpUnixAccounts(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
 ): Promise<GrantOptions['unix']> {
   const { workspace, store, sharedWorkspace: isShared, limits } = cluster;
   const accounts = cluster.grants?.accounts;
@@ -29,14 +29,17 @@ export async function setUpUnixAccounts(
       '"accounts" needs a gateway that is started as root, on Linux',
       'Start it as root: it drops its privileges before it serves.',
     );
-  const own = await gatewayAccount(accounts, SYSTEM_DIRECTORY);
+  const own = await gatewayAccount(accounts, NSS_USER_LOOKUP);
   const settings = {
     workspace,
     isShared,
     own,
     minUid: accounts.minUid,
-    isContained: !hasLocalProcesses(cluster),
+    isContained: !runsPlainKernelsLocally(cluster),
     hidden: privateFolders(data, store),
   };
-  return { own, processes: await AccountProcesses.start(settings, { ...HTTP_LIMITS, ...limits }) };
+  return {
+    own,
+    processes: await AccountFileProcessPool.start(settings, { ...HTTP_LIMITS, ...limits }),
+  };
 }

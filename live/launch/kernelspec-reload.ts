@@ -9,7 +9,7 @@ const FRESH_MS = 1_000;
  * Returns a getter that rereads the kernelspecs, so that a new one needs no restart. If reading
  * fails, the previous result stays in use.
  */
-export function reloadingKernelspecs<Specs extends KernelSpecs & { problems: string[] }>(
+export function createKernelspecReloader<Specs extends KernelSpecs & { problems: string[] }>(
   first: Specs,
   find: () => Promise<Specs>,
   log: Logger,

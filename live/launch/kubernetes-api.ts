@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { NbosError } from '../../core/errors.ts';
 
 /** The Kubernetes API server of this pod, and the directory of its service account's files. */
-export interface KubernetesApi {
+export interface KubernetesApiEndpoint {
   host: string;
   port: string;
   account: string;
@@ -18,7 +18,10 @@ const ANSWER_MS = 10_000;
  * Reads the address of the Kubernetes API server from the pod's environment variables.
  * @throws NbosError usage outside a pod; the message names `option`
  */
-export function kubernetesApiFromEnv(env: NodeJS.ProcessEnv, option: string): KubernetesApi {
+export function kubernetesApiFromEnv(
+  env: NodeJS.ProcessEnv,
+  option: string,
+): KubernetesApiEndpoint {
   const host = env['KUBERNETES_SERVICE_HOST'];
   if (host !== undefined)
     return { host, port: env['KUBERNETES_SERVICE_PORT'] ?? '443', account: ACCOUNT };
@@ -31,7 +34,7 @@ export function kubernetesApiFromEnv(env: NodeJS.ProcessEnv, option: string): Ku
 
 /** Sends a request to the Kubernetes API for a resource in this pod's namespace. */
 export async function requestKubernetes(
-  { host, port, account }: KubernetesApi,
+  { host, port, account }: KubernetesApiEndpoint,
   method: 'POST' | 'PATCH',
   what: string,
   content: object,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { type KubernetesApi, requestKubernetes } from './kubernetes-api.ts';
+import { type KubernetesApiEndpoint, requestKubernetes } from './kubernetes-api.ts';
 
 const TOKEN_BYTES = 24;
 const [CREATED, EXISTS] = [201, 409];
@@ -15,7 +15,7 @@ const [CREATED, EXISTS] = [201, 409];
 export async function createKubernetesSecret(
   name: string,
   keys: string,
-  cluster: KubernetesApi,
+  cluster: KubernetesApiEndpoint,
 ): Promise<boolean> {
   const files = ['gateway.keys', 'agents.keys'];
   const contents = await Promise.all(files.map((file) => readFile(join(keys, file), 'utf8')));

@@ -7,21 +7,22 @@ import {
   unbracketIpv6,
 } from '../protocol/wire/addresses.ts';
 import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
-import type { ClusterFile } from '../site/cluster-file.ts';
+import type { StoredClusterSettings } from '../site/cluster-file.ts';
 import { readSiteFile, type SiteFile } from '../site/site-file.ts';
 import type { LocalAgentOptions } from './run-agent.ts';
 
 /** The hosts that `nbos up` runs: all hosts, or only the first if other machines may join. */
 export function localHosts(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
 ): Pick<LocalAgentOptions, 'host' | 'joinable'>[] {
   const { hosts, joins, site, access, invitePort } = cluster;
   if (joins === undefined || site === undefined) return hosts.map((host) => ({ host }));
   const advertise = access?.url ? unbracketIpv6(new URL(access.url).hostname) : joins.host;
   const settings = readSiteFile(site.path);
   if (invitePort !== undefined) {
-    const advertisePort = parseAddress(settings.hosts.listen ?? '')?.port || peerPort(invitePort);
+    const advertisePort =
+      parseAddress(settings.hosts.listen ?? '')?.port || defaultPeerPort(invitePort);
     const reach = {
       listen: '127.0.0.1',
       port: 0,
@@ -37,14 +38,14 @@ export function localHosts(
 }
 
 /** The port on which the hosts of a site with `listenAfterInvite` reach each other by default. */
-export function peerPort(invitePort: number): number {
+export function defaultPeerPort(invitePort: number): number {
   return invitePort + 1;
 }
 
 /** An endpoint that opens once the site has an invitation, or the key of another machine. */
 export function endpointAfterInvitation(
   data: string,
-  { joins, hosts }: ClusterFile,
+  { joins, hosts }: StoredClusterSettings,
   port: number,
 ): DeferredEndpoint {
   const namesIn = (name: string): string[] => {
@@ -60,14 +61,14 @@ export function endpointAfterInvitation(
 }
 
 /** Whether the gateway's own machine runs kernels as plain processes, which reach its files. */
-export function hasLocalProcesses({
+export function runsPlainKernelsLocally({
   docker,
   joins,
   invitePort,
   hosts,
   site,
   grants,
-}: ClusterFile): boolean {
+}: StoredClusterSettings): boolean {
   if (docker !== undefined) return false;
   if (joins === undefined || invitePort !== undefined) return true;
   // An installed server that was opened to other machines with `listen`.
@@ -77,14 +78,14 @@ export function hasLocalProcesses({
 /** The site file for hosts that join, with what they must share with the gateway's own host. */
 export function siteFileForHosts(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
   { portable, gateway }: SiteFile,
 ): SiteFile['portable'] {
   const { joins, invitePort, store, docker, grants } = cluster;
   if (gateway['listen-after-invite'] === undefined) return portable;
   const agents = {
     ...(invitePort && {
-      listen: `${bracketIpv6(joins!.host.includes(':') ? '::' : '0.0.0.0')}:${peerPort(invitePort)}`,
+      listen: `${bracketIpv6(joins!.host.includes(':') ? '::' : '0.0.0.0')}:${defaultPeerPort(invitePort)}`,
     }),
     // Without containers, the Unix accounts keep users apart on each host.
     ...(docker === undefined && grants?.accounts && { trustNetwork: true }),
@@ -94,7 +95,10 @@ export function siteFileForHosts(
 }
 
 /** Removes a host from the stored list of hosts, unless the host is on the gateway's machine. */
-export function withoutJoinedHost(cluster: ClusterFile, id: string): ClusterFile {
+export function withoutJoinedHost(
+  cluster: StoredClusterSettings,
+  id: string,
+): StoredClusterSettings {
   const { joins, invitePort, hosts } = cluster;
   const isLocal = hosts[0]?.id === id && Boolean(invitePort || hosts[0].devices);
   if (joins === undefined || isLocal) return cluster;

@@ -16,7 +16,7 @@ export const MAX_LOG_BACKLOG_BYTES = 8e6;
  * cannot be written are dropped. Pino's own destination is unsuitable: on a full disk it throws,
  * and then blocks the process until there is space again.
  */
-export class LogFile {
+export class RotatingLogFile {
   readonly #path: string;
   readonly #maxBytes: number;
   #file: number;

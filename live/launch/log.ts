@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { NbosError } from '../../core/errors.ts';
 import { unwritableError } from '../../util/files/output.ts';
-import { sourceMapStack } from '../../util/source-stack.ts';
-import { AGENT_LIMITS, LogReader } from '../agent/index.ts';
-import { LogFile, MAX_LOG_BACKLOG_BYTES } from './log-file.ts';
+import { sourceMapStack } from '../../util/source-map-stack.ts';
+import { AGENT_LIMITS, AgentLogReader } from '../agent/index.ts';
+import { MAX_LOG_BACKLOG_BYTES, RotatingLogFile } from './log-file.ts';
 
 /**
  * Opens a process's log: DATA/logs/NAME.ndjson, with errors also on stderr. NBOS_LOG sets the
@@ -43,15 +43,18 @@ function logsToStdout(): boolean {
 }
 
 /** A reader of the file that `openLog` has opened; undefined if lines go to stdout. */
-export function openLogReader(data: string, name: string): LogReader | undefined {
-  return logsToStdout() ? undefined : new LogReader(join(data, 'logs', `${name}.ndjson`));
+export function openLogReader(data: string, name: string): AgentLogReader | undefined {
+  return logsToStdout() ? undefined : new AgentLogReader(join(data, 'logs', `${name}.ndjson`));
 }
 
 /**
  * Opens the gateway's copy of its joined hosts' logs; undefined if lines go to stdout.
  * @throws NbosError file-unwritable
  */
-export function openHostLogs(data: string, { logMb = AGENT_LIMITS.logMb }): LogFile | undefined {
+export function openHostLogs(
+  data: string,
+  { logMb = AGENT_LIMITS.logMb },
+): RotatingLogFile | undefined {
   return logsToStdout() ? undefined : openFile(data, 'joined-hosts', logMb * 1e6);
 }
 
@@ -73,12 +76,12 @@ const ALOUD = { level: 'error' as const, stream: { write: writeLine } };
  * Opens DATA/logs/NAME.ndjson for appending. The file is rotated when it exceeds `maxBytes`.
  * @throws NbosError file-unwritable
  */
-function openFile(data: string, name: string, maxBytes: number): LogFile {
+function openFile(data: string, name: string, maxBytes: number): RotatingLogFile {
   const folder = join(data, 'logs');
   const file = join(folder, `${name}.ndjson`);
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
-    return new LogFile(file, maxBytes);
+    return new RotatingLogFile(file, maxBytes);
   } catch (error) {
     throw unwritableError(file, error);
   }

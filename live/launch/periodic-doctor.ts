@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { PeriodicTimer } from '../../util/async/periodic.ts';
-import { type SiteProblem, writeProblems } from '../../util/files/problems-file.ts';
+import { type SiteProblem, writeDoctorProblems } from '../../util/files/doctor-problems-file.ts';
 import type { DoctorFinding } from '../doctor/finding.ts';
 import { selfCommandLine } from './children.ts';
 
@@ -22,7 +22,7 @@ export function startPeriodicDoctor(config: string, data: string): void {
   ];
   const round = (): void => {
     execFile(node!, words, { timeout: LIMIT_MS, killSignal: 'SIGKILL' }, (_, output) => {
-      writeProblems(data, problemsIn(output)).catch(({ message }) =>
+      writeDoctorProblems(data, problemsIn(output)).catch(({ message }) =>
         process.stderr.write(`nbos: the doctor's findings were not written: ${message}\n`),
       );
     });

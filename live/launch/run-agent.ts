@@ -4,36 +4,36 @@ import {
   type Agent,
   createAccountLauncher,
   createLocalLauncher,
+  createReplicaOpener,
   disableFailedOptions,
   findPython,
-  type GpuAccess,
+  type GpuAccessControl,
   HostSetupService,
   KernelFactory,
   openUserCgroups,
   type PeerListenAddress,
-  prepareLaunch,
+  precreateDefaultPackageEnv,
   type RuntimeFactory,
-  replicaOpener,
   startAgent,
   withFolderCheck,
 } from '../agent/index.ts';
-import { AllowList, allowKey, loadOrCreateKeyPair, publicKeyOf } from '../protocol/keys/keys.ts';
+import { AllowList, allowKey, loadOrCreateKeyPair, readPublicKey } from '../protocol/keys/keys.ts';
 import { endpointOf, isWildcard } from '../protocol/wire/addresses.ts';
 import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
-import type { ClusterFile } from '../site/cluster-file.ts';
+import type { StoredClusterSettings } from '../site/cluster-file.ts';
 import { createContainerFactory } from '../site/docker-options.ts';
 import { detectHostGpus } from '../site/gpu-options.ts';
-import { checkKernelEnv, ownerKernelEnvNames } from '../site/kernel-env.ts';
+import { logMissingKernelEnv, ownerKernelEnvNames } from '../site/kernel-env.ts';
 import { privateFolders } from '../site/private-folders.ts';
+import { openSystemKernelStore } from '../site/resolve-cluster-settings.ts';
 import { createSocketFolder } from '../site/runtime-folder.ts';
-import { openSystemKernelStore } from '../site/system-options.ts';
 import { statWorkspaceFolder } from '../site/workspace-folder.ts';
 
 /** The inputs for starting the agent of a host that shares the gateway's data directory. */
 export interface LocalAgentOptions {
   data: string;
-  cluster: ClusterFile;
-  host: ClusterFile['hosts'][number];
+  cluster: StoredClusterSettings;
+  host: StoredClusterSettings['hosts'][number];
   log: Logger;
   /** on a site that other machines join: this host's address for them, and its `gpuDevice` */
   joinable?: { reach: PeerListenAddress; devices?: readonly string[] } | undefined;
@@ -48,7 +48,7 @@ export interface LocalAgentOptions {
  * @throws NbosError python-missing, file-not-found, key-invalid, data-locked, log-corrupt,
  *   file-unwritable, gpu-device-invalid, gpu-unusable
  */
-export async function runAgent(place: LocalAgentOptions): Promise<Agent> {
+export async function startLocalAgent(place: LocalAgentOptions): Promise<Agent> {
   const { data, cluster, host, log, joinable } = place;
   const keysFolder = join(data, 'keys');
   const keys = await loadOrCreateKeyPair(keysFolder, host.id);
@@ -58,7 +58,7 @@ export async function runAgent(place: LocalAgentOptions): Promise<Agent> {
     host: isWildcard(listen) ? '127.0.0.1' : listen,
     port: cluster.linkPort,
   });
-  const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
+  const gateway = { endpoint, key: await readPublicKey(keysFolder, 'gateway') };
   const { devices = [], gpus: count } = joinable?.devices ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
   const gpus = await detectHostGpus(
@@ -84,7 +84,7 @@ export async function runAgent(place: LocalAgentOptions): Promise<Agent> {
     runtimes,
     setup: joinable && runtimes.python ? new HostSetupService(runtimes.python) : undefined,
     limits: await disableFailedOptions(cluster.limits, data, log),
-    openReplica: replicaOpener(cluster.limits),
+    openReplica: createReplicaOpener(cluster.limits),
     store: await openSystemKernelStore(data, cluster),
     log,
   });
@@ -93,12 +93,12 @@ export async function runAgent(place: LocalAgentOptions): Promise<Agent> {
 function runtimesOf(
   place: LocalAgentOptions,
   gateway: string,
-  gpus: GpuAccess | undefined,
+  gpus: GpuAccessControl | undefined,
 ): Promise<RuntimeFactory> {
   const { cluster, data, host, log } = place;
   const { docker, workspace, limits, kernelEnv } = cluster;
   const own = ownerKernelEnvNames(cluster);
-  checkKernelEnv(kernelEnv, log, own);
+  logMissingKernelEnv(kernelEnv, log, own);
   const folder = join(data, 'hosts', host.id);
   if (docker === undefined) return createProcessFactory(cluster, folder, log, own);
   const hidden = privateFolders(data, cluster.store);
@@ -123,7 +123,7 @@ function runtimesOf(
  * @throws NbosError python-missing, file-not-found
  */
 export async function createProcessFactory(
-  cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
+  cluster: Pick<StoredClusterSettings, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
   folder: string,
   log: Logger,
   own: readonly string[] = [],
@@ -145,7 +145,7 @@ export async function createProcessFactory(
     log,
   };
   const isRoot = process.getuid?.() === 0;
-  if (!isRoot) prepareLaunch(host);
+  if (!isRoot) precreateDefaultPackageEnv(host);
   const groups = isRoot && cluster.grants?.accounts ? openUserCgroups(process.env, log) : undefined;
   const unchecked = isRoot
     ? createAccountLauncher(host, folder, groups)

@@ -14,8 +14,8 @@ import {
   type InstalledSpecs,
   probeWorkspaceVenvs,
 } from '../agent/index.ts';
-import { registerRunningSystem } from '../client/running-systems.ts';
-import { measuredCosts } from '../doctor/gpu/costs.ts';
+import { registerRunningGateway } from '../client/running-systems.ts';
+import { readMeasuredCosts } from '../doctor/gpu/costs.ts';
 import {
   type ChangeableSettings,
   GATEWAY_LIMITS,
@@ -23,10 +23,10 @@ import {
   toLiveSchedulerConfig as gatewayConfig,
   isInsideFolder,
   type KernelSpecs,
-  Leadership,
-  OneTimeLink,
+  LeaderElection,
+  OneTimeAdminLink,
   RestartingGateway,
-  reservePort,
+  reservePrivilegedPort,
   type WorkloadDependencies,
   type WorkspaceSettings,
 } from '../gateway/index.ts';
@@ -39,21 +39,21 @@ import { endpointOf } from '../protocol/wire/addresses.ts';
 import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
 import { rentedHostInvitation } from '../site/autoscaling-options.ts';
 import {
-  type ClusterFile,
   dataFolder,
   openClusterFileWriter,
   readClusterFile,
+  type StoredClusterSettings,
   writeClusterFile,
 } from '../site/cluster-file.ts';
-import { checkWorkspace, defaultKernelspecs } from '../site/docker-options.ts';
+import { defaultKernelspecs, logIfWorkspaceUnwritable } from '../site/docker-options.ts';
 import { effectiveSettings } from '../site/effective-settings.ts';
-import { checkGrants, reloadGrantSettings, withEnvironmentSpecs } from '../site/grant-options.ts';
+import {
+  assertGrantsEnforceable,
+  reloadGrantSettings,
+  withEnvironmentSpecs,
+} from '../site/grant-options.ts';
 import { jupyterLabSearchPaths } from '../site/jupyterlab-paths.ts';
 import { privateFolders, rejectPrivateFolderOverlap } from '../site/private-folders.ts';
-import type { Settings } from '../site/settings.ts';
-import { signInSettings } from '../site/sign-in.ts';
-import { ALL_OPTIONS, readSiteFile, type SiteFile } from '../site/site-file.ts';
-import { mergeGatewaySettings, requiredExternalFiles } from '../site/start-settings.ts';
 import {
   buildClusterFile,
   loadLiveConfig,
@@ -61,19 +61,23 @@ import {
   type PolicyLoader,
   parsePublicUrl,
   readTlsFiles,
-} from '../site/system-options.ts';
-import { agentRestartCommand } from './agent-command.ts';
+} from '../site/resolve-cluster-settings.ts';
+import type { Settings } from '../site/settings.ts';
+import { signInSettings } from '../site/sign-in-settings.ts';
+import { ALL_OPTIONS, readSiteFile, type SiteFile } from '../site/site-file.ts';
+import { mergeGatewaySettings, requiredExternalFiles } from '../site/start-settings.ts';
+import { agentRestartCommand } from './agent-command-text.ts';
 import { selfCommandLine } from './children.ts';
 import { startCertificateWatcher, watchConfigFiles } from './config-file-watcher.ts';
 import { lockDataFolder } from './data-lock.ts';
 import { dropPrivileges, type GatewayFolderPaths, mustDropPrivileges } from './drop-privileges.ts';
 import { setUpUnixAccounts } from './gateway-account.ts';
-import { reloadingKernelspecs } from './kernelspec-reload.ts';
+import { createKernelspecReloader } from './kernelspec-reload.ts';
 import { kubernetesApiFromEnv } from './kubernetes-api.ts';
-import { labelLeadingPod } from './leading-pod.ts';
+import { labelLeadingPod } from './label-leading-pod.ts';
 import {
   endpointAfterInvitation,
-  hasLocalProcesses,
+  runsPlainKernelsLocally,
   siteFileForHosts,
   withoutJoinedHost,
 } from './local-hosts.ts';
@@ -87,7 +91,7 @@ export interface RunningGateway {
   readonly url: string;
   readonly token: string;
   readonly data: string;
-  readonly cluster: ClusterFile;
+  readonly cluster: StoredClusterSettings;
   /** connection instructions to print */
   readonly text: string;
   readonly log: Logger;
@@ -96,7 +100,7 @@ export interface RunningGateway {
 }
 
 /** What a command asks of the gateway that it starts. */
-export interface GatewayCommand {
+export interface RunGatewayOptions {
   /** the settings that were given as flags */
   readonly flags: Settings;
   /** print a link that signs in once, in place of the token */
@@ -110,7 +114,7 @@ export interface GatewayCommand {
  * @throws NbosError data-locked, python-missing, port-taken, and the errors of invalid options
  */
 export async function runGateway(
-  { flags, hasOneTimeLink = false, onNote }: GatewayCommand,
+  { flags, hasOneTimeLink = false, onNote }: RunGatewayOptions,
   load: PolicyLoader,
   nearby?: InProcessTransport,
 ): Promise<RunningGateway> {
@@ -122,7 +126,7 @@ export async function runGateway(
   const last = readClusterFile(data);
   const removed = Object.keys({ ...last?.limits, ...last?.config }).filter(isRemovedOption);
   const damaged: object[] = [];
-  const costs = measuredCosts(data, (fields) => damaged.push(fields));
+  const costs = readMeasuredCosts(data, (fields) => damaged.push(fields));
   const measured = { ...described, config: { ...costs, ...described.config } };
   const { policy, config, warnings: unused = [] } = await loadLiveConfig(measured, load);
   const http = httpOf(described, given);
@@ -142,10 +146,10 @@ export async function runGateway(
     const { joins, invitePort } = described;
     // Open the file now, because the gateway cannot create it once it has left root.
     const hostLogs = joins && openHostLogs(data, described.limits);
-    const [token, announce] = [givenToken(process.env), registerRunningSystem()];
+    const [token, announce] = [givenToken(process.env), registerRunningGateway()];
     let isWritten = false;
     const hasProcesses = described.docker === undefined && (!joins || invitePort !== undefined);
-    checkGrants(grants, hasProcesses, log, described.workspace);
+    assertGrantsEnforceable(grants, hasProcesses, log, described.workspace);
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
     const siteNow = start.site && currentSite(start.site);
@@ -181,12 +185,13 @@ export async function runGateway(
     const announceLogin =
       unix && grants.accounts?.localLogin ? prepareLocalLogin(unix.own) : undefined;
     const watcher = unix && startCertificateWatcher(given);
-    if (mustDropPrivileges(described) && described.second === undefined) await reservePort(http);
+    if (mustDropPrivileges(described) && described.second === undefined)
+      await reservePrivilegedPort(http);
     const { write, reached } = await staying(data, described, log, unix?.own);
     // Joining hosts get the store's key from the gateway, which could not read a file that its own
     // host had created as root.
     if (invitePort) await loadEncryptionKey(join(reached.data, 'keys'));
-    const oneTimeLink = hasOneTimeLink ? new OneTimeLink() : undefined;
+    const oneTimeLink = hasOneTimeLink ? new OneTimeAdminLink() : undefined;
     const gateway = await RestartingGateway.start({
       data: reached.data,
       http: { ...http, oneTimeLink },
@@ -225,7 +230,7 @@ export async function runGateway(
       httpLimits: described.limits,
       workspace: workspaceOf(described, data, reached),
       labPlaces: jupyterLabSearchPaths({ ...described, python }),
-      specs: reloadingKernelspecs(specs, find, log),
+      specs: createKernelspecReloader(specs, find, log),
       grants: { settings: () => grants, unix },
       trustUsers: described.trustUsers,
       workloads: workloadsOf(described),
@@ -290,7 +295,7 @@ export async function runGateway(
  * Warns if kernels could reach the site or TLS files. The site file controls what hosts mount and
  * run as root.
  */
-function warnOfWorkspace(cluster: ClusterFile, log: Logger): void {
+function warnOfWorkspace(cluster: StoredClusterSettings, log: Logger): void {
   const { workspace, docker, joins } = cluster;
   if (docker === undefined && joins === undefined) return;
   for (const path of requiredExternalFiles(cluster).filter((each) =>
@@ -313,7 +318,12 @@ function currentSite(first: SiteFile): () => SiteFile {
 }
 
 /** Adds a host and its reported store to the cluster. Returns the same object if neither is new. */
-function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger): ClusterFile {
+function withHost(
+  cluster: StoredClusterSettings,
+  id: string,
+  store: unknown,
+  log: Logger,
+): StoredClusterSettings {
   const { hosts, hostStores = {}, joins } = cluster;
   const known = hosts.some((host) => host.id === id)
     ? cluster
@@ -334,18 +344,19 @@ function withHost(cluster: ClusterFile, id: string, store: unknown, log: Logger)
  */
 async function staying(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
   log: Logger,
   own?: { uid: number; gid: number },
 ) {
   const { workspace, docker, joins } = cluster;
   // Check the workspace's permissions only for local hosts. Remote hosts run this check themselves.
-  if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
+  if (docker !== undefined && joins === undefined && !own)
+    logIfWorkspaceUnwritable(docker, workspace, log);
   if (!mustDropPrivileges(cluster)) {
     if (joins !== undefined) await warnIfUnwritable(workspace, workspace, log);
     return {
       reached: { data, workspace },
-      write: (now: ClusterFile) => writeClusterFile(data, now),
+      write: (now: StoredClusterSettings) => writeClusterFile(data, now),
     };
   }
   const write = openClusterFileWriter(data);
@@ -376,7 +387,7 @@ async function warnIfUnwritable(workspace: string, reached: string, log: Logger)
 }
 
 function workspaceOf(
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
   data: string,
   reached: GatewayFolderPaths,
 ): WorkspaceSettings {
@@ -385,23 +396,23 @@ function workspaceOf(
     folder,
     reached: reached.workspace,
     isShared,
-    isContained: !hasLocalProcesses(cluster),
+    isContained: !runsPlainKernelsLocally(cluster),
     hidden: [reached.data, ...privateFolders(data, store)],
     data: reached.data,
   };
 }
 
 function leadershipOf(
-  { second, limits }: ClusterFile,
+  { second, limits }: StoredClusterSettings,
   data: string,
   notify: (text: string) => void,
   log: Logger,
-): Leadership | undefined {
+): LeaderElection | undefined {
   if (second === undefined) return undefined;
   const { followMs } = { ...GATEWAY_LIMITS, ...limits };
   const pod = process.env['NBOS_POD'];
   const cluster = pod ? kubernetesApiFromEnv(process.env, 'NBOS_POD') : undefined;
-  const leadership: Leadership = new Leadership({
+  const leadership: LeaderElection = new LeaderElection({
     ...second,
     other: second.other || undefined,
     data,
@@ -418,7 +429,7 @@ function leadershipOf(
 }
 
 /** Settings for trace replays, which the gateway runs by starting this `nbos` program again. */
-function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadDependencies {
+function workloadsOf({ traces: folders, limits }: StoredClusterSettings): WorkloadDependencies {
   return { program: selfCommandLine(), folders, limits };
 }
 
@@ -426,7 +437,7 @@ function workloadsOf({ traces: folders, limits }: ClusterFile): WorkloadDependen
  * The options of the HTTP server.
  * @throws NbosError usage, file-not-found
  */
-function httpOf({ http }: ClusterFile, given: Settings): GatewayOptions['http'] {
+function httpOf({ http }: StoredClusterSettings, given: Settings): GatewayOptions['http'] {
   const [tls, publicUrl] = [readTlsFiles(given), parsePublicUrl(given)];
   return {
     ...http,
@@ -481,7 +492,7 @@ function rewrite(write: () => void, log: Logger): void {
  * path may be '' if kernels run in containers or on other machines.
  */
 async function specsOf(
-  { docker, joins, invitePort, python: wanted, workspace, grants }: ClusterFile,
+  { docker, joins, invitePort, python: wanted, workspace, grants }: StoredClusterSettings,
   data: string,
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
   // Do not search this machine for Python if kernels use that of an image or of remote hosts.
@@ -497,7 +508,7 @@ async function specsOf(
 
 /** Finds the kernelspecs. --kernel-spec selects the default. */
 async function kernelspecs(
-  { kernelSpec }: ClusterFile,
+  { kernelSpec }: StoredClusterSettings,
   find: () => Promise<Specs>,
   log: Logger,
 ): Promise<Specs> {

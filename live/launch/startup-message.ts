@@ -1,13 +1,13 @@
 import { pluralize } from '../../core/text.ts';
 import { findJupyterLab, ONE_TIME_LINK_MINUTES } from '../gateway/index.ts';
-import type { ClusterFile, ClusterHostEntry } from '../site/cluster-file.ts';
+import type { ClusterHostEntry, StoredClusterSettings } from '../site/cluster-file.ts';
 import { jupyterLabSearchPaths } from '../site/jupyterlab-paths.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
 export interface StartupInfo {
   url: string;
   token: string;
-  cluster: ClusterFile;
+  cluster: StoredClusterSettings;
   replicas: number;
   data: string;
   /** gateway address at which hosts on other machines join; undefined if they cannot join */
@@ -40,7 +40,11 @@ export function startupMessage(system: StartupInfo): string {
 }
 
 /** The startup message of `nbos gateway --one-time-link`, which holds no lasting secret. */
-export function oneTimeLinkMessage(cluster: ClusterFile, url: string, secret: string): string {
+export function oneTimeLinkMessage(
+  cluster: StoredClusterSettings,
+  url: string,
+  secret: string,
+): string {
   return [
     ...trusted(cluster),
     `This link signs in one browser, within ${ONE_TIME_LINK_MINUTES} minutes:`,
@@ -49,7 +53,7 @@ export function oneTimeLinkMessage(cluster: ClusterFile, url: string, secret: st
   ].join('\n');
 }
 
-export function publicUrlOf(cluster: ClusterFile | undefined, local: string): string {
+export function publicUrlOf(cluster: StoredClusterSettings | undefined, local: string): string {
   return cluster?.access?.url?.replace(/\/+$/, '') ?? local;
 }
 
@@ -73,7 +77,7 @@ function hostsText(hosts: readonly ClusterHostEntry[]): string {
 }
 
 /** Warnings about what users of this system can do to each other and to the machine. */
-function trusted(cluster: ClusterFile): string[] {
+function trusted(cluster: StoredClusterSettings): string[] {
   const { docker, joins, workspace, sharedWorkspace, trustUsers } = cluster;
   const isAlone =
     docker === undefined &&

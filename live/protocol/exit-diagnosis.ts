@@ -1,7 +1,7 @@
 import { constants } from 'node:os';
 
 /** The memory that ran out: the limit of a container, a user or the agent's cgroup, or the host's. */
-export interface MemoryLimit {
+export interface ExceededMemoryLimit {
   readonly of: keyof typeof OUT_OF_MEMORY;
   readonly mb: number;
   readonly cgroup?: string;
@@ -12,7 +12,7 @@ export interface ProcessExit {
   code: number | null;
   signal?: string | null;
   /** Set only if the OS reported an OOM kill. `true` stands for a container's limit. */
-  outOfMemory?: boolean | MemoryLimit;
+  outOfMemory?: boolean | ExceededMemoryLimit;
   /** the last lines that the process printed */
   words?: string;
 }
@@ -154,7 +154,7 @@ export function diagnoseExit(exit: ProcessExit): ExitDiagnosis {
   return { cause: `${named}: ${meaning.means}`, advice: meaning.advice };
 }
 
-function meaningOfOom(limit: true | MemoryLimit): Meaning {
+function meaningOfOom(limit: true | ExceededMemoryLimit): Meaning {
   if (limit === true) return OUT_OF_MEMORY.container;
   const { means, advice } = OUT_OF_MEMORY[limit.of];
   const where = limit.cgroup === undefined ? '' : `, cgroup ${limit.cgroup}`;

@@ -6,12 +6,12 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { readJsonFile } from '../../util/config/config.ts';
 import { assertSupportedVersion } from '../../util/files/format-version.ts';
-import { makeFolder, writeWholeFile } from '../../util/files/output.ts';
+import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
 import { PreopenedFile } from '../../util/files/preopened-file.ts';
 import { runningDataFolder } from '../client/running-systems.ts';
 import { TAKE_GPUS_MODES } from '../gateway/index.ts';
 import { AUTOSCALING_SCHEMA } from './autoscaling-options.ts';
-import { upgradeClusterFileV1, VERSION_1_FIELDS } from './cluster-version-1.ts';
+import { upgradeClusterFileV1, VERSION_1_FIELDS } from './cluster-file-v1-upgrade.ts';
 import { DOCKER_SCHEMA } from './docker-options.ts';
 import { FAILOVER_SCHEMA } from './failover-options.ts';
 import { GRANTS_SCHEMA } from './grant-options.ts';
@@ -122,7 +122,7 @@ const CLUSTER = z.object({
   second: FAILOVER_SCHEMA.exactOptional(),
 });
 /** The content of cluster.json: the settings that a gateway keeps between starts. */
-export type ClusterFile = z.infer<typeof CLUSTER>;
+export type StoredClusterSettings = z.infer<typeof CLUSTER>;
 
 /** The absolute data directory: `given` (--data), else ${XDG_DATA_HOME:-~/.local/share}/nbos. */
 export function dataFolder(given: string | undefined, env = process.env): string {
@@ -150,7 +150,7 @@ export function hasClusterFile(data: string): boolean {
  * Reads cluster.json; undefined for a new data directory.
  * @throws NbosError file-corrupt, format-version
  */
-export function readClusterFile(data: string): ClusterFile | undefined {
+export function readClusterFile(data: string): StoredClusterSettings | undefined {
   const path = fileOf(data);
   // A failed gateway start may leave an empty file.
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
@@ -181,18 +181,18 @@ function validated<T>(schema: z.ZodType<T>, value: unknown, path: string): T {
  * Writes cluster.json, and creates the data directory if it is missing.
  * @throws NbosError file-unwritable
  */
-export function writeClusterFile(data: string, cluster: ClusterFile): void {
+export function writeClusterFile(data: string, cluster: StoredClusterSettings): void {
   makeFolder(data, 0o700);
-  writeWholeFile(fileOf(data), textOf(cluster));
+  writeFileAtomicallySync(fileOf(data), textOf(cluster));
 }
 
 /** Opens cluster.json now and returns a writer that still works after dropping root. */
-export function openClusterFileWriter(data: string): (cluster: ClusterFile) => void {
+export function openClusterFileWriter(data: string): (cluster: StoredClusterSettings) => void {
   const file = new PreopenedFile(fileOf(data));
   return (cluster) => file.write(textOf(cluster));
 }
 
-function textOf(cluster: ClusterFile): string {
+function textOf(cluster: StoredClusterSettings): string {
   return `${JSON.stringify(cluster, null, 2)}\n`;
 }
 
@@ -204,7 +204,7 @@ export function prepareClusterRollback(data: string): () => void {
   return () => {
     if (textNow() === before) return;
     if (before === '') rmSync(path, { force: true });
-    else writeWholeFile(path, before);
+    else writeFileAtomicallySync(path, before);
   };
 }
 
@@ -212,7 +212,7 @@ export function prepareClusterRollback(data: string): () => void {
  * Reads cluster.json of a data directory in which a gateway has run before.
  * @throws NbosError system-not-found
  */
-export function requireClusterFile(data: string): ClusterFile {
+export function requireClusterFile(data: string): StoredClusterSettings {
   const cluster = readClusterFile(data);
   if (cluster !== undefined) return cluster;
   throw new NbosError(

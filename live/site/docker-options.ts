@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { NbosError } from '../../core/errors.ts';
 import {
   type DockerSettings,
-  type GpuAccess,
+  type GpuAccessControl,
   type InstalledSpecs,
   KERNEL_ARGV,
   parseContainerUser,
@@ -13,7 +13,7 @@ import {
   raiseAgentPriority,
 } from '../agent/index.ts';
 import type { LimitOverrides } from '../options.ts';
-import { DOCKER_SETTINGS, type SettingName, type Settings } from './settings.ts';
+import { DOCKER_SETTING_DEFINITIONS, type SettingName, type Settings } from './settings.ts';
 import { mergeClusterSection } from './stored-settings.ts';
 import { statWorkspaceFolder } from './workspace-folder.ts';
 
@@ -29,7 +29,9 @@ export const DOCKER_SCHEMA = z.object({
   mount: z.string(),
 });
 
-const OPTIONS = Object.keys(DOCKER_SETTINGS).filter((name) => name !== 'docker') as SettingName[];
+const OPTIONS = Object.keys(DOCKER_SETTING_DEFINITIONS).filter(
+  (name) => name !== 'docker',
+) as SettingName[];
 const ENGINE = /^(unix:\/\/\/.+|tcp:\/\/[^/]+:\d+\/?)$/;
 const USER = /^\d+:\d+$/;
 const MOUNT = /^(nfs:[^:/]+:\/.*|volume:[A-Za-z0-9][\w.-]*)$/;
@@ -84,7 +86,11 @@ export function defaultKernelspecs(data: string): InstalledSpecs {
  * Logs an error if the containers' user cannot write to the workspace.
  * @throws NbosError usage, file-not-found
  */
-export function checkWorkspace(docker: DockerSettings, workspace: string, log: Logger): void {
+export function logIfWorkspaceUnwritable(
+  docker: DockerSettings,
+  workspace: string,
+  log: Logger,
+): void {
   if (docker.mount !== '') return;
   const { uid, gid } = parseContainerUser(docker.user);
   // The folder must exist: Docker would otherwise create it, owned by root.
@@ -99,14 +105,14 @@ export function checkWorkspace(docker: DockerSettings, workspace: string, log: L
 }
 
 /** The settings that a host needs to run its kernels in containers. */
-export interface ContainerInputs {
+export interface HostContainerSettings {
   docker: DockerSettings;
   workspace: string;
   /** id of the host */
   host: string;
   /** the gateway's public key, which distinguishes this system's containers from others */
   gateway: string;
-  gpus: GpuAccess | undefined;
+  gpus: GpuAccessControl | undefined;
   /** the host's data directory, which holds its kernels' Raft logs and saved variables */
   folder: string;
   /** folders hidden from kernels, even if they are inside the workspace */
@@ -122,15 +128,17 @@ export interface ContainerInputs {
 
 /**
  * Creates the factory that runs a host's kernels in containers.
- * @throws NbosError as containerFactory
+ * @throws NbosError as createContainerKernelFactory
  */
-export async function createContainerFactory(place: ContainerInputs): Promise<RuntimeFactory> {
+export async function createContainerFactory(
+  place: HostContainerSettings,
+): Promise<RuntimeFactory> {
   const { docker, workspace, host, gateway, gpus, folder, hidden, limits: waits, log } = place;
   const { engine, image, network, user, mount, cpus, memoryMb, pids, shmMb } = docker;
   // Imported lazily, so that systems without containers do not load the Docker client.
-  const { containerFactory } = await import('../agent/container/containers.ts');
+  const { createContainerKernelFactory } = await import('../agent/container/containers.ts');
   raiseAgentPriority();
-  return containerFactory({
+  return createContainerKernelFactory({
     engine,
     image,
     workspace,

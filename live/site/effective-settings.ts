@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { AUTO_POLICY } from '../../core/auto-policy.ts';
+import { AUTO_POLICY_DESCRIPTION } from '../../core/auto-policy.ts';
 import { FAIR_SHARE_OPTIONS } from '../../core/config/fair-share-options.ts';
 import type { OptionDefinition } from '../../core/config/option.ts';
 import type { Config } from '../../core/config/options.ts';
@@ -7,9 +7,9 @@ import { parseSetArguments } from '../../util/config/config.ts';
 import { removedOptionsWarnings } from '../../util/config/removed-options.ts';
 import type { LimitOverrides } from '../options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../protocol/api/admin-types.ts';
-import { QUOTAS } from '../protocol/api/quotas.ts';
+import { QUOTA_DEFINITIONS } from '../protocol/api/quotas.ts';
 import { bracketIpv6 } from '../protocol/wire/addresses.ts';
-import type { ClusterFile } from './cluster-file.ts';
+import type { StoredClusterSettings } from './cluster-file.ts';
 import {
   AGENT_SETTINGS,
   ALL_GATEWAY_SETTINGS,
@@ -22,13 +22,13 @@ import {
 import { SIMULATOR_OPTIONS } from './simulator-options.ts';
 import { ALL_OPTIONS, type SiteFile } from './site-file.ts';
 import type { GatewayStartSettings } from './start-settings.ts';
-import { storedSettings } from './stored-settings.ts';
+import { settingsFromClusterFile } from './stored-settings.ts';
 
 /** The configuration of a running gateway. */
 export interface RunningGatewayConfig {
   start: GatewayStartSettings;
   data: string;
-  cluster: ClusterFile;
+  cluster: StoredClusterSettings;
   /** the scheduler's options */
   config: Config;
   /** whether the site's users take turns on GPUs; see `usersTakeTurns` */
@@ -46,7 +46,7 @@ export interface RunningGatewayConfig {
  * options (option group `sleep`) do so too.
  */
 const RELOADED = [
-  ...Object.values(QUOTAS).map(({ option }) => option),
+  ...Object.values(QUOTA_DEFINITIONS).map(({ option }) => option),
   'kernelQueue',
   'kernelQueueBytes',
   'userQueueBytes',
@@ -95,9 +95,9 @@ function settingRows(
 ): EffectiveSetting[] {
   const { given, overruled, isNew } = start;
   const values: Settings = {
-    ...storedSettings(cluster),
+    ...settingsFromClusterFile(cluster),
     ...hostLayout(cluster),
-    ...(cluster.isPolicyAuto && { policy: AUTO_POLICY.name }),
+    ...(cluster.isPolicyAuto && { policy: AUTO_POLICY_DESCRIPTION.name }),
     ...(given.keys && { keys: given.keys }),
     data,
   };
@@ -127,7 +127,7 @@ function settingRows(
 }
 
 /** Derives the values of `hosts`, `gpus-per-host` and `listen` from the content of cluster.json. */
-function hostLayout({ joins, hosts, linkPort, invitePort }: ClusterFile): Settings {
+function hostLayout({ joins, hosts, linkPort, invitePort }: StoredClusterSettings): Settings {
   return {
     hosts: joins?.most ?? hosts.length,
     'gpus-per-host': joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus)),

@@ -5,15 +5,15 @@ import {
   AGENT_LIMITS,
   type AgentLimits,
   BrokenDriverGpuAccess,
-  cellMemoryMb,
   type DockerSettings,
   findGpus,
   findGpusOrLastKnown,
-  type GpuAccess,
+  type GpuAccessControl,
   type GpuSelection,
   HostGpuAccess,
   type OfferedResources,
   unusableGpuText,
+  usableGpuMemoryMb,
 } from '../agent/index.ts';
 import type { Settings } from './settings.ts';
 
@@ -21,7 +21,7 @@ import type { Settings } from './settings.ts';
 export interface AgentGpuSettings {
   capacity: OfferedResources;
   /** controls kernels' access to the host's GPU devices; undefined if the GPUs are simulated */
-  gpuAccess: GpuAccess | undefined;
+  gpuAccess: GpuAccessControl | undefined;
 }
 
 /**
@@ -71,7 +71,7 @@ export async function detectHostGpus(
     { kind, names, enforced, ...(reason === undefined ? {} : { reason }) },
     'GPUs of this host',
   );
-  const vramMb = cellMemoryMb(inventory, gpuContextMb) || capacity.vramMb;
+  const vramMb = usableGpuMemoryMb(inventory, gpuContextMb) || capacity.vramMb;
   return { capacity: { ...capacity, vramMb }, gpuAccess };
 }
 

@@ -11,13 +11,16 @@ import {
 } from '../gateway/index.ts';
 import {
   ACCOUNTS_SCHEMA,
-  GRANT_SECTIONS,
+  GRANT_SECTION_SCHEMAS,
   type GrantSettings,
 } from '../protocol/grants/settings.ts';
 import type { Settings } from './settings.ts';
 import { readSiteFile } from './site-file.ts';
 
-export const GRANTS_SCHEMA = z.object({ ...GRANT_SECTIONS, accounts: ACCOUNTS_SCHEMA.optional() });
+export const GRANTS_SCHEMA = z.object({
+  ...GRANT_SECTION_SCHEMAS,
+  accounts: ACCOUNTS_SCHEMA.optional(),
+});
 
 /**
  * Accounts, environments and data sets from the --config file, or `before` if there is no file.
@@ -49,7 +52,7 @@ export function reloadGrantSettings(
   workspace: string,
 ): GrantSettings {
   const now = resolveGrantSettings(given, before);
-  checkGrants(now, hasProcesses, log, workspace);
+  assertGrantsEnforceable(now, hasProcesses, log, workspace);
   const fixed = ({ accounts }: GrantSettings) => `${accounts?.minUid} ${accounts?.gatewayUser}`;
   if (fixed(now) === fixed(before)) return now;
   throw new NbosError(
@@ -74,7 +77,7 @@ export function withEnvironmentSpecs(
  * if kernels are known to be plain processes.
  * @throws NbosError config-bad-value
  */
-export function checkGrants(
+export function assertGrantsEnforceable(
   settings: GrantSettings,
   hasProcesses: boolean,
   log: Logger,

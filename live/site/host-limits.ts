@@ -1,8 +1,8 @@
 import { isRemovedOption } from '../../util/config/removed-options.ts';
-import { isReadForEachReplica, type LimitOverrides } from '../options.ts';
+import { isPerReplicaOption, type LimitOverrides } from '../options.ts';
 
 /** The limits of a host that has joined: its own flags and site file, over the gateway's. */
-export class HostLimits {
+export class JoinedHostLimits {
   /** the limits with which the agent started */
   readonly atStart: LimitOverrides;
   readonly #own: LimitOverrides;
@@ -27,6 +27,6 @@ export class HostLimits {
     this.#current = now;
     return Object.keys({ ...before, ...now })
       .filter((name) => now[name] !== before[name] && now[name] !== this.atStart[name])
-      .filter((name) => !isReadForEachReplica(name) && !isRemovedOption(name));
+      .filter((name) => !isPerReplicaOption(name) && !isRemovedOption(name));
   }
 }

@@ -1,14 +1,14 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { basename, delimiter, dirname, isAbsolute, join } from 'node:path';
 import { isInsideFolder } from '../gateway/index.ts';
-import type { ClusterFile } from './cluster-file.ts';
+import type { StoredClusterSettings } from './cluster-file.ts';
 
 /** Where `nbos install` and our images put a JupyterLab that is not in the Python of kernels. */
 export const JUPYTERLAB_VENV_FOLDER = '/opt/nbos/jupyterlab';
 
 /** The `share/jupyter` directories in which the gateway looks for JupyterLab and extensions. */
 export function jupyterLabSearchPaths(
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
 ): Record<'lab' | 'extensions', string[]> {
   const { python, workspace, jupyterlab: named, docker, joins, grants } = cluster;
   if (named === 'none') return { lab: [], extensions: [] };

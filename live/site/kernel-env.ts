@@ -1,7 +1,7 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../core/errors.ts';
-import { isReservedVariable, ownUserVariableNames, withheldVariables } from '../agent/index.ts';
-import type { ClusterFile } from './cluster-file.ts';
+import { isReservedVariable, ownerEnvVarNames, withheldPasswordVarNames } from '../agent/index.ts';
+import type { StoredClusterSettings } from './cluster-file.ts';
 import type { Settings } from './settings.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;
@@ -41,14 +41,19 @@ const OF_STORES: readonly [RegExp, RegExp][] = [
  * but NotebookOS's own secrets. None where kernels run under Unix accounts.
  */
 export function ownerKernelEnvNames(
-  { store, grants, docker, elastic }: Pick<ClusterFile, 'store' | 'grants' | 'docker' | 'elastic'>,
+  {
+    store,
+    grants,
+    docker,
+    elastic,
+  }: Pick<StoredClusterSettings, 'store' | 'grants' | 'docker' | 'elastic'>,
   outer = process.env,
 ): string[] {
   if (grants?.accounts !== undefined) return [];
   const secrets = OF_STORES.filter(([scheme]) => scheme.test(store)).map(([, names]) => names);
   // These may rent machines.
   if (elastic?.command) secrets.push(/^AWS_/);
-  const names = ownUserVariableNames(outer, docker !== undefined);
+  const names = ownerEnvVarNames(outer, docker !== undefined);
   return names.filter((name) => !secrets.some((secret) => secret.test(name)));
 }
 
@@ -56,7 +61,7 @@ export function ownerKernelEnvNames(
  * Logs each environment variable that kernels on this host will lack, either because --kernel-env
  * names a variable that is not set, or because the variable holds a password.
  */
-export function checkKernelEnv(
+export function logMissingKernelEnv(
   named: readonly string[],
   log: Logger,
   own: readonly string[] = [],
@@ -65,6 +70,8 @@ export function checkKernelEnv(
   // Log as errors: warnings do not reach the terminal.
   for (const name of named.filter((each) => outer[each] === undefined))
     log.error(`--kernel-env: ${name} is not set on this host, so its kernels do not have it`);
-  for (const name of withheldVariables(outer).filter((each) => ![...named, ...own].includes(each)))
+  for (const name of withheldPasswordVarNames(outer).filter(
+    (each) => ![...named, ...own].includes(each),
+  ))
     log.error(`${name} holds a password, so kernels do not get it: --kernel-env ${name} gives it`);
 }

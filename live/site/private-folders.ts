@@ -2,7 +2,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { DockerSettings } from '../agent/index.ts';
-import { runningSystemsFolder } from '../client/running-systems.ts';
+import { runningGatewaysFolder } from '../client/running-systems.ts';
 import { isInsideFolder } from '../gateway/index.ts';
 import { absoluteStoreUrl } from '../stores/open-store.ts';
 import { dataFolder } from './cluster-file.ts';
@@ -17,7 +17,7 @@ interface Places {
 /** The system's private folders, which hold keys, tokens, kernel sockets and saved variables. */
 export function privateFolders(data: string, store = ''): string[] {
   const saved = store.startsWith('file:') ? [absoluteStoreUrl(store).slice('file:'.length)] : [];
-  return [data, dirname(socketFolderPath(data)), runningSystemsFolder(), ...saved];
+  return [data, dirname(socketFolderPath(data)), runningGatewaysFolder(), ...saved];
 }
 
 /**

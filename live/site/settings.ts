@@ -91,7 +91,7 @@ export const SHARED_SETTINGS = {
 const { image } = DEFAULT_DOCKER_SETTINGS;
 
 /** Container settings of gateways and hosts. They form the site file's section `docker`. */
-export const DOCKER_SETTINGS = {
+export const DOCKER_SETTING_DEFINITIONS = {
   docker: setting(
     'optionalText',
     'run kernels in containers; may name the engine (unix:///PATH, tcp://HOST:PORT), or none',
@@ -300,11 +300,15 @@ export const AGENT_SETTINGS = {
 
 export const ALL_GATEWAY_SETTINGS = {
   ...SHARED_SETTINGS,
-  ...DOCKER_SETTINGS,
+  ...DOCKER_SETTING_DEFINITIONS,
   ...GATEWAY_SETTINGS,
   ...MULTI_HOST_SETTINGS,
 };
-export const ALL_HOST_SETTINGS = { ...SHARED_SETTINGS, ...DOCKER_SETTINGS, ...AGENT_SETTINGS };
+export const ALL_HOST_SETTINGS = {
+  ...SHARED_SETTINGS,
+  ...DOCKER_SETTING_DEFINITIONS,
+  ...AGENT_SETTINGS,
+};
 
 type All = typeof ALL_GATEWAY_SETTINGS & typeof ALL_HOST_SETTINGS;
 export type SettingName = keyof All;
@@ -324,7 +328,7 @@ export function siteFilePathOf(name: string): string | undefined {
   if (!member) return undefined;
   return name in SHARED_SETTINGS
     ? member
-    : `${name in DOCKER_SETTINGS ? 'docker' : 'gateway'}.${member}`;
+    : `${name in DOCKER_SETTING_DEFINITIONS ? 'docker' : 'gateway'}.${member}`;
 }
 
 /** The settings whose names pass a test. */
@@ -340,5 +344,8 @@ export function filterSettings(
 /** Removes the container settings from a site file's settings, for `--docker none`. */
 export function withoutDockerSettings(settings: Settings): Settings {
   if (settings.docker === undefined) return settings;
-  return { ...filterSettings(settings, (name) => !(name in DOCKER_SETTINGS)), docker: NONE_VALUE };
+  return {
+    ...filterSettings(settings, (name) => !(name in DOCKER_SETTING_DEFINITIONS)),
+    docker: NONE_VALUE,
+  };
 }

@@ -1,9 +1,9 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
-import { GRANT_SECTIONS } from '../protocol/grants/settings.ts';
+import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/settings.ts';
 import {
   AGENT_SETTINGS,
-  DOCKER_SETTINGS,
+  DOCKER_SETTING_DEFINITIONS,
   GATEWAY_SETTINGS,
   MULTI_HOST_SETTINGS,
   NONE_VALUE,
@@ -59,14 +59,14 @@ export function siteSchema(folder: string) {
       $schema: TEXT,
       ...membersOf(SHARED_SETTINGS),
       docker: z
-        .union([z.boolean(), section(DOCKER_SETTINGS)])
+        .union([z.boolean(), section(DOCKER_SETTING_DEFINITIONS)])
         .describe('kernels run in containers: `true`, or settings'),
       gateway: section({ ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }),
       agents: section(AGENT_SETTINGS).refine(({ join }) => String(join) !== '', {
         path: ['join'],
         error: 'expected at least one HOST:PORT',
       }),
-      ...GRANT_SECTIONS,
+      ...GRANT_SECTION_SCHEMAS,
     })
     .partial();
 }

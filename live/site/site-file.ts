@@ -6,11 +6,11 @@ import { parseConfig, readJsonFile } from '../../util/config/config.ts';
 import { withoutRemovedOptions } from '../../util/config/removed-options.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { LIVE_OPTIONS } from '../options.ts';
-import { GRANT_SECTIONS } from '../protocol/grants/settings.ts';
+import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/settings.ts';
 import { bracketIpv6, isWildcard, parseAddress } from '../protocol/wire/addresses.ts';
 import {
   AGENT_SETTINGS,
-  DOCKER_SETTINGS,
+  DOCKER_SETTING_DEFINITIONS,
   GATEWAY_SETTINGS,
   MULTI_HOST_SETTINGS,
   NONE_VALUE,
@@ -31,7 +31,7 @@ export interface SiteFile {
   gateway: Settings;
   /** the site file's settings that apply to hosts */
   hosts: Settings;
-  grants: Pick<Content, keyof typeof GRANT_SECTIONS>;
+  grants: Pick<Content, keyof typeof GRANT_SECTION_SCHEMAS>;
   /** the scheduler options, timeouts and other limits that the site file sets */
   options: PartialConfig;
   /** the options and settings in the file that no longer exist */
@@ -66,7 +66,7 @@ export function readSiteFile(file: string): SiteFile {
   // If hosts join from other machines (`listen`), omit `python` from the gateway's settings: that
   // interpreter need not exist on the gateway's machine.
   const { python: _, ...withoutPython } = shared;
-  const withPaths = Object.entries(data).filter(([key]) => !(key in GRANT_SECTIONS));
+  const withPaths = Object.entries(data).filter(([key]) => !(key in GRANT_SECTION_SCHEMAS));
   return {
     path,
     gateway: { ...(gateway.listen === undefined ? shared : withoutPython), ...gateway },
@@ -101,7 +101,7 @@ function sectionOf(table: SettingTable, section: Record<string, unknown> = {}): 
 function containersOf({ docker }: Content): Settings {
   if (docker === undefined) return {};
   if (typeof docker === 'boolean') return { docker: docker ? '' : NONE_VALUE };
-  return { docker: '', ...sectionOf(DOCKER_SETTINGS, docker) };
+  return { docker: '', ...sectionOf(DOCKER_SETTING_DEFINITIONS, docker) };
 }
 
 /** Derives the hosts' default --join address from the gateway's settings, if possible. */

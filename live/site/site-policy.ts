@@ -1,26 +1,28 @@
-import { AUTO_POLICY, chooseAutoPolicy } from '../../core/auto-policy.ts';
+import { AUTO_POLICY_DESCRIPTION, chooseAutoPolicy } from '../../core/auto-policy.ts';
 import { notebookosPolicy } from '../../core/policies/notebookos.ts';
-import type { ClusterFile } from './cluster-file.ts';
+import type { StoredClusterSettings } from './cluster-file.ts';
 
-type SiteHosts = Pick<ClusterFile, 'hosts' | 'joins'> & { elastic?: ClusterFile['elastic'] };
-type SitePolicy = Pick<ClusterFile, 'policy' | 'isPolicyAuto' | 'isPolicyChosen'>;
+type SiteHosts = Pick<StoredClusterSettings, 'hosts' | 'joins'> & {
+  elastic?: StoredClusterSettings['elastic'];
+};
+type SitePolicy = Pick<StoredClusterSettings, 'policy' | 'isPolicyAuto' | 'isPolicyChosen'>;
 
 /**
  * The policy for this start of the gateway: the one that the operator names now or has named
  * before, or else the one that suits the site's hosts.
  */
-export function sitePolicy(
+export function resolveSitePolicy(
   given: string | undefined,
-  before: ClusterFile | undefined,
+  before: StoredClusterSettings | undefined,
   site: SiteHosts,
 ): SitePolicy {
-  const last = before?.isPolicyAuto ? AUTO_POLICY.name : before?.policy;
+  const last = before?.isPolicyAuto ? AUTO_POLICY_DESCRIPTION.name : before?.policy;
   const chosen = given ?? (before?.isPolicyChosen ? last : undefined);
   const standard =
-    before?.isPolicyAuto || suitsAuto(site) ? AUTO_POLICY.name : notebookosPolicy.name;
+    before?.isPolicyAuto || suitsAuto(site) ? AUTO_POLICY_DESCRIPTION.name : notebookosPolicy.name;
   const policy = chosen ?? standard;
   const choice = chosen !== undefined && { isPolicyChosen: true as const };
-  if (policy !== AUTO_POLICY.name) return { policy, ...choice };
+  if (policy !== AUTO_POLICY_DESCRIPTION.name) return { policy, ...choice };
   const hosts = Math.max(site.joins?.most ?? 1, site.hosts.length);
   // A site that rents machines shares its GPUs, like one whose hosts are all fixed.
   const minHosts = site.elastic?.command ? hosts : (site.elastic?.minHosts ?? hosts);

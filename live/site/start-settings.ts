@@ -3,14 +3,14 @@ import { resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import {
   type ClusterAccessSettings,
-  type ClusterFile,
   dataFolder,
   readClusterFile,
   type SiteFileInUse,
+  type StoredClusterSettings,
 } from './cluster-file.ts';
 import {
   ALL_GATEWAY_SETTINGS,
-  DOCKER_SETTINGS,
+  DOCKER_SETTING_DEFINITIONS,
   filterSettings,
   NONE_VALUE,
   type Settings,
@@ -40,7 +40,7 @@ export interface GatewayStartSettings {
   /** whether this is the system's first start */
   isNew: boolean;
   /** the access settings and site file details to store in cluster.json for the next start */
-  kept: Pick<ClusterFile, 'access' | 'site'>;
+  kept: Pick<StoredClusterSettings, 'access' | 'site'>;
 }
 
 /**
@@ -63,7 +63,7 @@ export function mergeGatewaySettings(flags: Settings): GatewayStartSettings {
   );
   const hasNoContainers = isOff || said.docker === NONE_VALUE;
   const isDeleted = (name: string): boolean =>
-    !(name in said) && !(name in flags) && !(hasNoContainers && name in DOCKER_SETTINGS);
+    !(name in said) && !(name in flags) && !(hasNoContainers && name in DOCKER_SETTING_DEFINITIONS);
   const justDeleted = (before?.site?.said ?? []).filter(isDeleted);
   const deleted = [...(before?.site?.deleted ?? []).filter(isDeleted), ...justDeleted];
   const now: Settings = {
@@ -91,7 +91,7 @@ export function mergeGatewaySettings(flags: Settings): GatewayStartSettings {
 }
 
 /** The files outside its data directory without which a gateway does not start. */
-export function requiredExternalFiles({ access = {}, site }: ClusterFile): string[] {
+export function requiredExternalFiles({ access = {}, site }: StoredClusterSettings): string[] {
   return [
     ...new Set(
       [site?.path, ...ACCESS_FILES.map((name) => access[name])].flatMap((path) => path ?? []),

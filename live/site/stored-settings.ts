@@ -30,7 +30,7 @@ export function mergeClusterSection<T extends object>(
 }
 
 /** The settings that the content of a cluster.json holds. */
-export function storedSettings(cluster: object): Settings {
+export function settingsFromClusterFile(cluster: object): Settings {
   const values = STORED.map(({ name, section, member }) => [
     name,
     valueAt(section === '' ? cluster : valueAt(cluster, section), member),

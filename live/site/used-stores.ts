@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import type { ClusterFile } from './cluster-file.ts';
-import { NO_STORE } from './system-options.ts';
+import type { StoredClusterSettings } from './cluster-file.ts';
+import { NO_STORE } from './resolve-cluster-settings.ts';
 
 /**
  * URLs of the stores that hold a system's kernels. A host that joined has chosen its store itself
@@ -8,7 +8,7 @@ import { NO_STORE } from './system-options.ts';
  */
 export function storeUrlsInUse(
   data: string,
-  { hosts, hostStores = {}, store }: ClusterFile,
+  { hosts, hostStores = {}, store }: StoredClusterSettings,
 ): string[] {
   const own = store || `file:${join(data, 'store')}`;
   const reported = new Map(Object.entries(hostStores));
@@ -27,7 +27,7 @@ export function assumedStoresNote({
   invitePort,
   hosts,
   hostStores = {},
-}: ClusterFile): string {
+}: StoredClusterSettings): string {
   const joined = invitePort === undefined ? hosts : hosts.slice(1);
   const silent = joined.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
   if (joins === undefined || silent.length === 0) return '';

@@ -11,7 +11,7 @@ import { rootCauseMessage, storeCorruptError } from './store-errors.ts';
 export const STORE_CHUNK_BYTES = 256 * 1024;
 
 /** Content backed by bytes in memory. */
-export function contentOf(bytes: Uint8Array): ObjectContent {
+export function contentOfBytes(bytes: Uint8Array): ObjectContent {
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   return {
     bytes: bytes.byteLength,

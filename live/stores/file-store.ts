@@ -4,7 +4,7 @@ import { dirname, join, relative, resolve, sep } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../../util/async/succeeds.ts';
 import { syncFolder } from '../../util/files/atomic-write.ts';
-import { appenderWithPeriodicSync } from '../../util/files/disk-queue.ts';
+import { appenderWithPeriodicSync } from '../../util/files/large-file-sync.ts';
 import { STORE_CHUNK_BYTES } from './checked-content.ts';
 import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
 import {

@@ -31,7 +31,7 @@ export interface LatestSnapshot extends SavedSnapshot {
 }
 
 /** The store's listing entry for one saved snapshot of a kernel's state (a state table). */
-export interface SnapshotListing {
+export interface StoredSnapshotInfo {
   readonly key: string;
   readonly index: number;
   /** Generation of the Raft group that saved the table: 0 at first, higher after each restore. */
@@ -39,7 +39,7 @@ export interface SnapshotListing {
 }
 
 /** The store's listing entry for one blob: a file of a kernel's serialized variables. */
-export interface StoredBlob {
+export interface StoredBlobInfo {
   readonly key: string;
   readonly hash: string;
   /** Generation of the Raft group that saved the blob: 0 at first, higher after each restore. */
@@ -53,9 +53,9 @@ export interface SavedObjects {
    * The kernel's files of serialized variables, ordered by the generation that saved them. The
    * generation number rises with each restore of the kernel.
    */
-  readonly blobs: readonly StoredBlob[];
+  readonly blobs: readonly StoredBlobInfo[];
   /** The kernel's saved state snapshots, oldest first. */
-  readonly tables: readonly SnapshotListing[];
+  readonly tables: readonly StoredSnapshotInfo[];
   /** The claims of Raft groups to own the kernel, oldest first. */
   readonly claims: readonly OwnershipClaim[];
 }
@@ -131,7 +131,7 @@ export class KernelStore {
     kernel: string,
     { index, state }: SavedSnapshot,
     generation: number,
-  ): Promise<SnapshotListing> {
+  ): Promise<StoredSnapshotInfo> {
     const sum = new RunningChecksum();
     const pieces: Uint8Array[] = [];
     for (const piece of this.#seal.close(sealName(kernel, index, generation), linesOf(state))) {
@@ -160,7 +160,7 @@ export class KernelStore {
     const { tables, claims } = await this.objects(kernel);
     const begun = await this.claims.begun(kernel, claims);
     let last: unknown;
-    for (const stored of validSnapshots(tables, begun).reverse())
+    for (const stored of currentGenerationSnapshots(tables, begun).reverse())
       try {
         const state = await this.readTable(kernel, stored);
         if (state === undefined) continue;
@@ -177,7 +177,7 @@ export class KernelStore {
   /** Reads and decrypts a state snapshot. Undefined if it was deleted after it was listed. */
   async readTable(
     kernel: string,
-    { key, index, generation }: SnapshotListing,
+    { key, index, generation }: StoredSnapshotInfo,
   ): Promise<KernelLogState | undefined> {
     const sealed = await this.#store.readWhole(key, TABLE.exec(key)?.[2] ?? '');
     if (sealed === undefined) return undefined;
@@ -192,8 +192,8 @@ export class KernelStore {
 
   async objects(kernel: string): Promise<SavedObjects> {
     const objects = await this.#store.list(`${folderOf(kernel)}/`);
-    const blobs: StoredBlob[] = [];
-    const tables: SnapshotListing[] = [];
+    const blobs: StoredBlobInfo[] = [];
+    const tables: StoredSnapshotInfo[] = [];
     for (const { key, bytes } of objects) {
       const [, hash, owner = 0] = BLOB.exec(key) ?? [];
       if (hash !== undefined) blobs.push({ key, hash, bytes, generation: Number(owner) });
@@ -208,7 +208,7 @@ export class KernelStore {
   }
 
   /** Caches the blob keys. Among blobs with the same hash, the newest generation wins. */
-  #note(kernel: string, blobs: readonly StoredBlob[]): void {
+  #note(kernel: string, blobs: readonly StoredBlobInfo[]): void {
     this.#places.delete(kernel);
     this.#places.set(kernel, new Map(blobs.map(({ hash, key }) => [hash, key])));
     if (this.#places.size > MAX_NOTED) this.#places.delete(this.#places.keys().next().value!);
@@ -278,10 +278,10 @@ function named(key: string, generation: number): string {
  * Selects the state snapshots that are still valid: those of the kernel's current generation, and
  * the snapshot from which that generation was restored.
  */
-export function validSnapshots(
-  tables: readonly SnapshotListing[],
+export function currentGenerationSnapshots(
+  tables: readonly StoredSnapshotInfo[],
   begun: AcquiredClaim | undefined,
-): SnapshotListing[] {
+): StoredSnapshotInfo[] {
   if (begun === undefined) return tables.filter(({ generation }) => generation === 0);
   const { generation, from } = begun;
   return tables.filter((table) => table.generation === generation || table.key === from);

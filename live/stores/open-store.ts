@@ -4,9 +4,9 @@ import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
 import { FileStore } from './file-store.ts';
 import { RedisStore } from './redis-store.ts';
-import { httpsAgentOf } from './s3-connections.ts';
+import { httpsAgentOf } from './s3-https-agent.ts';
 import { S3_CONNECT_TIMEOUT_MS, type S3Location, S3Store } from './s3-store.ts';
-import { isKey, type ObjectStore } from './store.ts';
+import { isValidObjectKey, type ObjectStore } from './store.ts';
 import { WebHdfsStore } from './webhdfs-store.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -165,7 +165,7 @@ function webHdfsOf(url: URL, env: Environment): ObjectStore {
 function prefixOf(url: URL, path: string): string {
   const prefix = path.replace(/\/+$/, '');
   if (prefix === '') return '';
-  if (isKey(prefix)) return `${prefix}/`;
+  if (isValidObjectKey(prefix)) return `${prefix}/`;
   throw wrong(
     url.href,
     `"${prefix}" is not a valid key prefix`,

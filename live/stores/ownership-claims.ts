@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
 import { assertSupportedVersion } from '../../util/files/format-version.ts';
 import type { StoreCipher } from '../protocol/keys/store-encryption.ts';
-import { contentOf } from './checked-content.ts';
+import { contentOfBytes } from './checked-content.ts';
 import type { RetryingStore } from './retrying-store.ts';
 import { storeCorruptError } from './store-errors.ts';
 
@@ -118,7 +118,7 @@ export class OwnershipClaims {
   async #decide(key: string, said: Said): Promise<{ ours: boolean; said: Said }> {
     const token = randomBytes(12).toString('hex');
     const text = Buffer.from(JSON.stringify({ v: 1, token, ...said }));
-    const content = contentOf(Buffer.concat([...this.#seal.close(key, [text])]));
+    const content = contentOfBytes(Buffer.concat([...this.#seal.close(key, [text])]));
     if (await this.#store.put(key, content, 'create')) return { ours: true, said };
     const there = await this.#read(key);
     if (there === undefined) throw storeCorruptError(this.#store.name, key, 'it went away');

@@ -1,9 +1,9 @@
 import { backoffMs } from '../../core/backoff.ts';
 import { NbosError } from '../../core/errors.ts';
-import { StreamHash } from '../../util/files/hash-threads.ts';
+import { ThreadedStreamHasher } from '../../util/files/hash-threads.ts';
 import { checkHash, RunningChecksum, withChecksumGuard } from './checked-content.ts';
 import {
-  isKey,
+  isValidObjectKey,
   type ObjectContent,
   type ObjectInfo,
   type ObjectStore,
@@ -71,17 +71,17 @@ export class RetryingStore {
     take: (piece: Uint8Array) => Promise<void> | void,
   ): Promise<boolean> {
     const isLarge = (expected.bytes ?? 0) >= THREADED_HASH_MIN_BYTES;
-    const hash = isLarge ? new StreamHash() : new RunningChecksum();
+    const hash = isLarge ? new ThreadedStreamHasher() : new RunningChecksum();
     try {
       const found = await this.#stream(key, expected.bytes, async (piece) => {
         hash.add(piece);
         await take(piece);
-        if (hash instanceof StreamHash) await hash.room();
+        if (hash instanceof ThreadedStreamHasher) await hash.room();
       });
       if (found) checkHash(this.name, key, await hash.digest(), expected.sha256);
       return found;
     } finally {
-      if (hash instanceof StreamHash) hash.abandon();
+      if (hash instanceof ThreadedStreamHasher) hash.abandon();
     }
   }
 
@@ -143,14 +143,14 @@ export class RetryingStore {
 
   /** Lists the objects under `prefix`, sorted by key. */
   async list(prefix: string): Promise<ObjectInfo[]> {
-    if (prefix !== '' && !(prefix.endsWith('/') && isKey(prefix.slice(0, -1))))
+    if (prefix !== '' && !(prefix.endsWith('/') && isValidObjectKey(prefix.slice(0, -1))))
       throw badKey(prefix);
     const found = await this.#retried((signal, moved) => this.#listed(prefix, signal, moved));
     return found.sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
   async remove(keys: readonly string[]): Promise<void> {
-    const wrong = keys.find((key) => !isKey(key));
+    const wrong = keys.find((key) => !isValidObjectKey(key));
     if (wrong !== undefined) throw badKey(wrong);
     if (keys.length > 0) await this.#retried((signal) => this.#store.remove(keys, signal));
   }
@@ -166,13 +166,13 @@ export class RetryingStore {
     const found: ObjectInfo[] = [];
     for await (const each of this.#store.list(prefix, signal)) {
       moved();
-      if (isKey(each.key)) found.push(each);
+      if (isValidObjectKey(each.key)) found.push(each);
     }
     return found;
   }
 
   #tried<T>(key: string, work: Attempt<T>, keptBytes?: () => number): Promise<T> {
-    if (!isKey(key)) return Promise.reject(badKey(key));
+    if (!isValidObjectKey(key)) return Promise.reject(badKey(key));
     return this.#retried(work, keptBytes);
   }
 

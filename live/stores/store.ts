@@ -71,6 +71,6 @@ export interface ObjectInfo {
 /** Keys are restricted so that every store accepts them without escaping. */
 const KEY = /^[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}(\/[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}){0,7}$/;
 
-export function isKey(key: string): boolean {
+export function isValidObjectKey(key: string): boolean {
   return KEY.test(key);
 }

@@ -17,7 +17,7 @@ export const DEVICE_EXCLUDED_MS = 3_600_000;
 const LASTING = ['slow-start', 'store-failure', 'scale-out-failure'] as const;
 
 /** A fault that strikes at one moment. */
-export type PointFault = ScheduledFault & {
+export type InstantFault = ScheduledFault & {
   readonly kind: Exclude<ScheduledFault['kind'], (typeof LASTING)[number]>;
 };
 
@@ -32,7 +32,7 @@ export class FaultPlan {
   /**
    * The configured faults that have no duration, sorted by time; ties keep their configured order.
    */
-  readonly scheduled: readonly PointFault[];
+  readonly scheduled: readonly InstantFault[];
 
   readonly #seed: number;
   readonly #rates: ReturnType<typeof ratesOf>;
@@ -48,7 +48,7 @@ export class FaultPlan {
     this.#seed = config.seed;
     this.#rates = ratesOf(config);
     this.scheduled = config.faults
-      .filter((fault): fault is PointFault => !isLasting(fault))
+      .filter((fault): fault is InstantFault => !isLasting(fault))
       .sort((x, y) => x.atMs - y.atMs);
     const windowsOf = (kind: ScheduledFault['kind'], level: (fault: ScheduledFault) => number) =>
       new Windows(

@@ -3,7 +3,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import { drawGpuLoad } from './gpu-load.ts';
 import { RANDOM_STREAMS, type RandomStream, uniform } from './random-draws.ts';
-import type { SessionTraits } from './session-traits.ts';
+import type { SessionDataSizes } from './session-data-sizes.ts';
 
 /** Only cells up to this long may have an oversized batch, and only longer ones run scripts. */
 const BRIEF_MS = 10_000;
@@ -22,7 +22,7 @@ export function allowsSharing({ commit }: Policy, config: Config): boolean {
 }
 
 /** Whether the trace has batch jobs without measurements, which get whole GPUs under `shared`. */
-export function needsWholeGpus(trace: Trace, config: Config): boolean {
+export function hasUnmeasuredBatchJobs(trace: Trace, config: Config): boolean {
   if (config.gpuSharing !== 'managed' || jobNames(trace) === undefined) return false;
   return trace.sessions.gpuMemoryMb === undefined;
 }
@@ -31,11 +31,11 @@ export function needsWholeGpus(trace: Trace, config: Config): boolean {
 export class GpuUsageModel {
   readonly #trace: Trace;
   readonly #config: Config;
-  readonly #traits: SessionTraits;
+  readonly #traits: SessionDataSizes;
   /** true if the trace's cells are batch jobs, each of which loads its whole model */
   #hasJobs: boolean | undefined;
 
-  constructor(trace: Trace, config: Config, traits: SessionTraits) {
+  constructor(trace: Trace, config: Config, traits: SessionDataSizes) {
     this.#trace = trace;
     this.#config = config;
     this.#traits = traits;

@@ -1,6 +1,6 @@
 import type { Config, LatencyQuantiles, SizesMbByName } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { normal } from './normal.ts';
+import { normal } from './inverse-normal-cdf.ts';
 import {
   logNormal,
   pickIndex,

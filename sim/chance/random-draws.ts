@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import { hashFourIntegers } from '../../core/hash.ts';
-import { normal } from './normal.ts';
+import { normal } from './inverse-normal-cdf.ts';
 
 /**
  * Independent random streams, one for each purpose. Results depend on these numbers, so give a new

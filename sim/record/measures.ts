@@ -60,7 +60,7 @@ export function workGpuHours(
  * The daily minutes by which plans judge a run. Cells on shared GPUs start at once however crowded
  * the GPUs are, so where cells slowed each other, this is all lost time instead of waiting alone.
  */
-export function delayMinutes(summary: RunSummary, of: '' | 'worst_user_' = ''): number {
+export function dailyWaitOrLostMinutes(summary: RunSummary, of: '' | 'worst_user_' = ''): number {
   const measure = Number(summary['slowed_hours']) > 0 ? 'lost' : 'wait';
   return Number(summary[`${of}daily_${measure}_minutes`]);
 }
@@ -180,7 +180,10 @@ export function isLowerBoundMeasure(name: unknown): boolean {
  * Whether the lower bound holds for a run, so that it may be shown. It gives every cell whole GPUs
  * at once, so a run can need less if it shares GPUs or delays cells.
  */
-export function hasLowerBound(run: RunSummary, { gpuSharing = 'none' }: PartialConfig): boolean {
+export function lowerBoundApplies(
+  run: RunSummary,
+  { gpuSharing = 'none' }: PartialConfig,
+): boolean {
   const bound = summaryValue(run, 'oracle_host_gpu_hours');
   return gpuSharing === 'none' && paidGpuHours(run) >= bound * (1 - 1e-9);
 }

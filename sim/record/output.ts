@@ -1,13 +1,13 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { GpuSamples } from '../../core/record/gpu-rows.ts';
-import type { IdealGpuUsage } from '../../traces/inspect/oracle.ts';
+import { GpuUsageSampler } from '../../core/record/gpu-rows.ts';
+import type { IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
 import type { CsvWriter } from '../../util/files/csv.ts';
-import type { RecorderTargets } from './recorder.ts';
-import { type EndedRun, writeHosts, writeSessions, writeSummary } from './reports.ts';
+import type { RecorderCsvWriters } from './recorder.ts';
+import { type FinishedSimulation, writeHosts, writeSessions, writeSummary } from './reports.ts';
 import type { RunSummary } from './summary.ts';
 import { TimelineWriter } from './timeline.ts';
 
@@ -49,14 +49,14 @@ export class SimulationReportWriter {
   }
 
   /** Opens the reports that are written while the run goes on. */
-  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderTargets {
+  open(config: Config, oracle: IdealGpuUsage, traceEndMs: number): RecorderCsvWriters {
     this.config = config;
     const cells = this.csv('cells.csv');
     const events = this.csv('events.csv');
     const rows = this.csv('timeline.csv');
     const gpuRows = this.csv('gpus.csv');
     const gpus =
-      gpuRows && new GpuSamples((row) => gpuRows.row(row), config.timelineMs, traceEndMs);
+      gpuRows && new GpuUsageSampler((row) => gpuRows.row(row), config.timelineMs, traceEndMs);
     this.streams = [cells, events, rows, gpuRows].filter((writer) => writer !== undefined);
     const timeline =
       rows && new TimelineWriter(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
@@ -64,7 +64,7 @@ export class SimulationReportWriter {
   }
 
   /** Closes the streamed reports and writes the remaining ones. */
-  close(run: EndedRun, summary: RunSummary): void {
+  close(run: FinishedSimulation, summary: RunSummary): void {
     for (const writer of this.streams) writer.close();
     writeSessions(this.csv('sessions.csv'), run);
     writeHosts(this.csv('hosts.csv'), run);

@@ -2,16 +2,16 @@ import type { Config } from '../../core/config/options.ts';
 import type { ReportFact, SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import {
-  type CellFacts,
+  type CellRowExtraFields,
   type CsvField,
-  cellRow,
+  fillCellRow,
   taskCompletionMs,
 } from '../../core/record/cell-row.ts';
-import { CellGpuTracker, type GpuSamples } from '../../core/record/gpu-rows.ts';
+import { CellGpuTracker, type GpuUsageSampler } from '../../core/record/gpu-rows.ts';
 import {
   CELL_STEP_INDEX,
   type Execution,
-  isUnderWay,
+  hasRunInProgress,
   startDelayMs,
   totalSuspendedMs,
 } from '../../core/state/execution.ts';
@@ -25,13 +25,13 @@ import { LostStateCounter } from './lost-state.ts';
 import type { TimelineWriter } from './timeline.ts';
 
 /** The report writers to which a `Recorder` streams rows. A report without a writer is skipped. */
-export interface RecorderTargets {
+export interface RecorderCsvWriters {
   /** sessions that get no rows, and whose cells are not counted */
   leftOut?: ReadonlySet<number>;
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
   readonly timeline?: Pick<TimelineWriter, 'before' | 'finish' | 'warnings'> | undefined;
-  readonly gpus?: GpuSamples | undefined;
+  readonly gpus?: GpuUsageSampler | undefined;
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
 }
@@ -97,16 +97,16 @@ export class Recorder implements SimulationObserver {
   private readonly trace: Trace;
   private readonly config: Config;
   private readonly traceEndMs: number;
-  private readonly targets: RecorderTargets;
+  private readonly targets: RecorderCsvWriters;
   private readonly cellGpus = new CellGpuTracker();
   private readonly row: CsvField[] = [];
   /** the trace's job name for each cell */
   private readonly jobs: readonly string[] | undefined;
-  private readonly facts: { -readonly [K in keyof CellFacts]: CellFacts[K] };
+  private readonly facts: { -readonly [K in keyof CellRowExtraFields]: CellRowExtraFields[K] };
   private state: SchedulerState | undefined;
   private closed = 0;
 
-  constructor(trace: Trace, config: Config, traceEndMs: number, targets: RecorderTargets) {
+  constructor(trace: Trace, config: Config, traceEndMs: number, targets: RecorderCsvWriters) {
     this.trace = trace;
     this.config = config;
     this.traceEndMs = traceEndMs;
@@ -164,7 +164,7 @@ export class Recorder implements SimulationObserver {
       if (execution.state === 'done') continue;
       const { id, steps, step, stepSince } = execution;
       const queuedMs = step === CELL_STEP_INDEX.suspended ? at - stepSince : 0;
-      const ongoingMs = isUnderWay(execution) ? totalSuspendedMs(execution, at) : queuedMs;
+      const ongoingMs = hasRunInProgress(execution) ? totalSuspendedMs(execution, at) : queuedMs;
       this.suspendedAtTraceEnd.set(id, steps[CELL_STEP_INDEX.suspended]! + ongoingMs);
     }
   }
@@ -213,7 +213,7 @@ export class Recorder implements SimulationObserver {
     for (const execution of this.state!.executions.slots) {
       if (execution.state === 'done' || !this.includes(execution.session)) continue;
       const runMs = Math.max(0, runMsOf(execution));
-      if (isUnderWay(execution)) {
+      if (hasRunInProgress(execution)) {
         execution.steps[CELL_STEP_INDEX.run]! += runMs;
         execution.steps[CELL_STEP_INDEX.suspended]! += totalSuspendedMs(execution, at);
       } else if (execution.state !== 'replying') {
@@ -311,7 +311,7 @@ export class Recorder implements SimulationObserver {
     this.noteClosed(session, at);
   }
 
-  private writeCell(execution: Readonly<Execution>, status: CellFacts['status']): void {
+  private writeCell(execution: Readonly<Execution>, status: CellRowExtraFields['status']): void {
     const { cells } = this.targets;
     if (cells === undefined) return;
     const { trace, facts } = this;
@@ -328,7 +328,7 @@ export class Recorder implements SimulationObserver {
     facts.userId = trace.users[trace.sessions.user[execution.session]!]!;
     facts.jobId = this.jobs?.[index] ?? '';
     facts.gpuIds = this.cellGpus.textOf(execution);
-    cells.row(cellRow(this.row, execution, facts));
+    cells.row(fillCellRow(this.row, execution, facts));
   }
 
   /** When the session opened and how often it migrated; undefined if it has not opened. */

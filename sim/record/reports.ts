@@ -10,7 +10,7 @@ const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 
 /** The data of a finished simulation from which sessions.csv and hosts.csv are written. */
-export interface EndedRun {
+export interface FinishedSimulation {
   readonly trace: Trace;
   readonly recorder: Recorder;
   readonly state: SchedulerState;
@@ -21,7 +21,7 @@ export interface EndedRun {
 }
 
 /** Writes sessions.csv, in the order of the trace. */
-export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): void {
+export function writeSessions(writer: CsvWriter | undefined, run: FinishedSimulation): void {
   if (writer === undefined) return;
   const { trace, recorder, endMs } = run;
   const { sessions, shapes, users } = trace;
@@ -56,7 +56,10 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
 }
 
 /** Writes hosts.csv, in the order in which hosts were asked for. */
-export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: EndedRun): void {
+export function writeHosts(
+  writer: CsvWriter | undefined,
+  { state, endMs }: FinishedSimulation,
+): void {
   if (writer === undefined) return;
   for (const host of state.hosts) writer.row(hostRow(state, host, endMs));
   writer.close();

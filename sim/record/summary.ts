@@ -3,8 +3,8 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import type { ClusterTotals } from '../../core/state/totals.ts';
-import type { IdealGpuUsage } from '../../traces/inspect/oracle.ts';
-import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
+import type { IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
+import { idealGpuMs, idealWholeHostGpuMs } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { knowsFuture } from '../foresight.ts';
 import { costOf, energyOf, gpuHourColumns } from './gpu-hours.ts';
@@ -62,7 +62,7 @@ export function summarize(input: SummaryInput): RunSummary {
     bound_gpu_hours: done.boundGpuMs / GPU_MS_PER_HOUR,
     busy_gpu_hours: recorder.busyGpuMs / GPU_MS_PER_HOUR,
     demanded_gpu_hours: done.demandedGpuMs / GPU_MS_PER_HOUR,
-    oracle_gpu_hours: oracleGpuMs(input.oracle, traceEndMs) / MS_PER_HOUR,
+    oracle_gpu_hours: idealGpuMs(input.oracle, traceEndMs) / MS_PER_HOUR,
     oracle_host_gpu_hours: lowerBoundGpuMs(input) / MS_PER_HOUR,
     trace_end_provisioned_gpu_hours: atTraceEnd.provisionedGpuMs / GPU_MS_PER_HOUR,
     trace_end_busy_gpu_hours: recorder.busyGpuMsAtTraceEnd / GPU_MS_PER_HOUR,
@@ -109,9 +109,9 @@ function lowerBoundGpuMs({ oracle, fastest, state, config, traceEndMs }: Summary
   // sizes, so the lower bound may round demand up to such a multiple.
   const divisor = (a: number, b: number): number => (b === 0 ? a : divisor(b, a % b));
   const step = state.hostTypes.reduce((all, { gpus }) => divisor(all, gpus), 0) || 1;
-  if (fastest === undefined) return oracleHostGpuMs(oracle, traceEndMs, step);
+  if (fastest === undefined) return idealWholeHostGpuMs(oracle, traceEndMs, step);
   // Do not stop counting at the end of the trace, because on slow hosts the work ends later.
-  return oracleHostGpuMs(fastest, config.untilMs || Number.POSITIVE_INFINITY, step);
+  return idealWholeHostGpuMs(fastest, config.untilMs || Number.POSITIVE_INFINITY, step);
 }
 
 function share(part: number, whole: number): number | null {

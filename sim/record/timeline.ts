@@ -1,7 +1,7 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
-import { type IdealGpuUsage, wholeHostGpus } from '../../traces/inspect/oracle.ts';
+import { gpusRoundedUpToHosts, type IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { CsvWriter } from '../../util/files/csv.ts';
 
 /**
@@ -89,7 +89,7 @@ export class TimelineWriter {
       state.placementQueue.size,
       totals.poolContainers,
       oracle / 1000,
-      wholeHostGpus(oracle, gpus) / gpus,
+      gpusRoundedUpToHosts(oracle, gpus) / gpus,
     ];
     this.writer.row(row);
   }

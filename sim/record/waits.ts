@@ -1,4 +1,4 @@
-import { sessionsByUser } from '../../traces/native/population.ts';
+import { sessionsByUser } from '../../traces/native/resample-users.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Recorder } from './recorder.ts';
 

@@ -1,5 +1,5 @@
 import type { RunSummary } from '../record/summary.ts';
-import type { TraceWithOptions } from './workload.ts';
+import type { TraceWithOptions } from './recording-to-trace.ts';
 
 /** A run that a what-if changes: its workload, cluster and policy. */
 export interface WhatIfBasis extends TraceWithOptions {

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { FRONTIER_CONFIGS } from '../../experiments/builtin/frontier.ts';
+import { FRONTIER_CONFIGS_BY_POLICY } from '../../experiments/builtin/frontier.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
@@ -84,7 +84,7 @@ export async function run(): Promise<BenchResult[]> {
   const usual = await meansOf(demos, 'notebookos', { hosts: 30 });
   const saved = await meansOf(demos, 'culling-saved', { hosts: 30 });
   let rival = { name: 'none is as quick', hours: Number.NaN };
-  for (const [name, settings] of Object.entries(FRONTIER_CONFIGS))
+  for (const [name, settings] of Object.entries(FRONTIER_CONFIGS_BY_POLICY))
     for (const options of name === 'ahead' ? [] : [{}, ...settings].flatMap(alsoAsAhead)) {
       const means = await meansOf(demos, name, { ...options, hosts: 30 });
       const { hours, p95, p99 } = means;

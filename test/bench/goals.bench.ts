@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { delaysAfterWarmup, WARMUP_MS } from '../../experiments/builtin/warm-up.ts';
 import { GPUS_PER_HOST, PAPER_HOST_COUNT } from '../../experiments/builtin/workloads.ts';
-import { findFewestHosts } from '../../experiments/capacity/plan.ts';
+import { findFewestHosts } from '../../experiments/capacity/plan-hosts.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { measureRangeOf, tInterval } from '../../experiments/statistics.ts';
 import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
-import { idealGpuUsageOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
+import { idealGpuUsageOf, idealPeakGpuMillis } from '../../traces/inspect/ideal-gpu-usage.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/fair-share-kit.ts';
@@ -115,7 +115,7 @@ async function lab(): Promise<BenchResult[]> {
       samples.add(ratioOf(name), servers / baseline);
     }
     const peakServers = Math.ceil(
-      oraclePeakGpuMillis(idealGpuUsageOf(trace)) / 1000 / GPUS_PER_HOST,
+      idealPeakGpuMillis(idealGpuUsageOf(trace)) / 1000 / GPUS_PER_HOST,
     );
     samples.add(ratioOf(peak), peakServers / baseline);
   }

@@ -7,12 +7,12 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as realPause, setImmediate as yieldToLoop } from 'node:timers/promises';
-import { gatewayCommandOf } from '../../cli/live/setting-flags.ts';
+import { gatewayCommandFromFlags } from '../../cli/live/setting-flags.ts';
 import type { RuntimeOptions } from '../../live/agent/kernel/runtime.ts';
-import { runAgent } from '../../live/launch/run-agent.ts';
+import { startLocalAgent } from '../../live/launch/run-agent.ts';
 import { runGateway } from '../../live/launch/run-gateway.ts';
 import { InProcessTransport } from '../../live/protocol/wire/in-process-transport.ts';
-import type { PolicyLoader } from '../../live/site/system-options.ts';
+import type { PolicyLoader } from '../../live/site/resolve-cluster-settings.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { type StubCell, StubFactory, StubRuntime } from '../live/agent/stub-runtime.ts';
 import { NotebookClient } from '../system/e2e/notebook-client.ts';
@@ -73,10 +73,10 @@ const loadPolicy: PolicyLoader = async (name, layers) => {
 };
 const nearby = new InProcessTransport();
 const given = { _: [], $0: '', data, port: 0, set: SETTINGS };
-const gateway = await runGateway(gatewayCommandOf(given), loadPolicy, nearby);
+const gateway = await runGateway(gatewayCommandFromFlags(given), loadPolicy, nearby);
 const { cluster, log, url, token } = gateway;
 const common = { data, cluster, log, nearby, runtimes: new DayFactory() };
-const agents = await Promise.all(cluster.hosts.map((host) => runAgent({ ...common, host })));
+const agents = await Promise.all(cluster.hosts.map((host) => startLocalAgent({ ...common, host })));
 
 async function openNotebook(): Promise<NotebookClient> {
   const response = await fetch(`${url}/api/kernels`, {

@@ -1,7 +1,11 @@
 import { chmodSync, chownSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CONTAINER_LABELS, DEFAULT_IMAGE, KERNEL_ARGV } from '../../live/agent/container/names.ts';
+import {
+  CONTAINER_LABELS,
+  DEFAULT_IMAGE,
+  KERNEL_ARGV,
+} from '../../live/agent/container/container-constants.ts';
 import type { MigrateAnswer } from '../../live/protocol/api/admin-types.ts';
 import {
   missingEngines,

@@ -15,7 +15,7 @@ const PROFILES = ['lab', 'lab-run-all', 'class', 'class-run-all'] as const;
 const PERCENTILES = [0, 10, 25, 50, 75, 90, 95, 99, 100];
 const QUEUED_WITHIN_MS = 1_000;
 
-/** Divides a trace's cells into batches, as traces/synthesize/measured-cells.ts defines them. */
+/** Divides a trace's cells into batches, as traces/synthesize/colab-cell-times.ts defines them. */
 function batchesOf({ sessions, cells }: Trace) {
   const found = {
     sizes: [] as number[],

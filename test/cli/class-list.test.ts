@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readUserNames } from '../../cli/live/people/list.ts';
+import { readUserNames } from '../../cli/live/people/read-user-names.ts';
 
 async function namesIn(text: string | Buffer, column?: string): Promise<string[]> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-class-'));

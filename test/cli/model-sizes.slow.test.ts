@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { SiteReport } from '../../experiments/capacity/site-page.ts';
+import type { SiteCapacityReport } from '../../experiments/capacity/site-capacity-report.ts';
 import { loadTrace, simulate } from '../../experiments/index.ts';
 import { modelSizeOptions } from '../../sim/scenarios.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
@@ -84,7 +84,7 @@ test('simulate uses recorded sizes, also in a scenario, unless sizes are given',
 });
 
 test('a few tiny kernels do not shrink the models of a plan', async () => {
-  const plan = async (trace: string): Promise<SiteReport> => {
+  const plan = async (trace: string): Promise<SiteCapacityReport> => {
     const flags = ['--policies', 'auto', '--seeds', '1', '--json'];
     return JSON.parse(await works(['plan', '--trace', trace, ...SERVER, ...flags]));
   };

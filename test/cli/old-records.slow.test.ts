@@ -5,10 +5,10 @@ import * as assert from 'uvu/assert';
 import {
   writeRecordedJournal,
   writeSimulatedJournal,
-} from '../../cli/simulate/view/journal-parts.ts';
-import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
+} from '../../cli/simulate/view/write-journal.ts';
+import { START_SLACK_MS } from '../../core/record/legacy-cell-run-matcher.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
-import { readHistory } from '../../experiments/fidelity/run-history.ts';
+import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { listJournalFiles } from '../../live/gateway/record/journal-files.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
@@ -100,7 +100,7 @@ async function viewed(run: string, isLive: boolean, trace?: string) {
 
 async function showsAsRecorded(run: string, isLive: boolean, trace?: string): Promise<string> {
   const { chart, at } = await viewed(run, isLive, trace);
-  const { summary, epochMs } = await readHistory(run);
+  const { summary, epochMs } = await readHistoryFromReports(run);
   assert.is(chart.totals.cells, summary!['completed']);
   assert.ok(Math.abs(chart.totals.delay * 1000 - Number(summary!['delay_mean_ms'])) < 0.01);
   const { session, cell, startedAt, host } = await slowest(run);
@@ -158,7 +158,7 @@ for (const release of RELEASES) {
   test(`${release}: a live run opens whether or not replaying its journal gives the same result`, () =>
     inFolder(async (dir) => {
       const run = copied(dir, release, 'live');
-      const { summary } = await readHistory(run);
+      const { summary } = await readHistoryFromReports(run);
       for (const isEstranged of [false, true]) {
         if (isEstranged) estrange(join(run, 'journal.ndjson'));
         const { text } = await explainsAsRecorded(run);
@@ -193,9 +193,9 @@ for (const release of RELEASES) {
       const [folder, journal] = [join(dir, 'again'), readFileSync(file, 'utf8')];
       const written = { folder, journal, replace: false, name: 'again', provenance: {} };
       assert.match((await writeRecordedRun(written)).warnings[0]!, OTHERWISE);
-      const again = [...(await readHistory(folder)).cells];
+      const again = [...(await readHistoryFromReports(folder)).cells];
       assert.is(again.length, 15);
-      for (const cell of (await readHistory(run)).cells) {
+      for (const cell of (await readHistoryFromReports(run)).cells) {
         const found = again.find(({ submittedAt }) => submittedAt === cell.submittedAt)!;
         assert.is(found.steps[CELL_STEP_INDEX.run], cell.steps[CELL_STEP_INDEX.run]);
         assert.ok(Math.abs(startDelayMs(found) - startDelayMs(cell)) <= START_SLACK_MS);
@@ -212,7 +212,7 @@ for (const release of RELEASES) {
 test('9af94fa: the dashboard reads journal parts even if a snapshot cannot be restored', async () => {
   const folder = dataFile('releases/9af94fa/recorded-parts');
   assert.ok(readdirSync(folder).length > 1);
-  const { summary } = await readHistory(dataFile('releases/9af94fa/recorded-live'));
+  const { summary } = await readHistoryFromReports(dataFile('releases/9af94fa/recorded-live'));
   const parts = listJournalFiles(folder).map(({ name, fromMs }) => {
     const text = readFileSync(join(folder, `${name}.ndjson`), 'utf8')
       .replace('"snapshot":{"version":2', '"snapshot":{"version":0')
@@ -274,7 +274,10 @@ for (const release of ['19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8'])
       const trace = dataFile(`releases/${release}/recorded-class`);
       const run = copied(dir, release, 'shared');
       await explainsAsRecorded(run, '--trace', trace);
-      const [{ at }, { epochMs, cells }] = [await viewed(run, false), await readHistory(run)];
+      const [{ at }, { epochMs, cells }] = [
+        await viewed(run, false),
+        await readHistoryFromReports(run),
+      ];
       const inUse = [];
       for (const { endedAt } of cells) {
         const { totals } = await at(epochMs + endedAt - 500);

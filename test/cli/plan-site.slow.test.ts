@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { SiteReport } from '../../experiments/capacity/site-page.ts';
+import type { SiteCapacityReport } from '../../experiments/capacity/site-capacity-report.ts';
 import { planSite } from '../../experiments/capacity/site-plan.ts';
 import { parseTarget } from '../../experiments/capacity/target.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
@@ -41,7 +41,7 @@ const events = USERS.flatMap((user) =>
 );
 const log = ['--trace', put(join(folder, 'events.jsonl'), events.join('\n'))];
 
-async function plan(...words: string[]): Promise<SiteReport> {
+async function plan(...words: string[]): Promise<SiteCapacityReport> {
   return JSON.parse(await works(['plan', '--json', '--seeds', '3', ...words]));
 }
 
@@ -206,7 +206,7 @@ function sacct(name: string, others: readonly { nodes: number; gpus: number }[])
   return ['--trace', path, '--gpus-per-host', '4', '--seeds', '1'];
 }
 
-const planJobs = async (words: string[], flags: string): Promise<SiteReport> =>
+const planJobs = async (words: string[], flags: string): Promise<SiteCapacityReport> =>
   JSON.parse(await works(['plan', '--json', ...words, ...flags.split(' ')]));
 
 test('plan leaves out jobs without a GPU, and says so', async () => {

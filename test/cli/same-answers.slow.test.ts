@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { loadSimulatedWhatIfBasis } from '../../cli/simulate/recorded-workload.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
@@ -34,7 +34,7 @@ function drawTrace(dice: Dice, sizes: readonly number[]): Trace {
     const gpuMemoryMb = hasMemory ? dice.between(2_000, 14_000) : undefined;
     const user = `u${dice.between(1, 4)}`;
     const session = builder.addSession({ id: `s${s}`, user, startMs, endMs: 0, gpuMemoryMb });
-    const shape = vectorForGpus(1000 * (s === 1 ? 1 : dice.of(sizes)));
+    const shape = defaultResourcesForGpus(1000 * (s === 1 ? 1 : dice.of(sizes)));
     let at = startMs;
     for (let cell = dice.between(2, 6); cell > 0; cell--) {
       const [submitMs, durationMs] = [

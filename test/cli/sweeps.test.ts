@@ -8,8 +8,8 @@ import {
   parseMemoryFlag,
   parseNotebookParameters,
 } from '../../cli/live/jobs/flags.ts';
+import { shortenCommands } from '../../cli/live/jobs/job-text.ts';
 import { tailJobOutputs } from '../../cli/live/jobs/remote-job.ts';
-import { shortenCommands } from '../../cli/live/jobs/table.ts';
 
 test('shortenCommands keeps the words in which long commands differ', () => {
   const long = '--config configs/resnet50_imagenet_baseline.yaml';

@@ -1,13 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { jobReasonLines } from '../../cli/live/jobs/job-text.ts';
 import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
-import { jobReasonLines } from '../../cli/live/jobs/table.ts';
 import { CellEventCollector, formatExplanation } from '../../cli/simulate/explanation.ts';
 import { shellQuote } from '../../core/config/shell-quote.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import type { AdminClient } from '../../live/client/admin-client.ts';
 import type { JobStatus } from '../../live/protocol/api/job-types.ts';
-import { policyChecks, runPolicyCheck } from '../../sim/policy-suite.ts';
+import { policyCheckNames, runPolicyCheck } from '../../sim/policy-conformance.ts';
 import { HOUR_MS, play, traceOf } from '../sim/fair-share-kit.ts';
 
 test('formatExplanation reports the time for which a cell was suspended', () => {
@@ -50,7 +50,7 @@ test('RemoteJob prints no note about the gateway after a single timeout', async 
 test('runPolicyCheck terminates and reports a policy that always waits', async () => {
   const { fault } = await runPolicyCheck(
     { ...batchFcfsPolicy, place: () => 'wait' },
-    policyChecks()[1]!,
+    policyCheckNames()[1]!,
   );
   assert.match(fault, 'wait for ever');
 });

@@ -4,7 +4,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
 import { readVerdicts } from '../../live/agent/trial/verdicts.ts';
-import { kernelsWithSentCells, withExecJournal } from '../../live/client/exec/cell-journal.ts';
+import {
+  kernelsWithUnwrittenResults,
+  withExecJournal,
+} from '../../live/client/exec/cell-journal.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
 for (const release of readdirSync(dataFile('releases'))) {
@@ -38,7 +41,7 @@ for (const release of readdirSync(dataFile('releases'))) {
     const state = scratchFolder();
     process.env['XDG_STATE_HOME'] = state;
     cpSync(appended, join(state, 'nbos/cells/kernel.json'));
-    assert.equal(kernelsWithSentCells('server:a.ipynb'), ['kernel']);
+    assert.equal(kernelsWithUnwrittenResults('server:a.ipynb'), ['kernel']);
     await withExecJournal('kernel', ({ appended, undos }) => {
       assert.equal(appended, [{ id: 'appended', code: 'x = 1', count: 1 }]);
       assert.equal(undos, [{ count: 2, to: 0 }]);

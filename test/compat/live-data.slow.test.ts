@@ -7,7 +7,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
-import { storedLogin } from '../../live/client/login.ts';
+import { readStoredLogin } from '../../live/client/login.ts';
 import {
   kernelHostsFile,
   LastKnownKernelHosts,
@@ -123,7 +123,7 @@ async function assertPreferences({ system, folder, token }: Site) {
   const { settings, workspaces } = await files.read('ann');
   assert.equal([...settings.values()], [LAB_SETTING.raw]);
   assert.equal(workspaces.get(LAB_WORKSPACE.metadata.id)?.data, LAB_WORKSPACE.data);
-  assert.is(storedLogin({ XDG_STATE_HOME: join(folder, 'state') })?.token, token);
+  assert.is(readStoredLogin({ XDG_STATE_HOME: join(folder, 'state') })?.token, token);
 }
 
 /** Checks a site of one host, whose gateway lists the host of each kernel. */

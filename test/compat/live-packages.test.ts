@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ensurePackageEnvironment } from '../../live/agent/kernel/environment/packages.ts';
+import { ensurePackageEnvironment } from '../../live/agent/kernel/environment/package-environment.ts';
 import { userDirectoriesOf } from '../../live/agent/kernel/user-folders.ts';
 import { testWithPart } from '../support/skip.ts';
 import { missingKernel } from '../system/e2e/parts.ts';

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
-import { codeVersion } from '../../experiments/matrix/code-version.ts';
+import { sourceCodeHash } from '../../experiments/matrix/source-code-hash.ts';
 import { FolderStore } from '../../experiments/store/store.ts';
 import { NATIVE_VERSION } from '../../traces/native/header.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
@@ -211,7 +211,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     const line = 'experiment run experiment-file.json --out experiment';
     // Until the simulator's code changes, the last release does not count as another version.
     const mark = jsonOf(cwd, 'experiment', 'experiment.json');
-    const isSameCode = mark.code === codeVersion();
+    const isSameCode = mark.code === sourceCodeHash();
     if (isSameCode)
       put(join(cwd, 'experiment', 'experiment.json'), JSON.stringify({ ...mark, code: 'other' }));
     const rows = rowsIn(join(cwd, 'experiment', 'results.csv'));

@@ -6,7 +6,7 @@ import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { HostGpuLedger } from '../../live/agent/gpu/ledger/host-gpus.ts';
 import type { SimulationObserver } from '../../sim/engine.ts';
-import { handoverWorkOf } from '../../sim/gpu-costs.ts';
+import { handoverWorkOf } from '../../sim/gpu-handover-times.ts';
 
 /**
  * Gives every run of a simulation to the ledger that a host's agent keeps. That ledger must grant

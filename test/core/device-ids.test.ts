@@ -5,7 +5,7 @@ import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { reservationPolicy } from '../../core/policies/reservation.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 
 /** One host of two GPUs, on which kernels have one replica each. */
@@ -23,7 +23,7 @@ function devices(effects: readonly SchedulerEffect[]): number[] {
 
 /** What the first cell of a new kernel is told to run on. */
 function run(core: SchedulerCore, session: number, gpuMillis: number): number[] {
-  const need = vectorForGpus(gpuMillis);
+  const need = defaultResourcesForGpus(gpuMillis);
   core.step({ kind: 'session-opened', at: 3, session, need, gpuType: '' });
   for (const { container } of core.state.sessions[session]!.replicas)
     core.step({ kind: 'container-started', at: 3, container });
@@ -49,7 +49,7 @@ test('under reservation, a cell gets the device ids that its session has reserve
 test('an adopted cell keeps its GPU fraction, also when another cell shares the device', () => {
   const core = start(notebookosPolicy);
   const adopt = (session: number, gpuMillis: number, held: number): number[] => {
-    const need = vectorForGpus(gpuMillis);
+    const need = defaultResourcesForGpus(gpuMillis);
     const replicas = [{ container: 10 + session, host: 0, state: 'ready' as const }];
     const known = { need, gpuType: '', executed: 0, lastReplica: -1, replicas };
     core.step({ kind: 'session-adopted', at: 3, session, ...known });

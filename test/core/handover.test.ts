@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type HandoverHost, planHandover } from '../../core/allocation/handover.ts';
+import { type HandoverHostView, planHandover } from '../../core/allocation/handover.ts';
 import type { GpuProcess, MemoryClaim } from '../../core/state/gpu.ts';
 
 type Named = GpuProcess & { name: string };
@@ -31,7 +31,7 @@ function plan(
   own: Named,
   others: Named[],
   asked?: MemoryClaim,
-  host: Partial<HandoverHost<Named>> = {},
+  host: Partial<HandoverHostView<Named>> = {},
 ) {
   const all = {
     gpus: [GPU, GPU],

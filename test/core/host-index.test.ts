@@ -5,7 +5,7 @@ import type { HostType } from '../../core/config/options.ts';
 import { type Host, newHost } from '../../core/state/host.ts';
 import { HostIndex, type HostQuery } from '../../core/state/host-index.ts';
 import { HOST_ORDERS } from '../../core/state/host-orders.ts';
-import { fitsIn, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, fitsIn } from '../../core/state/resources.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 
 const ORDERS = Object.values(HOST_ORDERS);
@@ -87,7 +87,7 @@ class Cluster {
 
   private compare({ need, claimed, subscribed, refused }: Action): void {
     const query: HostQuery = {
-      need: need === null ? null : { ...vectorForGpus(gpuMillis(need)), memoryMb: 0 },
+      need: need === null ? null : { ...defaultResourcesForGpus(gpuMillis(need)), memoryMb: 0 },
       accept: (host) => host.id % refused === 0,
       claim: 100 * subscribed,
       maxClaimed: claimed,

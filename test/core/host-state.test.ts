@@ -13,12 +13,12 @@ import {
 } from '../../core/state/host.ts';
 import {
   addInto,
+  defaultResourcesForGpus,
   equalVectors,
   fitsIn,
   isNonNegative,
   type ResourceVector,
   resourceVector,
-  vectorForGpus,
 } from '../../core/state/resources.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 
@@ -36,8 +36,8 @@ const TYPE = {
 };
 
 const NEED = fc.oneof(
-  fc.integer({ min: 1, max: 9 }).map((tenths) => vectorForGpus(100 * tenths)),
-  fc.integer({ min: 1, max: GPUS }).map((gpus) => vectorForGpus(1000 * gpus)),
+  fc.integer({ min: 1, max: 9 }).map((tenths) => defaultResourcesForGpus(100 * tenths)),
+  fc.integer({ min: 1, max: GPUS }).map((gpus) => defaultResourcesForGpus(1000 * gpus)),
   fc.constant(resourceVector(500, 1_000, 0, 0)),
 );
 const ACTION = fc.record({
@@ -116,10 +116,10 @@ test('allocateOn puts a fraction on the fullest device with room, whole GPUs on 
   const host = newHost(0, 0, TYPE, 0);
   const lease = (): DeviceLease => ({ devices: 0, sharedDevice: -1 });
   const [a, b, c, d] = [lease(), lease(), lease(), lease()];
-  allocateOn(host, vectorForGpus(600), a, true);
-  allocateOn(host, vectorForGpus(700), b, true);
-  allocateOn(host, vectorForGpus(300), c, true);
-  allocateOn(host, vectorForGpus(4000), d, true);
+  allocateOn(host, defaultResourcesForGpus(600), a, true);
+  allocateOn(host, defaultResourcesForGpus(700), b, true);
+  allocateOn(host, defaultResourcesForGpus(300), c, true);
+  allocateOn(host, defaultResourcesForGpus(4000), d, true);
   assert.equal([a.sharedDevice, b.sharedDevice, c.sharedDevice, d.devices], [0, 1, 1, 0b111100]);
   assert.ok(devicesCanHold(host, 400));
   assert.not.ok(devicesCanHold(host, 500));

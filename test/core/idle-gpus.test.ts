@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { notebookosPolicy } from '../../core/policies/notebookos.ts';
-import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, resourceVector } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
@@ -37,7 +37,7 @@ test('idleBufferHosts keeps a whole host idle although busy hosts have scattered
       session,
       submitMs,
       durationMs: 3_000_000,
-      shape: vectorForGpus(1000 * gpus),
+      shape: defaultResourcesForGpus(1000 * gpus),
     });
   }
   const trace = builder.build({ name: 'scattered', source: 'written for a test' });

@@ -4,11 +4,11 @@ import * as assert from 'uvu/assert';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { hostRefusalOf } from '../../core/hosts/admission.ts';
-import { whyNotMoved } from '../../core/kernels/migrations.ts';
+import { whyCannotMoveToHost } from '../../core/kernels/migrations.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { SchedulerCore } from '../../core/scheduler.ts';
-import { type Execution, isUnderWay } from '../../core/state/execution.ts';
+import { type Execution, hasRunInProgress } from '../../core/state/execution.ts';
 import { SimulationEngine, type SimulationObserver } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -94,7 +94,7 @@ class SilentRuns implements SimulationObserver {
     if (this.core === undefined) return;
     const { hosts, executions } = this.core.state;
     const silent = executions.slots.filter(
-      (each) => isUnderWay(each) && hosts[each.host]?.isSuspect,
+      (each) => hasRunInProgress(each) && hosts[each.host]?.isSuspect,
     );
     this.met += silent.length;
     for (const effect of effects) {
@@ -129,7 +129,7 @@ function askEverything({ state }: SchedulerCore): void {
   for (const session of state.sessions) {
     if (session === undefined || session.state === 'closed') continue;
     for (const replica of session.replicas.keys())
-      for (const host of [-1, 0, 1, 2]) whyNotMoved(state, session, replica, host);
+      for (const host of [-1, 0, 1, 2]) whyCannotMoveToHost(state, session, replica, host);
     const execution = state.executions.slots[session.active];
     if (execution === undefined) continue;
     for (const host of state.hosts) hostRefusalOf(state, host, session, execution, true);

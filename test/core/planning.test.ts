@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { placementCandidates, planFor } from '../../core/allocation/plan.ts';
+import { replanGpusAfterMigration } from '../../core/allocation/plan-whole-gpus.ts';
 import { findPreemption } from '../../core/allocation/preempt.ts';
-import { planAfterMigration } from '../../core/allocation/whole-gpus.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import {
   randomFairShareRun,
@@ -28,7 +28,7 @@ for (const draw of [randomGpuRun, randomFairShareRun, randomSharingRun, randomNe
         if (state.inBatch || state.queue.size + migrating.length === 0) continue;
         moments++;
         const before = JSON.stringify([core.snapshot(), state.effects]);
-        for (const cell of migrating) planAfterMigration(state, cell);
+        for (const cell of migrating) replanGpusAfterMigration(state, cell);
         for (const cell of state.queue.inOrder()) {
           asked++;
           planFor(state, cell);

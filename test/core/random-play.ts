@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { taskCompletionMs } from '../../core/record/cell-row.ts';
-import { CELL_STEP_INDEX, isUnderWay } from '../../core/state/execution.ts';
+import { CELL_STEP_INDEX, hasRunInProgress } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { SimulationEngine, type SimulationObserver } from '../../sim/engine.ts';
 import { markBackground } from '../sim/fair-share-kit.ts';
@@ -128,7 +128,7 @@ export function runWithFairShare(
   const { state } = engine.core;
   while (engine.advance(dice.between(1, 40), Number.POSITIVE_INFINITY)) {
     checkBounded(engine, config);
-    const prompting = state.executions.slots.findLast(isUnderWay);
+    const prompting = state.executions.slots.findLast(hasRunInProgress);
     if (prompting !== undefined && !state.inBatch && dice.chance(10)) {
       const on = prompting.turn?.prompt !== 'open';
       engine.dispatch({

@@ -6,7 +6,11 @@ import { PLACEMENTS } from '../../core/placements/index.ts';
 import { fairPolicy } from '../../core/policies/fair.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy, PolicyAction } from '../../core/policies/policy.ts';
-import { type ResourceVector, resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import {
+  defaultResourcesForGpus,
+  type ResourceVector,
+  resourceVector,
+} from '../../core/state/resources.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
@@ -101,7 +105,9 @@ export function randomGpuRun(seed: number): RandomRun {
     const session = builder.addSession({ id: `s${count}`, startMs: 0, endMs: 20 * MINUTE_MS });
     for (const submitMs of times.sort((a, b) => a - b)) {
       // The first cell is the largest: a pinned process cannot get more GPUs.
-      const shape = vectorForGpus(1000 * (submitMs === times[0] ? gpus : dice.between(0, gpus)));
+      const shape = defaultResourcesForGpus(
+        1000 * (submitMs === times[0] ? gpus : dice.between(0, gpus)),
+      );
       builder.addCell({ session, submitMs, durationMs: dice.between(1, MINUTE_MS), shape });
     }
   }
@@ -200,7 +206,9 @@ export function randomNewSiteRun(seed: number): RandomRun {
       endMs: HOUR_MS,
       gpuMemoryMb,
     });
-    const shape = dice.chance(80) ? vectorForGpus(1000) : gpuMillis(dice, cluster.gpusPerHost);
+    const shape = dice.chance(80)
+      ? defaultResourcesForGpus(1000)
+      : gpuMillis(dice, cluster.gpusPerHost);
     const times = Array.from({ length: dice.between(1, 5) }, () => dice.between(0, 20 * MINUTE_MS));
     for (const submitMs of times.sort((a, b) => a - b)) {
       const durationMs = dice.between(0, dice.of([10_000, 15 * MINUTE_MS]));
@@ -247,7 +255,7 @@ export function randomGangRun(seed: number): RandomRun {
     });
     const shape = dice.chance(50)
       ? gpuMillis(dice, hostTypes[0]!.gpus)
-      : vectorForGpus(1000 * dice.between(1, all));
+      : defaultResourcesForGpus(1000 * dice.between(1, all));
     builder.addCell({ session, submitMs, durationMs, shape });
   }
   return { trace: builder.build({ name: 'random', source: 'drawn from a seed' }), policy, config };
@@ -457,6 +465,6 @@ function randomTrace(dice: Dice, hostTypes: readonly HostType[], config: Config)
 function gpuMillis(dice: Dice, largest: number): ResourceVector {
   const needsNone = largest === 0 || dice.chance(8);
   if (needsNone) return resourceVector(dice.between(0, 4_000), dice.between(0, 16_000), 0, 0);
-  if (dice.chance(25)) return vectorForGpus(dice.of([100, 250, 500, 700]));
-  return vectorForGpus(1000 * dice.between(1, largest));
+  if (dice.chance(25)) return defaultResourcesForGpus(dice.of([100, 250, 500, 700]));
+  return defaultResourcesForGpus(1000 * dice.between(1, largest));
 }

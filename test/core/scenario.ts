@@ -1,12 +1,12 @@
 import type { Config } from '../../core/config/options.ts';
 import type { ExecuteCell, ResumeExecution, SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { usedMbOf } from '../../core/gpus/processes.ts';
+import { tensorAndCacheMbOf } from '../../core/gpus/processes.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import { CELL_STEPS, type Execution } from '../../core/state/execution.ts';
 import type { TrackedProcess } from '../../core/state/gpu.ts';
-import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, resourceVector } from '../../core/state/resources.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { parseSettings } from './scenario-settings.ts';
 
@@ -159,7 +159,7 @@ function eventOf(core: SchedulerCore, command: string): SchedulerEvent {
       return { kind: 'gpus-measured', at, host: id, gpus };
     }
     case 'parked': {
-      const usedMb = usedMbOf(core.state, processOf(core, id));
+      const usedMb = tensorAndCacheMbOf(core.state, processOf(core, id));
       return { kind: 'execution-parked', ...ticketed(), usedMb };
     }
     case 'awaits':
@@ -283,7 +283,9 @@ function runParts(core: SchedulerCore, session: number, at: number) {
 }
 
 function needOf(gpus: string) {
-  return gpus === '0' ? resourceVector(1000, 1000, 0, 0) : vectorForGpus(1000 * Number(gpus));
+  return gpus === '0'
+    ? resourceVector(1000, 1000, 0, 0)
+    : defaultResourcesForGpus(1000 * Number(gpus));
 }
 
 function shown(effect: SchedulerEffect): string[] {

@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
@@ -28,7 +28,7 @@ async function measured(
 /** 80 busy notebooks of one GPU, which fit on 10 hosts, and some idle ones of 8 GPUs. */
 function steady(idle: number): Trace {
   const builder = new TraceBuilder();
-  const shape = vectorForGpus(1000);
+  const shape = defaultResourcesForGpus(1000);
   for (let user = 0; user < 80; user++) {
     const startMs = 90_000 * user;
     const session = builder.addSession({ id: `u${user}`, startMs, endMs: startMs + 7_260_000 });
@@ -45,7 +45,7 @@ function steady(idle: number): Trace {
       id: `idle${at}`,
       startMs: 0,
       endMs: 14_400_000,
-      shape: vectorForGpus(8000),
+      shape: defaultResourcesForGpus(8000),
     });
   return builder.build({ name: 'steady', source: 'written for a test' });
 }

@@ -6,7 +6,7 @@ import type { SchedulerEvent } from '../../core/events.ts';
 import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import { reservationPolicy } from '../../core/policies/reservation.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { LatencyModel } from '../../sim/chance/latency.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
@@ -35,7 +35,7 @@ test('standbyReplicas counts placed replicas, not those of a kernel that waits f
     notebookosPolicy,
   );
   core.step({ kind: 'cluster-started', at: 0 });
-  const need = vectorForGpus(1000);
+  const need = defaultResourcesForGpus(1000);
   core.step({ kind: 'session-opened', at: 1, session: 0, need, gpuType: '' });
   assert.is(core.state.totals.standbyReplicas, 0);
   for (const host of [0, 1, 2]) core.step({ kind: 'host-up', at: 2, host });
@@ -48,7 +48,7 @@ test('a host whose replica is still starting is refused with replica-starting', 
     facts: true,
     explain: { session: 0, cell: 0 },
   });
-  const need = vectorForGpus(1000);
+  const need = defaultResourcesForGpus(1000);
   core.step({ kind: 'cluster-started', at: 0 });
   for (const host of [0, 1, 2]) core.step({ kind: 'host-up', at: 1, host });
   core.step({ kind: 'session-opened', at: 2, session: 0, need, gpuType: '' });

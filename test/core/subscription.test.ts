@@ -5,10 +5,10 @@ import { MEASURED_MEMORY_RULES } from '../../core/allocation/measured-memory-rul
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
   currentDemandRatio,
-  exceedsLimit,
   sampleDemandRatio,
   subscriptionLimitOf,
   subscriptionRatioWith,
+  wouldExceedSubscription,
 } from '../../core/hosts/subscription.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
@@ -57,7 +57,10 @@ test('the subscription ratio of a host is its largest per resource, and must fit
       const ratio = subscriptionRatioWith(state, host, wanted);
       assert.ok(near(ratio, Math.max(...ratios)), `${ratio} of ${ratios}`);
       state.scaling.limit = limit;
-      assert.is(exceedsLimit(state, host, newSession(0, wanted, '', 0, 1)), ratio > limit);
+      assert.is(
+        wouldExceedSubscription(state, host, newSession(0, wanted, '', 0, 1)),
+        ratio > limit,
+      );
     },
   );
   fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });

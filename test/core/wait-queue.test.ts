@@ -6,7 +6,7 @@ import {
   type Execution,
   newExecutionTable,
 } from '../../core/state/execution.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import {
   byExpectedTime,
   bySubmission,
@@ -44,7 +44,7 @@ class Pair {
     const chosen = this.list[which % Math.max(1, this.list.length)];
     if (what === 'add') {
       const execution = allocateExecution(this.table);
-      execution.need = vectorForGpus(1000 * action.gpus);
+      execution.need = defaultResourcesForGpus(1000 * action.gpus);
       execution.submittedAt = at;
       execution.expectedMs = action.expectedMs;
       this.queue.add(execution);

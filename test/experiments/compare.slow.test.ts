@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { findComparedMeasure } from '../../experiments/report/comparison.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
@@ -33,7 +33,7 @@ function rowsOf(path: string): string[][] {
  */
 function twoPeople() {
   const builder = new TraceBuilder();
-  const shape = vectorForGpus(8_000);
+  const shape = defaultResourcesForGpus(8_000);
   for (const [id, submitMs, durationMs] of [
     ['a', HOUR_MS / 6, HOUR_MS / 6],
     ['b', HOUR_MS, 8 * HOUR_MS],

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { longestFirst } from '../../experiments/run/order.ts';
+import { longestFirst } from '../../experiments/run/longest-first.ts';
 import { PROGRAM } from '../support/program.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'nbos-ending-'));

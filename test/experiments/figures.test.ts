@@ -6,23 +6,23 @@ import { downsampleMeans, integrateHours } from '../../experiments/figures/data.
 import { durationLabel, formatThreeDigits } from '../../experiments/figures/drawing/numbers.ts';
 import {
   barsFigure,
-  completionFigure,
+  completionTimeFigure,
   curvesFigure,
   delayFigure,
   drawFigures,
   gpuHoursFigure,
-  gpusFigure,
+  gpusOverTimeFigure,
   moneyFigure,
+  overheadStepsFigure,
   overviewFigure,
-  type RunColumns,
-  stepsFigure,
+  type RunPlotData,
   subscriptionFigure,
   tornadoFigure,
 } from '../../experiments/figures/index.ts';
 
 const POLICIES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva', 'a<b>&c'];
 
-function runColumns(policy: string, k: number): RunColumns {
+function runColumns(policy: string, k: number): RunPlotData {
   const timeMs = Float64Array.from({ length: 1500 }, (_, i) => i * 60_000);
   const wave = timeMs.map((t) => 60 + k + 40 * Math.sin(t / 5e6));
   const cells = Float64Array.from({ length: 4000 }, (_, i) => 2 + 1.003 ** i * (k + 1)).sort();
@@ -67,12 +67,12 @@ function all(): Drawn[] {
   const measures = [{ title: 'a measure', unit: 'GPU-hours', values }];
   const { figures } = drawFigures([
     overviewFigure(RUNS),
-    gpusFigure(RUNS),
+    gpusOverTimeFigure(RUNS),
     gpuHoursFigure(RUNS),
     delayFigure(RUNS),
-    completionFigure(RUNS),
+    completionTimeFigure(RUNS),
     subscriptionFigure(RUNS),
-    stepsFigure(RUNS),
+    overheadStepsFigure(RUNS),
     moneyFigure(RUNS),
     barsFigure('bars', 'Bars', 'Groups.', measures),
     curvesFigure('curves', 'Curves', 'Lines.', { label: 'Hosts', log: true }, measures),

@@ -7,9 +7,9 @@ import { fittedLatencies } from '../../experiments/fidelity/fitted-latencies.ts'
 import { parseJournal } from '../../experiments/fidelity/journal.ts';
 import { prewarmRenewalSamples } from '../../experiments/fidelity/prewarm-renewal.ts';
 import {
-  emptyStepSamples,
-  type StepSamples,
-  stepSamples,
+  collectStepDurations,
+  emptyStepDurationSamples,
+  type StepDurationSamples,
 } from '../../experiments/fidelity/step-samples.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -46,7 +46,7 @@ const HOPS: LatencyQuantiles = [
 
 async function samplesOf(journal: string, counts?: (session: number) => boolean) {
   const [part] = await parseJournal(journal, 'j');
-  return stepSamples(part!, counts);
+  return collectStepDurations(part!, counts);
 }
 
 /** The fitted table says at each point of `truth` about what that says. */
@@ -159,7 +159,7 @@ test('fitting separates elections that keep the executor from those that change 
 
 test('fitting recovers the latencies of migrations, container starts and state reads', async () => {
   const samples = await samplesOf(movingJournal());
-  const ofMoves = (name: keyof StepSamples) => [...new Set(samples[name])];
+  const ofMoves = (name: keyof StepDurationSamples) => [...new Set(samples[name])];
   assert.ok(samples.migration.length > 10);
   assert.equal(ofMoves('migration'), [70]);
   assert.equal(ofMoves('stateRead'), [33]);
@@ -206,7 +206,7 @@ test('fitting splits a live migration into process start and state read', async 
   assert.is(samples.migration.length, before.migration.length);
   assert.equal([...new Set(samples.stateRead)], [PREPARE_MS]);
   const sum = (values: readonly number[]) => values.reduce((total, ms) => total + ms, 0);
-  const starts = ({ coldStart, prewarmedStart }: StepSamples) =>
+  const starts = ({ coldStart, prewarmedStart }: StepDurationSamples) =>
     sum(coldStart) + sum(prewarmedStart);
   assert.is(starts(samples), starts(before) + sum(before.migration) + sum(before.stateRead));
   // Others take in nothing new: for them it is a part of the election.
@@ -309,7 +309,11 @@ test('fittedLatencies recovers parkMs and unparkMs', async () => {
 
 test('a few slow restores after a parking do not decide the time of all restores', () => {
   const restores = { restore: [6_000, 7_000, 7_000], parkAndRestore: [25_000, 130_000] };
-  const { parkMs, unparkMs } = fittedLatencies({ ...emptyStepSamples(), park: [500], ...restores });
+  const { parkMs, unparkMs } = fittedLatencies({
+    ...emptyStepDurationSamples(),
+    park: [500],
+    ...restores,
+  });
   assert.equal([parkMs, unparkMs], [500, 7_000]);
 });
 

@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
-import type { PastCell } from '../../core/record/history.ts';
+import { START_SLACK_MS } from '../../core/record/legacy-cell-run-matcher.ts';
+import type { PastCell } from '../../core/record/recorded-run-history.ts';
 import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
-import { START_SLACK_MS } from '../../core/record/run-matcher.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import {
   journalPartHistory,

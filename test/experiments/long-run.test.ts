@@ -2,14 +2,14 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { SchedulerCore } from '../../core/scheduler.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import {
   joinLastRunParts,
   journalPartPolicy,
   parseJournal,
 } from '../../experiments/fidelity/journal.ts';
-import { recordedPeakCluster } from '../../experiments/fidelity/recorded-site.ts';
+import { peakClusterOptions } from '../../experiments/fidelity/recorded-site.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { JournalRecorder } from '../../live/gateway/record/journal.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -22,7 +22,7 @@ const CELLS = 40;
 async function longJournal(): Promise<string> {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 'a', startMs: 0, endMs: CELLS * 60_000 });
-  const shape = vectorForGpus(1000);
+  const shape = defaultResourcesForGpus(1000);
   for (let cell = 0; cell < CELLS; cell++)
     builder.addCell({ session, submitMs: cell * 60_000, durationMs: 1_000, shape });
   const trace = builder.build({ name: 'long', source: 'a test' });
@@ -53,7 +53,7 @@ test('reports and the comparison cover a run that has filled several journal fil
   const { summary, warnings } = await writeRecordedRun(run);
   assert.equal([summary['completed'], warnings], [CELLS, []]);
   assert.is((await measureFidelity(folder, { seeds: 1 })).simulated['completed'], CELLS);
-  assert.is(recordedPeakCluster(parts[2]!).hosts, 4, 'hosts are also found in a snapshot');
+  assert.is(peakClusterOptions(parts[2]!).hosts, 4, 'hosts are also found in a snapshot');
   assert.not(joinLastRunParts(parts.filter((_, at) => at !== 1)).isWhole, 'a gap is noticed');
 });
 

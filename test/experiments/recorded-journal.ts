@@ -2,7 +2,11 @@ import { createHash } from 'node:crypto';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { effectsTextForHash, eventLine, type JournalLine } from '../../core/record/journal.ts';
+import {
+  buildJournalEventLine,
+  effectsTextForHash,
+  type JournalLine,
+} from '../../core/record/journal.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -39,7 +43,7 @@ export function recordedJournal(
     before: () => undefined,
     after: (event: never, effects: readonly SchedulerEffect[]) => {
       events++;
-      lines.push(eventLine(structuredClone(event), hasDecisions ? effects : []));
+      lines.push(buildJournalEventLine(structuredClone(event), hasDecisions ? effects : []));
       digest.update(effectsTextForHash(effects));
       if (events % 50 === 0)
         lines.push({ t: 'effects', events, hash: digest.copy().digest('hex') });

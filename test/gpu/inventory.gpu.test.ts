@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import { findGpus } from '../../live/agent/gpu/discovery.ts';
+import { GpuAccessGuard } from '../../live/agent/gpu/gpu-access-guard.ts';
 import { HostGpuAccess } from '../../live/agent/gpu/host-access.ts';
 import { pythonWithTorch } from './device.ts';
 
@@ -31,9 +31,9 @@ test('findGpus lists the same GPUs as torch, in the same order and with the same
   }
 });
 
-test('DeviceGuard lets kernels share a GPU while their reserved memory fits', async () => {
+test('GpuAccessGuard lets kernels share a GPU while their reserved memory fits', async () => {
   const access = new HostGpuAccess(await findGpus({ devices: [], count: undefined }), log);
-  const guard = new DeviceGuard(access.count, access, log);
+  const guard = new GpuAccessGuard(access.count, access, log);
   const vramMb = Math.floor(access.memoryMb[0]! * 0.4);
   const take = (kernel: string, cell: number) =>
     guard.devicesOf(kernel).take(cell, [0], { shared: true, vramMb });

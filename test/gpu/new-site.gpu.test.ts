@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { NVIDIA_PATHS } from '../../live/agent/gpu/nvidia.ts';
+import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../live/agent/gpu/nvidia.ts';
 import { driverUsesLocalPids } from '../../live/agent/gpu/nvidia-pids.ts';
 import { findFreePort } from '../../live/protocol/wire/free-port.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../system/e2e/system.ts';
@@ -118,7 +118,12 @@ onPretend(test, 'driverUsesLocalPids is true for driver 580', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-driver-'));
   try {
     writeFileSync(join(folder, 'version'), 'NVRM version: 580.65.06');
-    assert.ok(await driverUsesLocalPids(GPUS, { ...NVIDIA_PATHS, cards: join(folder, 'gpus') }));
+    assert.ok(
+      await driverUsesLocalPids(GPUS, {
+        ...DEFAULT_NVIDIA_QUERY_OPTIONS,
+        cards: join(folder, 'gpus'),
+      }),
+    );
   } finally {
     rmSync(folder, { recursive: true });
   }

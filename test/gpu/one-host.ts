@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { minParkingDriver, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
-import { driverVersion } from '../../live/doctor/gpu-features.ts';
+import { minParkingDriverVersion, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { readDriverMajorVersion } from '../../live/doctor/gpu-features.ts';
 import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../live/protocol/wire/gpu-memory.ts';
 import { startEngines } from '../live/agent/container/engines.ts';
 import { skipAloud } from '../support/skip.ts';
@@ -19,8 +19,8 @@ export const IS_CONTAINED = process.env['NBOS_TEST_CONTAINERS'] === '1';
 /** The GPUs that the tests use. */
 export const GPUS = (await nvidiaGpus()).slice(0, 2);
 export const IS_PRETEND = process.env['NBOS_TEST_PRETEND'] === '1';
-export const DRIVER_VERSION = await driverVersion();
-export const CAN_PARK = DRIVER_VERSION >= minParkingDriver();
+export const DRIVER_VERSION = await readDriverMajorVersion();
+export const CAN_PARK = DRIVER_VERSION >= minParkingDriverVersion();
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
 export const LAGGING = [
@@ -40,7 +40,7 @@ export const PID = "print(__import__('os').getpid(), open('/proc/self/stat').rea
 /** Returns `test`, or on a driver that cannot park a stand-in that skips each test aloud. */
 export function ifParking(test: Test): Test {
   const skip = (name: string): void =>
-    skipAloud(test, name, `it needs driver ${minParkingDriver()}`);
+    skipAloud(test, name, `it needs driver ${minParkingDriverVersion()}`);
   return CAN_PARK ? test : Object.assign(skip, test);
 }
 

@@ -3,10 +3,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import type { FidelityReport } from '../../experiments/fidelity/fidelity.ts';
 import { readJournal } from '../../experiments/fidelity/journal.ts';
-import { sharedGpuMemoryOf } from '../../experiments/fidelity/recorded-site.ts';
+import { measuredGpuMemoryOfPart } from '../../experiments/fidelity/recorded-site.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
@@ -36,7 +36,7 @@ async function replayed(gpus: number, replay: (lab: Lab, out: string) => Promise
     assert.ok(fidelity.isSame);
     assert.is(fidelity.simulated['completed'], ok);
     const part = (await readJournal(out))[0]!;
-    const { sessionMb, config } = sharedGpuMemoryOf(part)!;
+    const { sessionMb, config } = measuredGpuMemoryOfPart(part)!;
     const tensorsMb = [...sessionMb.values()].map((mb) => mb - config.gpuContextMb!);
     return { out, part, fidelity, tensorsMb };
   } finally {
@@ -56,7 +56,7 @@ function play(notebooks: readonly (readonly number[])[]) {
       ...times,
     });
     for (const [cell, gpus] of cells.entries()) {
-      const shape = vectorForGpus(1000 * gpus);
+      const shape = defaultResourcesForGpus(1000 * gpus);
       builder.addCell({ session, submitMs: 10_000 * cell, durationMs: 4_000, shape });
     }
   }

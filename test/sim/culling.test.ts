@@ -7,7 +7,7 @@ import { cullingSavedPolicy } from '../../core/policies/culling-saved.ts';
 import { fairPolicy } from '../../core/policies/fair.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { reservationPolicy } from '../../core/policies/reservation.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig, checkPolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
@@ -20,7 +20,7 @@ type Notebook = readonly [user: string, openMin: number, cells: readonly (readon
 /** Notebooks of 8 GPUs that open at 0, with cells `[submission, duration]` in minutes. */
 async function summaryOf(policy: Policy, options: PartialConfig, ...notebooks: Notebook[]) {
   const builder = new TraceBuilder();
-  const shape = vectorForGpus(8_000);
+  const shape = defaultResourcesForGpus(8_000);
   for (const [at, [user, openMin, cells]] of notebooks.entries()) {
     const session = builder.addSession({ id: `s${at}`, startMs: 0, endMs: openMin * MINUTE, user });
     for (const [submit, duration] of cells)

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { normal } from '../../sim/chance/normal.ts';
+import { normal } from '../../sim/chance/inverse-normal-cdf.ts';
 import {
   exponential,
   logNormal,

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { exponential, RANDOM_STREAMS, uniform } from '../../sim/chance/random-draws.ts';
-import { EventHeap } from '../../sim/heap.ts';
+import { EventHeap } from '../../sim/event-heap.ts';
 
 const ARRIVAL = 0;
 const DEPARTURE = 1;

@@ -3,7 +3,7 @@ import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -113,7 +113,7 @@ export function traceOf(notebooks: readonly Notebook[]): Trace {
   for (const [index, { user, gpus, cells }] of notebooks.entries()) {
     const endMs = Math.max(...cells.map(([at, ms]) => at + ms));
     const session = builder.addSession({ id: `s${index}`, user, startMs: 0, endMs });
-    const shape = vectorForGpus(1000 * gpus);
+    const shape = defaultResourcesForGpus(1000 * gpus);
     for (const [submitMs, durationMs] of cells)
       builder.addCell({ session, submitMs, durationMs, shape });
   }

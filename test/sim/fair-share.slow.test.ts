@@ -4,7 +4,7 @@ import { checkConfig } from '../../core/config/check.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import {
   DAY_MS,
   greedy,
@@ -211,7 +211,7 @@ test('a cell that calls CUDA late gets its first turn like a new cell', () => {
       // Make bob the heavier user, so that only the right to a first turn can suspend ann.
       const { user } = twin.state.sessions[session]!;
       twin.step({ kind: 'user-shared', at, user, weight: 1, priority: 0, latelyGpuMillis: 2000 });
-      const needs = { session, cell, need: vectorForGpus(1000), devices: 1 };
+      const needs = { session, cell, need: defaultResourcesForGpus(1000), devices: 1 };
       const after = twin.step({ kind: 'execution-yielded', at, execution, ticket, needs });
       kinds.push(...after.map(({ kind }) => kind));
     },

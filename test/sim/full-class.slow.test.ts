@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
-import { DEFAULT_SERVER, serverConfig } from '../../experiments/builtin/one-server.ts';
+import { DEFAULT_SERVER, serverConfig } from '../../experiments/builtin/one-server-setup.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';

@@ -4,7 +4,7 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { notebookosPolicy } from '../../core/policies/notebookos.ts';
 import type { Policy, RateView } from '../../core/policies/policy.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
@@ -93,7 +93,7 @@ test('a policy sees model, user, priority and deadline, and says what spreading 
   ] as const) {
     const submitMs = id === 'first' ? 0 : 1;
     const session = builder.addSession({ id, startMs: submitMs, endMs: MINUTE, user: 'ann' });
-    const shape = vectorForGpus(16_000);
+    const shape = defaultResourcesForGpus(16_000);
     builder.addCell({
       session,
       submitMs,

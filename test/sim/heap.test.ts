@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { EventHeap, MAX_PRIORITY } from '../../sim/heap.ts';
+import { EventHeap, MAX_PRIORITY } from '../../sim/event-heap.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 
 interface Pending {

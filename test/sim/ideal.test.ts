@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
@@ -56,7 +56,7 @@ test('--ideal matches a textbook first-come, first-served schedule', () =>
     for (const [job, [submitMs, durationMs]] of jobs.entries()) {
       const times = { startMs: submitMs, endMs: submitMs + durationMs };
       const session = builder.addSession({ id: `job-${job}`, ...times });
-      builder.addCell({ session, submitMs, durationMs, shape: vectorForGpus(1_000) });
+      builder.addCell({ session, submitMs, durationMs, shape: defaultResourcesForGpus(1_000) });
     }
     writeNativeTrace(builder.build({ name: 'jobs', source: 'test' }), join(dir, 't'), {});
     const words = ['simulate', '--trace', 't', '--policy', 'batch-fcfs', '--ideal', '--json'];

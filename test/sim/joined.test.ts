@@ -5,7 +5,7 @@ import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
-import { copyWindow } from '../../traces/native/sample.ts';
+import { copyWindow } from '../../traces/native/trace-transforms.ts';
 import { readReport, readRun } from '../../traces/runs/run-folder.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 

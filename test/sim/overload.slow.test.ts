@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
@@ -42,7 +42,12 @@ test('host types that allow fewer hosts than the minimum do not keep a run going
 test('cells that need a GPU type which no host has are rejected with a warning', async () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 's', startMs: 0, endMs: 90_000, gpuType: 'H100' });
-  builder.addCell({ session, submitMs: 60_000, durationMs: 1_000, shape: vectorForGpus(1_000) });
+  builder.addCell({
+    session,
+    submitMs: 60_000,
+    durationMs: 1_000,
+    shape: defaultResourcesForGpus(1_000),
+  });
   const trace = builder.build({ name: 'typed', source: 'test' });
   for (const policy of Object.values(POLICIES)) {
     const config = buildRunConfig(policy, { hosts: 6 });

@@ -4,7 +4,7 @@ import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { taskCompletionMs } from '../../core/record/cell-row.ts';
 import { CELL_STEPS, type Execution, startDelayMs } from '../../core/state/execution.ts';
-import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, type ResourceVector } from '../../core/state/resources.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -54,7 +54,7 @@ export function jobs(
   for (const [id, submitMs, durationMs, gpus] of list) {
     const endMs = submitMs + durationMs;
     const session = builder.addSession({ id, startMs: submitMs, endMs });
-    const shape: ResourceVector = vectorForGpus(1000 * gpus);
+    const shape: ResourceVector = defaultResourcesForGpus(1000 * gpus);
     builder.addCell({ session, submitMs, durationMs, shape });
   }
   return builder.build({ name: 'jobs', source: 'written for a test' });
@@ -67,11 +67,11 @@ export function notebooks(endS: number, ...list: readonly (readonly Cell[])[]): 
   const builder = new TraceBuilder();
   for (const [at, cells] of list.entries()) {
     const id = at < 26 ? String.fromCharCode(97 + at) : `n${at}`;
-    const shape = cells.length === 0 ? { shape: vectorForGpus(8000) } : {};
+    const shape = cells.length === 0 ? { shape: defaultResourcesForGpus(8000) } : {};
     const session = builder.addSession({ id, startMs: 0, endMs: 1000 * endS, ...shape });
     for (const [submitS, durationS, gpus] of cells) {
       const times = { submitMs: 1000 * submitS, durationMs: 1000 * durationS };
-      builder.addCell({ session, ...times, shape: vectorForGpus(1000 * gpus) });
+      builder.addCell({ session, ...times, shape: defaultResourcesForGpus(1000 * gpus) });
     }
   }
   return builder.build({ name: 'notebooks', source: 'written for a test' });

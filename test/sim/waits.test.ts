@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { planHosts } from '../../experiments/capacity/plan.ts';
+import { planHosts } from '../../experiments/capacity/plan-hosts.ts';
 import { isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';

@@ -8,7 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { eventLine } from '../../core/record/journal.ts';
+import { buildJournalEventLine } from '../../core/record/journal.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import {
   type JournalPart,
@@ -27,7 +27,7 @@ function hashOf(play: (watch: Watcher) => void): string {
   const hash = createHash('sha256');
   const watch = (event: SchedulerEvent, effects: readonly SchedulerEffect[]): void => {
     // A reply holds the scheduler's whole record of the cell, whose layout is no decision.
-    const { decided } = eventLine(event, effects);
+    const { decided } = buildJournalEventLine(event, effects);
     const others = effects.filter(({ kind }) => kind !== 'reply');
     hash.update(JSON.stringify([event.at, decided, others]));
   };

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { SHORT_CELL_MS } from '../../core/gpus/booking.ts';
-import { type Execution, isUnderWay } from '../../core/state/execution.ts';
+import { NEIGHBOUR_CELL_WAIT_MS } from '../../core/gpus/memory-booking.ts';
+import { type Execution, hasRunInProgress } from '../../core/state/execution.ts';
 import { isOnGpu, processInContainer } from '../../core/state/gpu.ts';
-import { devicesOf } from '../../core/state/host.ts';
+import { leasedDeviceBits } from '../../core/state/host.ts';
 import type { Nomination } from '../../core/state/plan.ts';
 import { canKernelRunCell, isReplicaAvailable } from '../../core/state/session.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
@@ -50,7 +50,7 @@ const EXCUSES = {
       // Not `held`: a victim that resumes in the same step leases these GPUs and clears it.
       const proc = processInContainer(hosts[ranOn]!, container);
       const isThere = proc !== undefined && isOnGpu(proc) && (proc.devices & nomination.gpus) !== 0;
-      const isLong = now - executedAt >= SHORT_CELL_MS;
+      const isLong = now - executedAt >= NEIGHBOUR_CELL_WAIT_MS;
       return need.gpuMillis === 0 && isThere && isLong;
     }),
   'a process is larger than was known': ({ hosts }, { nomination, sizesMb }) =>
@@ -122,10 +122,10 @@ export class SuspensionsServe {
   #started(cell: Execution, now: number): void {
     for (const { claimant, nomination, at, allocated } of this.#open)
       assert.ok(
-        !isUnderWay(cell) ||
+        !hasRunInProgress(cell) ||
           allocated.has(cell.id) ||
           cell.ranOn !== nomination.plan.host ||
-          (devicesOf(cell) & nomination.gpus) === 0,
+          (leasedDeviceBits(cell) & nomination.gpus) === 0,
         `at ${now}, session ${cell.session} took a GPU that a suspension at ${at} freed for session ${claimant.session}`,
       );
   }

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, resourceVector } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 import { refuses } from './scratch.ts';
@@ -13,14 +13,29 @@ test('sessions are ordered by (start, id), cells grouped and in time order', () 
   const b = builder.addSession({ id: 'b', startMs: 5, endMs: 50, user: 'u2', gpuType: 'T4' });
   builder.addSession({ id: 'c', startMs: 0, endMs: 90 });
   const a = builder.addSession({ id: 'a', startMs: 5, endMs: 60, user: 'u1' });
-  builder.addCell({ session: a, submitMs: 30, durationMs: 1, shape: vectorForGpus(2000) });
-  builder.addCell({ session: b, submitMs: 40, durationMs: 2, shape: vectorForGpus(1000) });
-  builder.addCell({ session: a, submitMs: 10, durationMs: 3, shape: vectorForGpus(4000) });
+  builder.addCell({
+    session: a,
+    submitMs: 30,
+    durationMs: 1,
+    shape: defaultResourcesForGpus(2000),
+  });
+  builder.addCell({
+    session: b,
+    submitMs: 40,
+    durationMs: 2,
+    shape: defaultResourcesForGpus(1000),
+  });
+  builder.addCell({
+    session: a,
+    submitMs: 10,
+    durationMs: 3,
+    shape: defaultResourcesForGpus(4000),
+  });
   builder.addCell({
     session: a,
     submitMs: 10,
     durationMs: 4,
-    shape: vectorForGpus(500),
+    shape: defaultResourcesForGpus(500),
     model: 'm',
     stateBytes: 7,
   });
@@ -91,7 +106,7 @@ test('equal content has an equal hash, whatever the order in which it was added'
         for (const { session, gpus, ...rest } of list)
           builder.addCell({
             session: handles.get(session)!,
-            shape: vectorForGpus(gpus * 1000),
+            shape: defaultResourcesForGpus(gpus * 1000),
             ...rest,
           });
         return builder.build(META);
@@ -119,7 +134,13 @@ test('TraceBuilder orders cells by index, and refuses reversed times and repeate
     const builder = new TraceBuilder();
     const session = builder.addSession({ id: 's', startMs: 0, endMs: 100 });
     for (const [index, submitMs] of cells)
-      builder.addCell({ session, index, submitMs, durationMs: index, shape: vectorForGpus(0) });
+      builder.addCell({
+        session,
+        index,
+        submitMs,
+        durationMs: index,
+        shape: defaultResourcesForGpus(0),
+      });
     return builder.build(META);
   };
   assert.equal(
@@ -157,7 +178,7 @@ test('TraceBuilder refuses impossible times and duplicate sessions', async () =>
   const build = (startMs: number, endMs: number, submitMs: number, durationMs = 1) => {
     const builder = new TraceBuilder();
     const session = builder.addSession({ id: 's', startMs, endMs });
-    builder.addCell({ session, submitMs, durationMs, shape: vectorForGpus(0) });
+    builder.addCell({ session, submitMs, durationMs, shape: defaultResourcesForGpus(0) });
     return builder.build(META);
   };
   await refuses(() => build(10, 5, 10), 'trace-order', /closes at 5 ms, before it opens at 10/);
@@ -180,7 +201,7 @@ test('rebase shifts all times so that the first session starts at 0', () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 's', startMs: -20, endMs: 40 });
   builder.addSession({ id: 't', startMs: 10, endMs: 30 });
-  builder.addCell({ session, submitMs: 0, durationMs: 5, shape: vectorForGpus(0) });
+  builder.addCell({ session, submitMs: 0, durationMs: 5, shape: defaultResourcesForGpus(0) });
   const { sessions, cells, endMs } = builder.build({ ...META, rebase: true });
   assert.equal(
     [[...sessions.startMs], [...sessions.endMs], [...cells.submitMs]],

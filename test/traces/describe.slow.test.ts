@@ -1,15 +1,15 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { traceDescriptionText } from '../../cli/text/describe.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { traceDescriptionText } from '../../cli/text/trace-description.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import {
   DESCRIBED_QUANTILES,
   describeTrace,
   type TraceDescription,
 } from '../../traces/inspect/describe.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { resample } from '../../traces/native/trace-transforms.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { testOnTrace } from '../support/skip.ts';
 
@@ -32,11 +32,11 @@ function small(): Trace {
   const a = builder.addSession({ id: 'a', startMs: 0, endMs: HOUR_MS });
   for (const start of [0, 20, 40]) {
     const times = { submitMs: start * MINUTE_MS, durationMs: 5 * MINUTE_MS };
-    builder.addCell({ session: a, ...times, shape: vectorForGpus(8_000) });
+    builder.addCell({ session: a, ...times, shape: defaultResourcesForGpus(8_000) });
   }
   const b = builder.addSession({ id: 'b', startMs: HOUR_MS, endMs: 2 * HOUR_MS });
   const times = { submitMs: HOUR_MS, durationMs: 30 * MINUTE_MS };
-  builder.addCell({ session: b, ...times, shape: vectorForGpus(1_000) });
+  builder.addCell({ session: b, ...times, shape: defaultResourcesForGpus(1_000) });
   builder.addSession({ id: 'c', startMs: HOUR_MS, endMs: HOUR_MS });
   return builder.build({ name: 'small', source: 'test' });
 }
@@ -88,7 +88,12 @@ test('describeTrace warns of users who submit at fixed intervals', () => {
       startMs,
       endMs: startMs + MINUTE_MS,
     });
-    builder.addCell({ session, submitMs: startMs, durationMs: 1_000, shape: vectorForGpus(1_000) });
+    builder.addCell({
+      session,
+      submitMs: startMs,
+      durationMs: 1_000,
+      shape: defaultResourcesForGpus(1_000),
+    });
   }
   const d = describeTrace(builder.build({ name: 'cron', source: 'test' }));
   assert.equal(codes(d), ['cron-like']);
@@ -102,7 +107,7 @@ test('warns of duplicates and of overlaps', () => {
   const builder = new TraceBuilder();
   const session = builder.addSession({ id: 'a', startMs: 0, endMs: HOUR_MS });
   for (const submitMs of [0, 0, 5]) {
-    builder.addCell({ session, submitMs, durationMs: 10, shape: vectorForGpus(1_000) });
+    builder.addCell({ session, submitMs, durationMs: 10, shape: defaultResourcesForGpus(1_000) });
   }
   const d = describeTrace(builder.build({ name: 'twice', source: 'test' }));
   assert.equal(codes(d), ['overlap', 'duplicate-cells']);

@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { CsvWriter } from '../../util/files/csv.ts';
@@ -34,7 +34,12 @@ testWithPart(
     const builder = new TraceBuilder();
     const session = builder.addSession({ id: 's', startMs: 0, endMs: 1e6 });
     for (let i = 0; i < 10_000; i++)
-      builder.addCell({ session, submitMs: i, durationMs: 1, shape: vectorForGpus(1000) });
+      builder.addCell({
+        session,
+        submitMs: i,
+        durationMs: 1,
+        shape: defaultResourcesForGpus(1000),
+      });
     const trace = builder.build({ name: 'large', source: 'test' });
     await refuses(
       () => writeNativeTrace(trace, join(disk, 't')),

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace } from '../../traces/inspect/check.ts';
-import { totalCellWork } from '../../traces/native/import-notes.ts';
+import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { readBytes } from '../../util/files/input.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
@@ -19,7 +19,7 @@ const file = (content: readonly string[] | Buffer): string =>
   );
 
 async function gpuHours(lines: readonly string[], options: LoadOptions = {}): Promise<number> {
-  return totalCellWork((await loadTrace(file(lines), options)).trace) / 3.6e9;
+  return totalCellGpuMillisMs((await loadTrace(file(lines), options)).trace) / 3.6e9;
 }
 
 const ONE_HOUR = '2024-03-04T09:00:00|2024-03-04T09:00:00|2024-03-04T10:00:00|01:00:00';

@@ -3,15 +3,15 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import { fitToHosts } from '../../traces/native/oversize.ts';
-import { withMoreUsers } from '../../traces/native/population.ts';
-import { cutTraceWindow, resample, splitSessions } from '../../traces/native/sample.ts';
+import { withMoreUsers } from '../../traces/native/resample-users.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { cutTraceWindow, resample, splitSessions } from '../../traces/native/trace-transforms.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { withoutGpuMemory } from './rows.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
@@ -25,7 +25,7 @@ function traceOf(sizes: Record<string, number | undefined>): Trace {
   for (const [id, gpuMemoryMb] of Object.entries(sizes)) {
     const session = builder.addSession({ id, startMs: 0, endMs: 9 * HOUR_MS, gpuMemoryMb });
     for (const submitMs of [0, 5 * HOUR_MS])
-      builder.addCell({ session, submitMs, durationMs: 1, shape: vectorForGpus(2000) });
+      builder.addCell({ session, submitMs, durationMs: 1, shape: defaultResourcesForGpus(2000) });
   }
   return builder.build({ name: 'sizes', source: 'written for a test' });
 }

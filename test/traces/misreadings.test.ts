@@ -2,11 +2,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ownerFinder } from '../../traces/formats/dcgm.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { totalCellWork } from '../../traces/native/import-notes.ts';
+import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
@@ -28,7 +28,7 @@ async function read(lines: string[], options: LoadOptions = {}) {
   return {
     noted,
     named,
-    gpuHours: totalCellWork(trace) / 1_000 / HOUR_MS,
+    gpuHours: totalCellGpuMillisMs(trace) / 1_000 / HOUR_MS,
     hours: trace.endMs / HOUR_MS,
   };
 }
@@ -171,7 +171,7 @@ test('an SWF job without a run time weighs as its limit, or else as the mean job
 
 test('tied cells are written in the order of their own sessions when a session is empty', () => {
   const builder = new TraceBuilder();
-  const shape = vectorForGpus(1_000);
+  const shape = defaultResourcesForGpus(1_000);
   for (const [startMs, id, submits] of [
     [0, 'a', []],
     [1, 'z', [5]],

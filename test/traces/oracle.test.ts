@@ -1,14 +1,14 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import {
+  idealGpuMillisAt,
+  idealGpuMs,
   idealGpuUsageOf,
-  oracleAt,
-  oracleGpuMs,
-  oracleHostGpuMs,
-  oraclePeakGpuMillis,
-} from '../../traces/inspect/oracle.ts';
+  idealPeakGpuMillis,
+  idealWholeHostGpuMs,
+} from '../../traces/inspect/ideal-gpu-usage.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
@@ -23,7 +23,7 @@ function traceOf(cells: readonly Cell[]): Trace {
   const builder = new TraceBuilder();
   cells.forEach(({ submitMs, durationMs, gpuMillis }, i) => {
     const session = builder.addSession({ id: `s${i}`, startMs: submitMs, endMs: 1_000 });
-    builder.addCell({ session, submitMs, durationMs, shape: vectorForGpus(gpuMillis) });
+    builder.addCell({ session, submitMs, durationMs, shape: defaultResourcesForGpus(gpuMillis) });
   });
   return builder.build({ name: 'oracle', source: 'test' });
 }
@@ -53,10 +53,10 @@ test('idealGpuUsageOf gives the expected step function for three cells', () => {
   const oracle = idealGpuUsageOf(traceOf(cells));
   assert.equal([...oracle.timesMs], [0, 5, 10, 20], 'an end and a start that cancel are no step');
   assert.equal([...oracle.gpuMillis], [1_000, 9_000, 8_000, 0]);
-  assert.is(oracleGpuMs(oracle, 1_000), 10 + 80 + 40);
-  assert.is(oracleGpuMs(oracle, 7), 5 + 2 * 9);
-  assert.is(oracleHostGpuMs(oracle, 1_000, 8), 5 * 8 + 5 * 16 + 10 * 8);
-  assert.is(oraclePeakGpuMillis(oracle), 9_000);
+  assert.is(idealGpuMs(oracle, 1_000), 10 + 80 + 40);
+  assert.is(idealGpuMs(oracle, 7), 5 + 2 * 9);
+  assert.is(idealWholeHostGpuMs(oracle, 1_000, 8), 5 * 8 + 5 * 16 + 10 * 8);
+  assert.is(idealPeakGpuMillis(oracle), 9_000);
 });
 
 test('cells without GPUs or duration, and no cells at all, give an empty oracle', () => {
@@ -67,8 +67,8 @@ test('cells without GPUs or duration, and no cells at all, give an empty oracle'
     ]),
   );
   assert.is(oracle.timesMs.length, 0);
-  assert.is(oracleAt(oracle, 4), 0);
-  assert.is(oracleGpuMs(oracle, 100), 0);
+  assert.is(idealGpuMillisAt(oracle, 4), 0);
+  assert.is(idealGpuMs(oracle, 100), 0);
 });
 
 test('idealGpuUsageOf and its integrals match a brute-force count', () => {
@@ -79,12 +79,12 @@ test('idealGpuUsageOf and its integrals match a brute-force count', () => {
       let hostGpuMs = 0;
       for (let t = 0; t < untilMs; t++) {
         const now = recount(cells, t);
-        assert.is(oracleAt(oracle, t), now);
+        assert.is(idealGpuMillisAt(oracle, t), now);
         gpuMs += now / 1_000;
         hostGpuMs += Math.ceil(now / 1_000 / gpusPerHost) * gpusPerHost;
       }
-      assert.is(oracleGpuMs(oracle, untilMs), gpuMs);
-      assert.is(oracleHostGpuMs(oracle, untilMs, gpusPerHost), hostGpuMs);
+      assert.is(idealGpuMs(oracle, untilMs), gpuMs);
+      assert.is(idealWholeHostGpuMs(oracle, untilMs, gpusPerHost), hostGpuMs);
     }),
     { seed: FIRST_SEED, numRuns: 300 },
   );

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { sortByTime } from '../../traces/native/order.ts';
+import { sortByTime } from '../../traces/native/sort-by-time.ts';
 import { seededGenerator } from '../../traces/random.ts';
 
 test('sorting by time agrees with a stable sort at every radix, and keeps its input', () => {

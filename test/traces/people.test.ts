@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { cellGapsOf } from '../../traces/native/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import { PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/people.ts';
+import { PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/lab-and-class-traces.ts';
 import { withoutGpuMemory } from './rows.ts';
 
 const LAB = { profile: 'lab', sessions: 40, hours: 72, seed: 1 } as const;

@@ -2,19 +2,19 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import type { Trace } from '../../traces/native/trace.ts';
 import {
   cutTraceWindow,
-  padSessions,
+  extendSessionEnds,
   peakReservedGpus,
   resample,
   sample,
   scaleGaps,
   splitSessions,
-} from '../../traces/native/sample.ts';
-import type { Trace } from '../../traces/native/trace.ts';
+} from '../../traces/native/trace-transforms.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 import { testOnTrace } from '../support/skip.ts';
@@ -50,7 +50,7 @@ function traceOf(sessions: readonly SessionPlan[]): Trace {
     let at = startMs;
     for (const [think, durationMs, gpus] of cells) {
       at += think;
-      const shape = vectorForGpus(gpus * 1000);
+      const shape = defaultResourcesForGpus(gpus * 1000);
       builder.addCell({ session, submitMs: at, durationMs, shape, stateBytes: i, model: `m${i}` });
       at += durationMs;
     }
@@ -308,7 +308,7 @@ test('padded sessions close later and stay the same otherwise', () => {
   fc.assert(
     fc.property(plans, fc.nat(500), (sessions, padMs) => {
       const trace = traceOf(sessions);
-      const padded = plain(padSessions(trace, padMs));
+      const padded = plain(extendSessionEnds(trace, padMs));
       for (const [id, s] of plain(trace)) {
         assert.equal(padded.get(id), { ...s, endMs: s.endMs + padMs });
       }
@@ -343,7 +343,12 @@ test('a window of batch jobs keeps the rest of those that began before it', () =
   ] as const) {
     const session = builder.addSession({ id, startMs, endMs });
     const durationMs = endMs - startMs;
-    builder.addCell({ session, submitMs: startMs, durationMs, shape: vectorForGpus(1_000) });
+    builder.addCell({
+      session,
+      submitMs: startMs,
+      durationMs,
+      shape: defaultResourcesForGpus(1_000),
+    });
   }
   const whole = builder.build({ name: 'jobs', source: 'test' });
   const { sessions, cells, originMs } = sample(whole, { fromMs: 1_000, windowMs: 4_000, seed: 1 });

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import { peakReservedGpus } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { peakReservedGpus } from '../../traces/native/trace-transforms.ts';
 import { synthesize, synthesizeDemo } from '../../traces/synthesize/index.ts';
 
 const MINUTE_MS = 60_000;

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
-import { totalCellWork } from '../../traces/native/import-notes.ts';
+import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { rowsOf } from './rows.ts';
 import { dataFile, put, refuses, scratchFolder } from './scratch.ts';
@@ -19,7 +19,7 @@ const site = (name: string) => dataFile(join('sites', name));
 async function read(path: string, options: LoadOptions = {}) {
   const loaded = await loadTrace(path, options);
   const note = (code: string) => loaded.notes.find((each) => each.code === code);
-  return { ...loaded, note, gpuHours: totalCellWork(loaded.trace) / 1_000 / HOUR_MS };
+  return { ...loaded, note, gpuHours: totalCellGpuMillisMs(loaded.trace) / 1_000 / HOUR_MS };
 }
 
 const KUBECTL = 'submit=CREATED,end=FINISHED,gpus=GPU,user=NAMESPACE,id=NAME,cpus=CPU,memory=MEM';

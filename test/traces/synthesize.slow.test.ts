@@ -4,11 +4,11 @@ import { NbosError } from '../../core/errors.ts';
 import {
   busyShares,
   cellGapsOf,
-  dispersionOf,
-  gpuChangeShare,
+  gpuCountChangeShare,
   gpuTimeOf,
-  meanGapBySize,
-  topPercentShare,
+  longestCellsTimeShare,
+  meanCellGapBySessionSize,
+  submissionDispersionIndex,
 } from '../../traces/native/measures.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -123,7 +123,7 @@ for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
       const off = Math.abs(shares[gpus]! - wanted.gpus[gpus]);
       assert.ok(off <= 0.02, `${gpus} GPUs: off by ${off}`);
     }
-    const changing = gpuChangeShare(trace);
+    const changing = gpuCountChangeShare(trace);
     assert.ok(changing > 0.28 && changing < 0.38, `${changing} change`);
     const gpuHours = gpuTimeOf(trace).busyGpuMs / HOUR_MS / MONTH.sessions;
     within(gpuHours, wanted.gpuHoursPerSession, 0.15, 'GPU-hours');
@@ -131,7 +131,7 @@ for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
 
   test(`${profile}: the heavy tail is kept`, () => {
     const trace = monthOf(profile);
-    within(topPercentShare(trace), 0.59, 0.06, 'share of the longest 1 %');
+    within(longestCellsTimeShare(trace), 0.59, 0.06, 'share of the longest 1 %');
     const { durationMs } = trace.cells;
     const sum = durationMs.reduce((total, duration) => total + duration, 0);
     within(sum / durationMs.length / MINUTE_MS, wanted.meanDuration, 0.1, 'mean duration');
@@ -139,18 +139,18 @@ for (const profile of ['adobe-15s', 'adobe-60s'] as const) {
 
   test(`${profile}: bursty by hour and day, Poisson by the minute, weekdays busier`, () => {
     const trace = monthOf(profile);
-    const minute = dispersionOf(trace, MINUTE_MS);
+    const minute = submissionDispersionIndex(trace, MINUTE_MS);
     assert.ok(minute > 0.9 && minute < 1.35, `by minute ${minute}`);
-    const hour = dispersionOf(trace, HOUR_MS);
+    const hour = submissionDispersionIndex(trace, HOUR_MS);
     assert.ok(hour >= 6 && hour <= 19, `by hour ${hour}`);
-    const day = dispersionOf(trace, DAY_MS);
+    const day = submissionDispersionIndex(trace, DAY_MS);
     assert.ok(day >= 96 && day <= 440, `by day ${day}`);
     within(weekdayEffect(trace), 1.2, 0.08, 'weekday effect');
   });
 
   test(`${profile}: gaps fall with session size, sessions fit and are as busy as published`, () => {
     const trace = monthOf(profile);
-    const gaps = meanGapBySize(trace);
+    const gaps = meanCellGapBySessionSize(trace);
     for (let k = 1; k < gaps.length; k++) assert.ok(gaps[k]! < gaps[k - 1]! / 1.8);
     wanted.meanGaps?.forEach((mean, k) => {
       within(gaps[k]!, mean, 0.2, `mean gap of size class ${k}`);
@@ -187,8 +187,8 @@ test('a synthetic trace of 345 sessions is as bursty as the published one', () =
   const days: number[] = [];
   for (let seed = 1; seed <= 8; seed++) {
     const trace = synthesize({ profile: 'adobe-15s', sessions: 345, hours: 720, seed });
-    hours.push(dispersionOf(trace, HOUR_MS));
-    days.push(dispersionOf(trace, DAY_MS));
+    hours.push(submissionDispersionIndex(trace, HOUR_MS));
+    days.push(submissionDispersionIndex(trace, DAY_MS));
   }
   const middle = (values: number[]) => quantileSorted(sortedCopy(values), 0.5);
   assert.ok(middle(hours) >= 6 && middle(hours) <= 19, `by hour ${hours}`);

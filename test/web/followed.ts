@@ -1,10 +1,10 @@
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
-import type { ChartData } from '../../web/model/chart.ts';
+import type { ChartData } from '../../web/model/chart-types.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
 import type { DashboardJournalLine } from '../../web/model/journal-part.ts';
 import type { WorkerToPageMessage } from '../../web/model/messages.ts';
 import type { JournalPartInfo } from '../../web/model/past-views.ts';
-import type { DashboardView } from '../../web/model/view.ts';
+import type { DashboardView } from '../../web/model/view-types.ts';
 
 /** The page's model on a run that has ended, once it has read all parts. */
 export async function followed(

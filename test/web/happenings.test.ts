@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { activityLinesOf } from '../../web/activity-log.ts';
-import type { ActivityEvent } from '../../web/model/view.ts';
+import type { ActivityEvent } from '../../web/model/view-types.ts';
 
 test('a cell that was first checked without a GPU is shown to start once', () => {
   const events = [

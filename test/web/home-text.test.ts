@@ -2,11 +2,11 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
 import type { NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
-import { perQuota } from '../../live/protocol/api/quotas.ts';
+import { mapQuotaKinds } from '../../live/protocol/api/quotas.ts';
 import { freeGpusText, usageRows } from '../../web/home-text.ts';
 
 const usage = (some: Partial<UserUsage>) =>
-  ({ ...perQuota(() => ({ used: 0, most: 0 })), ...some }) as UserUsage;
+  ({ ...mapQuotaKinds(() => ({ used: 0, most: 0 })), ...some }) as UserUsage;
 
 test('usageRows omits distant limits and tiny sizes, and uses everyday units', () => {
   assert.equal(usageRows(usage({ kernels: { used: 2, most: 1000 }, jobLogsMb: 0.01 })), [

@@ -8,7 +8,7 @@ import type { CellRow } from '../../web/model/cell-rows.ts';
 import { chartSeriesOf } from '../../web/model/chart-series.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
 import type { WorkerToPageMessage } from '../../web/model/messages.ts';
-import type { CellView, DashboardView } from '../../web/model/view.ts';
+import type { CellView, DashboardView } from '../../web/model/view-types.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
 
 const EPOCH_MS = 1_700_000_000_000;

@@ -6,26 +6,26 @@ import type {
   KernelStatus,
   SystemStatus,
 } from '../../live/protocol/api/admin-types.ts';
-import { NO_USAGE } from '../../live/protocol/api/gpu-usage.ts';
+import { EMPTY_GPU_USAGE } from '../../live/protocol/api/gpu-usage.ts';
 import { savingStatus } from '../../live/protocol/api/saving-status.ts';
 import type { PinKind } from '../../live/protocol/log/process-pins.ts';
 import { activityLinesOf } from '../../web/activity-log.ts';
 import { cellViewDelayMs, cellWaitAndOutcomeText, savedSizeText } from '../../web/display-text.ts';
-import type {
-  ActivityEvent,
-  CellView,
-  DashboardHost,
-  DashboardNotebook,
-  DashboardView,
-} from '../../web/model/view.ts';
-import { filterAndSortRows, sortBy } from '../../web/notebook-sorting.ts';
 import {
   type HostRow,
   type HostRowState,
   healthProblemsOf,
   hostRows,
   notebookRows,
-} from '../../web/rows.ts';
+} from '../../web/host-and-notebook-rows.ts';
+import type {
+  ActivityEvent,
+  CellView,
+  DashboardHost,
+  DashboardNotebook,
+  DashboardView,
+} from '../../web/model/view-types.ts';
+import { filterAndSortRows, sortBy } from '../../web/notebook-sorting.ts';
 import { kernelStatus } from '../live/client/fake-gateway.ts';
 
 function allocated(id: string, more: Partial<DashboardHost> = {}): DashboardHost {
@@ -82,7 +82,7 @@ function view(more: Partial<DashboardView>): DashboardView {
   const counts = { notebooks: 0, running: 0, waiting: 0 };
   const totals = { gpus: 0, boundGpus: 0, demandedGpus: 0, hosts: 0, ...counts };
   const lists = {
-    gpuUsage: NO_USAGE,
+    gpuUsage: EMPTY_GPU_USAGE,
     mbPerGb: 1024,
     hosts: [],
     notebooks: [],

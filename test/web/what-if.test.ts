@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import type { ChartData, WhatIfAnswer } from '../../web/model/chart.ts';
+import type { ChartData, WhatIfAnswer } from '../../web/model/chart-types.ts';
 import { JournalFollower } from '../../web/model/journal-follower.ts';
 import { recordedJournal } from '../experiments/recorded-journal.ts';
 

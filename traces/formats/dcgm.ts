@@ -4,19 +4,19 @@ import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { NameInterner } from '../native/interning.ts';
 import { type JsonObject, memberAt } from '../tables/json.ts';
 import { streamJsonLists } from '../tables/json-stream.ts';
+import {
+  DcgmHardwareCollector,
+  HOSTNAME_LABEL_NAMES,
+  hostnameFromLabels,
+  type LabelLookup,
+  type RecordedSite,
+} from './dcgm-hardware.ts';
 import { MS_PER_S, throwInvalidField } from './fields.ts';
 import { migShare, warnOfGpuName } from './gpu-names.ts';
-import { GpuResources, unknownResourceError } from './gpu-resources.ts';
+import { GpusPerResourceUnit, unknownResourceError } from './gpu-resources.ts';
 import type { ImportContext } from './importer.ts';
 import { MemorySamples } from './memory-samples.ts';
 import { MetricSamples, samplingIntervalMs } from './samples.ts';
-import {
-  HOST_LABELS,
-  hostnameOf,
-  type LabelLookup,
-  type RecordedSite,
-  SiteSurvey,
-} from './site.ts';
 
 /** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 
@@ -42,7 +42,7 @@ const OWNER_LABELS = ['username', 'user', 'exported_pod', 'pod'];
 const GPU_LABELS = ['gpu', 'vgpu', 'GPU_I_ID', 'GPU_I_PROFILE'];
 
 /** GPU utilisation samples from NVIDIA's DCGM exporter, grouped by pod, user or job. */
-export interface Utilisation {
+export interface DcgmUtilisation {
   readonly samples: MetricSamples;
   readonly memory: MemorySamples;
   /**
@@ -81,16 +81,16 @@ interface Device {
  */
 export async function readUtilisation(
   context: ImportContext,
-  ownerOf = podOf,
-): Promise<Utilisation> {
+  ownerOf = ownerFromLabels,
+): Promise<DcgmUtilisation> {
   const { notes, options } = context;
   const path = options.gpuMetrics;
-  const resources = new GpuResources(options.gpuTres);
+  const resources = new GpusPerResourceUnit(options.gpuTres);
   const samples = new MetricSamples();
   const owners = new NameInterner('pods', 0xffffffff);
   const gpus = new NameInterner('GPUs', MAX_NAMES);
   const devices = new Map<number, Device>();
-  const survey = new SiteSurvey();
+  const survey = new DcgmHardwareCollector();
   const memory = new MemorySamples();
   const onElement = (series: JsonObject, position: number): void => {
     const label = (name: string): string => String(memberAt(series, ['metric', name]) ?? '');
@@ -116,13 +116,13 @@ export async function readUtilisation(
         warnOfGpuName(notes, 'label-ignored', name, where);
     const owner = owners.numberOf(ownerOf(label));
     // The host name may be the exporter's pod, whose name changes with each restart.
-    const identity = label('UUID') || `${hostnameOf(label)}/${label('gpu')}`;
+    const identity = label('UUID') || `${hostnameFromLabels(label)}/${label('gpu')}`;
     const gpu = gpus.numberOf([identity, label('GPU_I_ID'), label('GPU_I_PROFILE')].join('/'));
     const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
     const size = slice === '' ? 1 : (resources.gpusPerUnit(slice) ?? migShare(slice));
     if (size === undefined) throw unknownResourceError(slice, where);
     if (slice !== '') warnOfGpuName(notes, 'gpu-mig', slice, where);
-    const isIdentified = Boolean(label('UUID') || (hostnameOf(label) && label('gpu')));
+    const isIdentified = Boolean(label('UUID') || (hostnameFromLabels(label) && label('gpu')));
     const device = devices.get(gpu) ?? { size, isIdentified, where, isMeasured: !slice };
     devices.set(gpu, device);
     const isRatio = label('__name__') === MIG_METRIC;
@@ -165,14 +165,14 @@ export async function readUtilisation(
 }
 
 /** The user or pod that holds a series' GPU, or ''. */
-export function podOf(label: LabelLookup): string {
+export function ownerFromLabels(label: LabelLookup): string {
   return OWNER_LABELS.map(label).find(Boolean) ?? '';
 }
 
 /** A selector that finds the series in Prometheus; '' if it has no identifying label. */
 function seriesName(label: LabelLookup): string {
   const gpu = label('gpu') ? 'gpu' : 'UUID';
-  const pairs = [...HOST_LABELS, gpu, 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
+  const pairs = [...HOSTNAME_LABEL_NAMES, gpu, 'GPU_I_ID', 'hpc_job', ...OWNER_LABELS]
     .filter((name) => label(name) !== '')
     .map((name) => `${name}=${JSON.stringify(label(name).slice(0, 80))}`);
   const metric = /^\w{0,80}/.exec(label('__name__'))![0];
@@ -192,9 +192,9 @@ export function isUnassigned(owner: string): boolean {
  * Returns the cluster description `site`, with `otherGpus` set to the peak number of GPUs busy with
  * that other work.
  */
-export function warnOfUnclaimedActivity(
+export function warnOfUnmatchedGpuActivity(
   { notes, options }: ImportContext,
-  { samples, owners, orders, shares, site }: Utilisation,
+  { samples, owners, orders, shares, site }: DcgmUtilisation,
   isUsed: Uint8Array,
   sessions: 'servers' | 'jobs',
 ): RecordedSite {

@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import { pathKindOf } from '../../util/files/input.ts';
 import { TRACE_FORMATS, type TraceFormat } from './import-options.ts';
 import { IMPORTERS } from './index.ts';
-import { looksLikeDataRow, proposeColumns } from './jobs/guess-columns.ts';
+import { looksLikeDataRow, suggestColumnsFlag } from './jobs/guess-columns.ts';
 import { readFileHead, widestHeader } from './jobs/headers.ts';
 import { findNotebooks, isNotebookName } from './notebooks/folder.ts';
 
@@ -44,7 +44,7 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
   throw new NbosError(
     'format-unknown',
     `${path}: no known format has the columns ${shown}`,
-    proposeColumns(header, head.text),
+    suggestColumnsFlag(header, head.text),
   );
 }
 

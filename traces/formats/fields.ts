@@ -1,4 +1,8 @@
-import { type ResourceVector, resourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import {
+  defaultResourcesForGpus,
+  type ResourceVector,
+  resourceVector,
+} from '../../core/state/resources.ts';
 import type { ImportNoteList } from '../native/import-notes.ts';
 import { RowError } from '../tables/row-errors.ts';
 import type { TableReadResult } from '../tables/table.ts';
@@ -51,7 +55,7 @@ export function rowResources(row: TableRow, first: number, notes: ImportNoteList
       gpuMillis,
       row.integer(first + 3),
     );
-  const missing = vectorForGpus(gpuMillis);
+  const missing = defaultResourcesForGpus(gpuMillis);
   return resourceVector(
     cpu ? missing.cpuMillis : row.integer(first),
     memory ? missing.memoryMb : row.integer(first + 1),

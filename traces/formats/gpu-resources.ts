@@ -10,7 +10,7 @@ const SUGGESTS_GPU = /gpu|shard|mps|mig|resourceClaims/i;
 const EPSILON = 1e-6;
 
 /** The value of --gpu-tres: how many GPUs one unit of each named resource is. */
-export class GpuResources {
+export class GpusPerResourceUnit {
   readonly #gpusPerUnit = new Map<string, number>();
 
   /** @throws NbosError config-bad-value */

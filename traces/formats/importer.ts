@@ -3,9 +3,9 @@ import type { OnProgress } from '../../util/files/input.ts';
 import type { ImportNoteList } from '../native/import-notes.ts';
 import type { Trace } from '../native/trace.ts';
 import type { RowErrorList } from '../tables/row-errors.ts';
+import type { RecordedSite } from './dcgm-hardware.ts';
 import type { ImportOptions, TraceFormat } from './import-options.ts';
 import type { FileHead } from './jobs/headers.ts';
-import type { RecordedSite } from './site.ts';
 
 /** Everything that an importer is given to read one source. */
 export interface ImportContext {

@@ -9,10 +9,10 @@ import { notebooksImporter } from './notebooks/importer.ts';
 import { openbImporter } from './openb.ts';
 import { pbsImporter } from './pbs.ts';
 import { phillyImporter } from './philly.ts';
-import { rawSamplesImporter } from './raw.ts';
+import { rawSamplesImporter } from './raw-samples.ts';
 import { recorderImporter } from './recorded-cells.ts';
-import { runFolderImporter } from './run.ts';
-import { templateImporter } from './template.ts';
+import { runFolderImporter } from './run-folder-importer.ts';
+import { templateImporter } from './workload-json.ts';
 
 /** The importer for each supported trace format, by format name. */
 export const IMPORTERS: Readonly<Record<TraceFormat, Importer>> = {

@@ -1,25 +1,25 @@
 import { NbosError } from '../../core/errors.ts';
 import { hashFourIntegers } from '../../core/hash.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { percentText } from '../native/import-notes.ts';
 import { PROFILES } from '../synthesize/profiles.ts';
-import { quantileFromTable } from '../synthesize/tables.ts';
+import { quantileFromTable } from '../synthesize/quantile-tables.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { parseInstant } from '../tables/times.ts';
 import {
+  type DcgmUtilisation,
   isUnassigned,
   MAX_GAP_INTERVALS,
   ownerFinder,
   readUtilisation,
-  type Utilisation,
-  warnOfUnclaimedActivity,
+  warnOfUnmatchedGpuActivity,
 } from './dcgm.ts';
+import type { RecordedSite } from './dcgm-hardware.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession } from './samples.ts';
-import type { RecordedSite } from './site.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const EXPECTED_LABEL = 'a label pod="jupyter-NAME" or username="NAME"';
@@ -138,7 +138,7 @@ function addEstimated(
   const { notes, options, path } = context;
   const { busyShare, serverGpus, seed } = options;
   const { durationMin, thinkMin } = PROFILES['adobe-15s'];
-  const shape = vectorForGpus(serverGpus * 1_000);
+  const shape = defaultResourcesForGpus(serverGpus * 1_000);
   const hours =
     serverRuns.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0) / 3_600_000;
   if (hours > MAX_ESTIMATED_HOURS)
@@ -185,7 +185,7 @@ function addMeasured(
   context: ImportContext,
   builder: TraceBuilder,
   serverRuns: readonly ServerRun[],
-  use: Utilisation,
+  use: DcgmUtilisation,
 ): RecordedSite {
   const { notes, options } = context;
   const { samples, memory, owners, orders, shares, fromMs, site } = use;
@@ -242,7 +242,7 @@ function addMeasured(
       `Expected the same days in both files, and ${EXPECTED_LABEL}.`,
     );
   notes.changesDemand('metrics-gap');
-  return warnOfUnclaimedActivity(context, use, isUsed, 'servers');
+  return warnOfUnmatchedGpuActivity(context, use, isUsed, 'servers');
 }
 
 function isEventLog({ headers: [header] }: FileHead): boolean {

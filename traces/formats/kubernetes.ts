@@ -3,16 +3,16 @@ import { type JsonObject, memberAt } from '../tables/json.ts';
 import { MAX_GPUS } from './fields.ts';
 import { type GpuNameWarningCode, migShare, warnOfGpuName } from './gpu-names.ts';
 import {
-  GpuResources,
+  GpusPerResourceUnit,
   mayBeGpu,
   roundToThousandths,
   unknownResourceError,
 } from './gpu-resources.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
+import { parseKubernetesQuantity } from './jobs/field-readers.ts';
 import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { importJobs } from './jobs/importer.ts';
 import type { JobFormat } from './jobs/known-formats.ts';
-import { parseKubernetesQuantity } from './jobs/values.ts';
 
 const BYTES_PER_MB = 1e6;
 const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu|gpu\.intel\.com\/(i915|xe))$/;
@@ -63,7 +63,7 @@ function sumOf(
  */
 function meaningOf(
   resource: string,
-  stated: GpuResources,
+  stated: GpusPerResourceUnit,
 ): { gpus: number; remark?: GpuNameWarningCode } | undefined {
   const gpus = stated.gpusPerUnit(resource);
   if (gpus !== undefined) return { gpus };
@@ -79,7 +79,7 @@ function meaningOf(
  * A pod's GPU count: the sum over its containers and sidecars, or the request of its largest init
  * container if that is higher, and its resource claims.
  */
-function gpusOf(pod: JsonObject, stated: GpuResources): number {
+function gpusOf(pod: JsonObject, stated: GpusPerResourceUnit): number {
   const inits = listAt(pod, 'spec.initContainers');
   const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
   const phases = [[...listAt(pod, 'spec.containers'), ...sidecars], ...inits.map((init) => [init])];
@@ -126,21 +126,22 @@ function endOf(pod: JsonObject): unknown {
 }
 
 /** For each column of the job table, the function that extracts its value from a pod's JSON. */
-const COLUMNS: Readonly<Record<string, (pod: JsonObject, stated: GpuResources) => unknown>> = {
-  pod: (pod) => `${at(pod, 'metadata.namespace')}/${at(pod, 'metadata.name')}`,
-  user: (pod) =>
-    memberAt(pod, ['metadata', 'annotations', 'hub.jupyter.org/username']) ??
-    at(pod, 'metadata.namespace'),
-  creationTimestamp: (pod) => at(pod, 'metadata.creationTimestamp'),
-  startedAt: startOf,
-  finishedAt: endOf,
-  gpus: gpusOf,
-  resources: resourcesOf,
-  cpu: (pod) => sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'cpu')),
-  memory: (pod) =>
-    sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'memory') / BYTES_PER_MB),
-  priority: (pod) => at(pod, 'spec.priority'),
-};
+const COLUMNS: Readonly<Record<string, (pod: JsonObject, stated: GpusPerResourceUnit) => unknown>> =
+  {
+    pod: (pod) => `${at(pod, 'metadata.namespace')}/${at(pod, 'metadata.name')}`,
+    user: (pod) =>
+      memberAt(pod, ['metadata', 'annotations', 'hub.jupyter.org/username']) ??
+      at(pod, 'metadata.namespace'),
+    creationTimestamp: (pod) => at(pod, 'metadata.creationTimestamp'),
+    startedAt: startOf,
+    finishedAt: endOf,
+    gpus: gpusOf,
+    resources: resourcesOf,
+    cpu: (pod) => sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'cpu')),
+    memory: (pod) =>
+      sumOf(listAt(pod, 'spec.containers'), (name) => Number(name === 'memory') / BYTES_PER_MB),
+    priority: (pod) => at(pod, 'spec.priority'),
+  };
 
 const PODS: JobFormat = {
   title: 'Kubernetes: kubectl get pods --all-namespaces -o json',
@@ -184,7 +185,7 @@ function isPodList({ headers: [header] }: FileHead): boolean {
 async function read(context: ImportContext): Promise<ImportResult> {
   const [found] = (await readFileHead(context.path, { list: context.options.jsonList })).headers;
   const members = Object.values(COLUMNS);
-  const stated = new GpuResources(context.options.gpuTres);
+  const stated = new GpusPerResourceUnit(context.options.gpuTres);
   const header: Header | undefined =
     found?.json === undefined
       ? found

@@ -1,13 +1,14 @@
 import { basename } from 'node:path';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { refuseUnknownKeys } from '../../util/config/script-input.ts';
+import { refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
 import { ImportNoteList } from '../native/import-notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
-import { scaleArrivals, splitSessions } from '../native/sample.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
+import { scaleArrivals, splitSessions } from '../native/trace-transforms.ts';
 import { type CountedRowError, RowError, RowErrorList } from '../tables/row-errors.ts';
+import type { RecordedSite } from './dcgm-hardware.ts';
 import { detectFormat } from './detect.ts';
 import {
   type ImportOptionName,
@@ -18,8 +19,7 @@ import {
 import type { ImportContext } from './importer.ts';
 import { IMPORTERS } from './index.ts';
 import { JOB_FORMATS } from './jobs/known-formats.ts';
-import { JOB_LABELS, jobsToMeasuredSessions } from './measured-jobs.ts';
-import type { RecordedSite } from './site.ts';
+import { JOB_METRIC_LABELS_BY_FORMAT, jobsToMeasuredSessions } from './measured-jobs.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load)=[^,]*(,|$))*$/;
@@ -74,7 +74,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const named = ADDED_COLUMNS.test(resolved.columns) ? format : 'columns';
   const found = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
   const told = resolved.columns === '' || Object.hasOwn(JOB_FORMATS, found) ? found : 'columns';
-  const labels = resolved.gpuMetrics === '' ? undefined : JOB_LABELS[told];
+  const labels = resolved.gpuMetrics === '' ? undefined : JOB_METRIC_LABELS_BY_FORMAT[told];
   if (labels !== undefined && !['auto', 'jobs'].includes(resolved.sessions))
     throw new NbosError(
       'usage',

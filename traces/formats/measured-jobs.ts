@@ -5,13 +5,13 @@ import {
   isUnassigned,
   MAX_GAP_INTERVALS,
   readUtilisation,
-  warnOfUnclaimedActivity,
+  warnOfUnmatchedGpuActivity,
 } from './dcgm.ts';
+import type { LabelLookup } from './dcgm-hardware.ts';
 import type { TraceFormat } from './import-options.ts';
 import type { ImportContext, ImportResult } from './importer.ts';
 import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession, splitAtGaps } from './samples.ts';
-import type { LabelLookup } from './site.ts';
 
 /** How to read a job's id from the labels of a DCGM time series. */
 interface JobLabels {
@@ -24,7 +24,7 @@ const SLURM: JobLabels = {
   expected: 'a label hpc_job with the job id (for job arrays, export JobIDRaw instead of JobID)',
 };
 
-export const JOB_LABELS: Partial<Record<TraceFormat, JobLabels>> = {
+export const JOB_METRIC_LABELS_BY_FORMAT: Partial<Record<TraceFormat, JobLabels>> = {
   sacct: SLURM,
   'sacct-json': SLURM,
   'slurm-db': SLURM,
@@ -98,6 +98,6 @@ export async function jobsToMeasuredSessions(
   // now, from the hours for which jobs held GPUs; the returned trace has only busy hours.
   notes.weigh(jobs);
   notes.concerns('jobs-unmeasured', 'dropped', unmeasured);
-  const surveyed = warnOfUnclaimedActivity(context, use, isUsed, 'jobs');
+  const surveyed = warnOfUnmatchedGpuActivity(context, use, isUsed, 'jobs');
   return { trace: builder.build({ name, source, licence, rebase: true }), site: surveyed };
 }

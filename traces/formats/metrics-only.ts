@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
 import { TraceBuilder } from '../native/build.ts';
-import { isUnassigned, MAX_GAP_INTERVALS, podOf, readUtilisation } from './dcgm.ts';
+import { isUnassigned, MAX_GAP_INTERVALS, ownerFromLabels, readUtilisation } from './dcgm.ts';
+import { DcgmHardwareCollector, hostnameFromLabels, type LabelLookup } from './dcgm-hardware.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { addSampledSession, splitAtGaps } from './samples.ts';
-import { hostnameOf, type LabelLookup, SiteSurvey } from './site.ts';
 
 /** Prefix of the stand-in user for a GPU without labels. The space keeps it apart from pod names. */
 const NAMELESS = 'GPU ';
@@ -13,8 +13,8 @@ const HELD_MB = 500;
 const LONGEST_PAUSE_MS = 2 * 3_600_000;
 
 function holderOf(label: LabelLookup): string {
-  if (!isUnassigned(podOf(label))) return podOf(label);
-  const gpu = label('UUID') || `${hostnameOf(label) || label('instance')}/${label('gpu')}`;
+  if (!isUnassigned(ownerFromLabels(label))) return ownerFromLabels(label);
+  const gpu = label('UUID') || `${hostnameFromLabels(label) || label('instance')}/${label('gpu')}`;
   return `${NAMELESS}${gpu} ${label('GPU_I_ID')}`.trimEnd();
 }
 
@@ -25,7 +25,7 @@ function holderOf(label: LabelLookup): string {
 async function read(context: ImportContext): Promise<ImportResult> {
   const { path, notes, name, source, licence } = context;
   const options = { ...context.options, gpuMetrics: path };
-  const inUse = new SiteSurvey();
+  const inUse = new DcgmHardwareCollector();
   const use = await readUtilisation({ ...context, options }, holderOf);
   const { samples, memory, owners, orders, shares, site } = use;
   const { intervalMs } = site;

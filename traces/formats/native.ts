@@ -3,7 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { type FieldUnescaper, formulaUnescaperFor } from '../../util/files/csv.ts';
-import { joinProgress, type OnProgress, readBytes } from '../../util/files/input.ts';
+import { combineFileProgress, type OnProgress, readBytes } from '../../util/files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { readColumnsFile } from '../native/columns-reader.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
@@ -128,7 +128,7 @@ export async function readNativeTables(
   const builder = new TraceBuilder();
   const plain = formulaUnescaperFor(header);
   const paths = TABLES.map((name) => tablePath(context.path, name));
-  const progress = joinProgress(paths, context.onProgress);
+  const progress = combineFileProgress(paths, context.onProgress);
   const [sessionsPath, cellsPath] = paths as [string, string];
   const sums = [createHash('sha256'), createHash('sha256')] as const;
   const sessions = await readTable(
@@ -137,7 +137,7 @@ export async function readNativeTables(
     (row) => readSession(row, builder, context.notes, plain),
     { onProgress: progress(sessionsPath), onBytes: (bytes) => sums[0].update(bytes), faults },
   );
-  const readCell = cellReader(builder, context.notes, plain);
+  const readCell = createCellRowReader(builder, context.notes, plain);
   const cells = await readTable(cellsPath, CELL_COLUMNS, readCell, {
     onProgress: progress(cellsPath),
     onBytes: (bytes) => sums[1].update(bytes),
@@ -207,7 +207,7 @@ function readSession(
  * Returns a function that adds one row of cells.csv to `builder` as a cell. The row's columns must
  * be in the order of NATIVE_CELL_COLUMNS; those after `vram_mb` are optional.
  */
-export function cellReader(
+export function createCellRowReader(
   builder: TraceBuilder,
   notes: ImportNoteList,
   plain: FieldUnescaper,

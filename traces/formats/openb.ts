@@ -3,7 +3,7 @@ import { readTable } from '../tables/table.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { jobImporter } from './jobs/importer.ts';
 import { JOB_FORMATS } from './jobs/known-formats.ts';
-import { hasTotalLabel } from './jobs/totals.ts';
+import { hasTotalLabel } from './jobs/totals-row.ts';
 
 const NODE_COLUMNS = ['sn', 'cpu_milli', 'memory_mib', 'gpu', 'model'] as const;
 const MB_PER_MIB = 1.048576;

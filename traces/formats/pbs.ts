@@ -1,6 +1,6 @@
 import type { JsonObject } from '../tables/json.ts';
 import { RowError } from '../tables/row-errors.ts';
-import { GpuResources, roundToThousandths, unknownResourceError } from './gpu-resources.ts';
+import { GpusPerResourceUnit, roundToThousandths, unknownResourceError } from './gpu-resources.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { importJobs } from './jobs/importer.ts';
 import type { JobFormat } from './jobs/known-formats.ts';
@@ -57,7 +57,7 @@ function impliedGpus(job: JsonObject): number | string {
  * The GPUs of a job that has none under the standard names, from the site's own resources.
  * @throws RowError for a resource that --gpu-tres does not name
  */
-function siteGpus(job: JsonObject, resources: GpuResources, where: string): number {
+function siteGpus(job: JsonObject, resources: GpusPerResourceUnit, where: string): number {
   let gpus = 0;
   for (const [attribute, count] of Object.entries(job)) {
     if (!attribute.startsWith('Resource_List.') || !(Number(count) > 0)) continue;
@@ -98,7 +98,7 @@ const JOBS: JobFormat = {
 /** Each record of an end (E) or of a run that was requeued (R) is a job. */
 async function read(context: ImportContext): Promise<ImportResult> {
   const { path, notes, faults } = context;
-  const resources = new GpuResources(context.options.gpuTres);
+  const resources = new GpusPerResourceUnit(context.options.gpuTres);
   const running = new Map<string, { readonly where: string; readonly hasGpus: boolean }>();
   const parseLine = (line: string, number: number): JsonObject | undefined => {
     const where = `${path}:${number}`;

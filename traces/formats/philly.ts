@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';
 import { RowError } from '../tables/row-errors.ts';
@@ -92,7 +92,7 @@ function addJob(context: ImportContext, builder: TraceBuilder, job: Json, where:
       session,
       submitMs: startMs - moved,
       durationMs: end - startMs,
-      shape: vectorForGpus(gpus * 1_000),
+      shape: defaultResourcesForGpus(gpus * 1_000),
     });
   }
 }

@@ -1,12 +1,12 @@
 import { NbosError } from '../../core/errors.ts';
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
+import { DcgmHardwareCollector } from './dcgm-hardware.ts';
 import { MAX_GPUS, MS_PER_S } from './fields.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { readFileHead } from './jobs/headers.ts';
-import { SiteSurvey } from './site.ts';
 
 const VERSION = 1;
 const COLUMNS = 'nbos_cells user kernel cell start end gpu_use gpus gpu_mb'.split(' ');
@@ -29,7 +29,7 @@ interface Kernel {
 
 async function readKernels(
   { path, faults, onProgress }: ImportContext,
-  survey: SiteSurvey,
+  survey: DcgmHardwareCollector,
 ): Promise<Map<string, Kernel>> {
   const [header] = (await readFileHead(path)).headers;
   const kernels = new Map<string, Kernel>();
@@ -57,7 +57,7 @@ async function readKernels(
 /** Each kernel that used a GPU is a session, with all its cells. */
 async function read(context: ImportContext): Promise<ImportResult> {
   const { path, notes, name, source, licence } = context;
-  const survey = new SiteSurvey();
+  const survey = new DcgmHardwareCollector();
   const builder = new TraceBuilder();
   let uncertainWork = 0;
   for (const [id, { cells, ...span }] of await readKernels(context, survey)) {
@@ -67,7 +67,7 @@ async function read(context: ImportContext): Promise<ImportResult> {
     }
     const session = builder.addSession({ id, ...span, gpuMemoryMb: survey.peakMbOf(id) });
     for (const { startMs, endMs, gpus, isUncertain } of cells.values()) {
-      const [durationMs, shape] = [endMs - startMs, vectorForGpus(gpus * 1_000)];
+      const [durationMs, shape] = [endMs - startMs, defaultResourcesForGpus(gpus * 1_000)];
       builder.addCell({ session, submitMs: startMs, durationMs, shape });
       if (!isUncertain) continue;
       notes.add('gpu-use-assumed', 'cells that held a GPU are taken to have used it', `"${id}"`);

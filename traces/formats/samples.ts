@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, type ResourceVector } from '../../core/state/resources.ts';
 import { growableFloat64, growableUint16, growableUint32 } from '../../util/growable-array.ts';
 import type { SessionInput, TraceBuilder } from '../native/build.ts';
 import { MS_PER_S } from './fields.ts';
@@ -118,7 +118,7 @@ export interface SessionGpuSamples {
 function shapeOf(parts: Iterable<number>): ResourceVector {
   const gpus = [...parts].reduce((sum, part) => sum + part, 0);
   const millis = Math.floor(gpus * 1_000 + 1e-6);
-  return vectorForGpus(millis > 1_000 ? Math.round(gpus) * 1_000 : millis);
+  return defaultResourcesForGpus(millis > 1_000 ? Math.round(gpus) * 1_000 : millis);
 }
 
 /**

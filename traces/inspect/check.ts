@@ -6,7 +6,7 @@ import { type LoadedTrace, type LoadOptions, loadTrace } from '../formats/load.t
 import { readNativeTables } from '../formats/native.ts';
 import { readColumnsFile } from '../native/columns-reader.ts';
 import { COLUMNS_FILE, readNativeHeader } from '../native/header.ts';
-import { byShare, ImportNoteList } from '../native/import-notes.ts';
+import { ImportNoteList, sortNotesByShare } from '../native/import-notes.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
 import { RowErrorList } from '../tables/row-errors.ts';
 import { type ClusterSize, oversizeWarnings, traceWarningsOf } from './trace-warnings.ts';
@@ -31,7 +31,7 @@ export interface TraceCheckResult {
 }
 
 /** The cluster to check a trace against. Without `hosts`, only the size of a host is checked. */
-export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
+export type ClusterToCheckAgainst = Pick<ClusterSize, 'gpusPerHost'> & {
   readonly hosts?: number | undefined;
   /**
    * Adapts the trace to the cluster's hosts as a simulation would, and reports the affected cells
@@ -51,7 +51,7 @@ export type CheckedCluster = Pick<ClusterSize, 'gpusPerHost'> & {
 export async function checkTrace(
   path: string,
   options: LoadOptions = {},
-  cluster?: CheckedCluster,
+  cluster?: ClusterToCheckAgainst,
 ): Promise<TraceCheckResult> {
   const findings: TraceFinding[] = [];
   const faults = new RowErrorList(true);
@@ -74,14 +74,17 @@ export async function checkTrace(
   const severity = options.badRows === 'drop' && trace !== undefined ? 'warning' : 'error';
   findings.push(...faults.list().map((fault) => ({ severity, ...fault }) as const));
   const usable = findings.every((f) => f.severity !== 'error');
-  return { usable, findings: byShare(findings), trace };
+  return { usable, findings: sortNotesByShare(findings), trace };
 }
 
 /**
  * Reports the cells that a simulation on this cluster would drop, clip or reject. These are
  * warnings, but it is an error if every cell needs a GPU type that the cluster lacks.
  */
-function misfits(loaded: LoadedTrace, fit: NonNullable<CheckedCluster['fit']>): TraceFinding[] {
+function misfits(
+  loaded: LoadedTrace,
+  fit: NonNullable<ClusterToCheckAgainst['fit']>,
+): TraceFinding[] {
   const notes = new ImportNoteList();
   const { cells } = fit(loaded, notes);
   return notes.list().map((note) => {
@@ -173,7 +176,7 @@ function oddities(trace: Trace): TraceFinding[] {
 const COUNTED = ['time-backwards', 'overlap', 'duplicate-cells'];
 
 /** Warnings about the trace as a whole. */
-function suspicions(trace: Trace, cluster: CheckedCluster | undefined): TraceFinding[] {
+function suspicions(trace: Trace, cluster: ClusterToCheckAgainst | undefined): TraceFinding[] {
   const { hosts, gpusPerHost = 0 } = cluster ?? {};
   const warnings =
     hosts === undefined

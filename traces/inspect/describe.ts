@@ -1,19 +1,19 @@
-import { knownGpuMemory } from '../native/gpu-memory.ts';
+import { sortedSessionGpuMemoryMb } from '../native/gpu-memory.ts';
 import {
   busyShares,
   cellGapsOf,
-  dispersionOf,
-  gpuChangeShare,
+  gpuCountChangeShare,
   gpuTimeOf,
-  meanGapBySize,
+  longestCellsTimeShare,
+  meanCellGapBySessionSize,
   openSessionsOverTime,
   type StepFunction,
+  submissionDispersionIndex,
   timeWeightedQuantiles,
-  topPercentShare,
 } from '../native/measures.ts';
 import { mean, quantileSorted, sortedCopy } from '../native/quantiles.ts';
 import type { Trace } from '../native/trace.ts';
-import { idealGpuUsageOf, oracleGpuMs, oracleHostGpuMs } from './oracle.ts';
+import { idealGpuMs, idealGpuUsageOf, idealWholeHostGpuMs } from './ideal-gpu-usage.ts';
 import { type ClusterSize, type TraceWarning, traceWarningsOf } from './trace-warnings.ts';
 
 export type { ClusterSize, TraceWarning } from './trace-warnings.ts';
@@ -67,7 +67,7 @@ export interface TraceDescription {
   readonly dispersion: { readonly minute: number; readonly hour: number; readonly day: number };
   /**
    * Mean minutes between consecutive cell submissions of a session. Has one value for each group of
-   * sessions in SIZE_CLASSES, from those with the fewest cells to those with the most.
+   * sessions in SESSION_SIZE_QUANTILES, from those with the fewest cells to those with the most.
    */
   readonly meanGapBySize: readonly number[];
   readonly busyGpuHours: number;
@@ -100,7 +100,7 @@ export function describeTrace(trace: Trace, cluster?: ClusterSize): TraceDescrip
     (_, s) => sessions.firstCell[s + 1]! - sessions.firstCell[s]!,
   );
   const lives = sessions.endMs.map((end, s) => end - sessions.startMs[s]!);
-  const memory = Float64Array.from(knownGpuMemory(trace));
+  const memory = Float64Array.from(sortedSessionGpuMemoryMb(trace));
   const over = [
     overTime('open sessions', 'sessions', open, 1, endMs),
     overTime('reserved GPUs', 'GPUs', reserved, 1000, endMs),
@@ -127,17 +127,17 @@ export function describeTrace(trace: Trace, cluster?: ClusterSize): TraceDescrip
       ...(memory.length > 0 ? [ofValues('GPU memory of a session', 'GB', memory, 1000)] : []),
     ],
     gpuShares: sharesOf(gpus),
-    gpuChangeShare: gpuChangeShare(trace),
-    topPercentShare: topPercentShare(trace),
+    gpuChangeShare: gpuCountChangeShare(trace),
+    topPercentShare: longestCellsTimeShare(trace),
     dispersion: {
-      minute: dispersionOf(trace, MINUTE_MS),
-      hour: dispersionOf(trace, HOUR_MS),
-      day: dispersionOf(trace, DAY_MS),
+      minute: submissionDispersionIndex(trace, MINUTE_MS),
+      hour: submissionDispersionIndex(trace, HOUR_MS),
+      day: submissionDispersionIndex(trace, DAY_MS),
     },
-    meanGapBySize: meanGapBySize(trace),
-    busyGpuHours: oracleGpuMs(oracle, endMs) / HOUR_MS,
+    meanGapBySize: meanCellGapBySessionSize(trace),
+    busyGpuHours: idealGpuMs(oracle, endMs) / HOUR_MS,
     reservedGpuHours: reservedGpuMs / HOUR_MS,
-    wholeHostGpuHours: oracleHostGpuMs(oracle, endMs, gpusPerHost) / HOUR_MS,
+    wholeHostGpuHours: idealWholeHostGpuMs(oracle, endMs, gpusPerHost) / HOUR_MS,
     ...(cluster && { load: loadOf(cluster, endMs, busyGpuMs, reservedGpuMs, over[2], over[1]) }),
     warnings: traceWarningsOf(trace, cluster),
   };

@@ -1,5 +1,5 @@
 import { assert, NbosError } from '../../core/errors.ts';
-import { maxOf, type ResourceVector, vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus, maxOf, type ResourceVector } from '../../core/state/resources.ts';
 import {
   growableFloat64,
   growableUint8,
@@ -383,7 +383,7 @@ export class TraceBuilder {
         const own = this.#shapes.shapes[number]!;
         shape = shape === undefined ? own : maxOf(shape, own);
       }
-      sessions.shape[s] = this.#shapes.numberOf(shape ?? vectorForGpus(0));
+      sessions.shape[s] = this.#shapes.numberOf(shape ?? defaultResourcesForGpus(0));
     }
     const shapes = new Renumbering(this.#shapes.shapes.length);
     shapes.apply(sessions.shape);

@@ -7,13 +7,13 @@ import { type Trace, UNKNOWN_MB } from './trace.ts';
 export const MAX_GPU_MEMORY_MB = 1e7;
 
 /** The GPU memory of the sessions for which the trace gives it, in MB, smallest first. */
-export function knownGpuMemory({ sessions }: Trace): number[] {
+export function sortedSessionGpuMemoryMb({ sessions }: Trace): number[] {
   return (sessions.gpuMemoryMb ?? []).filter((mb) => mb !== UNKNOWN_MB).sort((a, b) => a - b);
 }
 
 /** Describes the sizes that a trace gives: "0.5 to 14 GB in 17 sessions"; '' if it gives none. */
 export function gpuMemoryText(trace: Trace): string {
-  const known = knownGpuMemory(trace);
+  const known = sortedSessionGpuMemoryMb(trace);
   if (known.length === 0) return '';
   const ends = new Set([known[0]!, known.at(-1)!].map((mb) => formatShortNumber(mb / 1000)));
   const of = known.length < trace.sessions.count ? `${formatShortNumber(known.length)} of ` : '';

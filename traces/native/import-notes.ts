@@ -23,7 +23,7 @@ const CHANGES = {
 /**
  * GPU time of the source file that the import dropped, shortened, estimated or found unrunnable.
  */
-export interface ChangedWork {
+export interface GpuTimeChangedByImport {
   readonly change: keyof typeof CHANGES;
   /** text for the user that says which jobs or cells are affected, and why */
   readonly what: string;
@@ -46,7 +46,7 @@ export function isChangedWorkNote(text: string): boolean {
 }
 
 /** The work of all cells, in thousandths of a GPU times ms. */
-export function totalCellWork({ cells, shapes }: Trace): number {
+export function totalCellGpuMillisMs({ cells, shapes }: Trace): number {
   let sum = 0;
   for (let c = 0; c < cells.count; c++)
     sum += shapes[cells.shape[c]!]!.gpuMillis * cells.durationMs[c]!;
@@ -76,7 +76,7 @@ export class ImportNoteList {
    * The GPU time that each import warning affects, by warning code. `weigh` later writes these
    * amounts into the warnings' messages, as percentages of all GPU-hours.
    */
-  readonly #changes = new Map<string, ChangedWork>();
+  readonly #changes = new Map<string, GpuTimeChangedByImport>();
   /** the codes of the warnings that mean another demand for GPUs than the source has */
   readonly #demandChanges = new Set<string>();
 
@@ -139,7 +139,11 @@ export class ImportNoteList {
    * Records how much GPU time the import warning `code` affects, and how (for example, 'dropped').
    * Does nothing if that warning was never added.
    */
-  concerns(code: string, change: ChangedWork['change'], amount: ChangedWork['amount']): void {
+  concerns(
+    code: string,
+    change: GpuTimeChangedByImport['change'],
+    amount: GpuTimeChangedByImport['amount'],
+  ): void {
     const note = this.#notes.get(code);
     if (note === undefined) return;
     this.#changes.set(code, { change, what: note.message, amount });
@@ -165,8 +169,8 @@ export class ImportNoteList {
    */
   weigh(kept: Trace): void {
     if (this.#changes.size === 0) return;
-    const all = totalCellWork(kept);
-    const amountOf = (code: string, { amount }: ChangedWork): number => {
+    const all = totalCellGpuMillisMs(kept);
+    const amountOf = (code: string, { amount }: GpuTimeChangedByImport): number => {
       if (amount !== 'unknown') return amount === 'all' ? all : amount;
       return (all * this.#notes.get(code)!.count) / Math.max(1, kept.cells.count);
     };
@@ -196,12 +200,12 @@ export class ImportNoteList {
 
   /** All notes, sorted by the share of GPU-hours that they affect, largest first. */
   list(): ImportNote[] {
-    return byShare(
+    return sortNotesByShare(
       Array.from(this.#notes, ([key, note]) => ({ code: key.split(' ')[0]!, ...note })),
     );
   }
 }
 
-export function byShare<N extends ImportNote>(notes: readonly N[]): N[] {
+export function sortNotesByShare<N extends ImportNote>(notes: readonly N[]): N[] {
   return [...notes].sort((a, b) => (b.share ?? -1) - (a.share ?? -1));
 }

@@ -1,18 +1,18 @@
-import { sortByTime } from './order.ts';
 import { sortedCopy } from './quantiles.ts';
+import { sortByTime } from './sort-by-time.ts';
 import type { Trace } from './trace.ts';
 
 const MINUTE_MS = 60_000;
 
 /** Times between the cells of one session, ms, in the order of the cells. */
-export interface GapColumns {
+export interface InterCellGaps {
   /** time from each cell's submission to the submission of the next cell in the same session */
   readonly gapMs: Float64Array;
   /** from a cell's end (submission + duration) to the next submission; negative if cells overlap */
   readonly thinkMs: Float64Array;
 }
 
-export function cellGapsOf(trace: Trace): GapColumns {
+export function cellGapsOf(trace: Trace): InterCellGaps {
   const { sessions, cells } = trace;
   const gapMs = new Float64Array(cells.count);
   const thinkMs = new Float64Array(cells.count);
@@ -141,7 +141,7 @@ export function timeWeightedQuantiles(
 }
 
 /** Variance over mean of the number of submissions in whole bins of `binMs`; 1 is Poisson. */
-export function dispersionOf(trace: Trace, binMs: number): number {
+export function submissionDispersionIndex(trace: Trace, binMs: number): number {
   const bins = Math.floor(trace.endMs / binMs);
   const counts = new Float64Array(bins);
   for (const submit of trace.cells.submitMs) {
@@ -157,7 +157,7 @@ export function dispersionOf(trace: Trace, binMs: number): number {
 }
 
 /** The fraction of a trace's total run time that is spent in the longest 1 % of its cells. */
-export function topPercentShare(trace: Trace): number {
+export function longestCellsTimeShare(trace: Trace): number {
   const sorted = sortedCopy(trace.cells.durationMs);
   let all = 0;
   for (const duration of sorted) all += duration;
@@ -169,7 +169,7 @@ export function topPercentShare(trace: Trace): number {
 }
 
 /** Share of the sessions with cells in which not all cells use the same number of GPUs. */
-export function gpuChangeShare(trace: Trace): number {
+export function gpuCountChangeShare(trace: Trace): number {
   const { sessions, cells, shapes } = trace;
   let changing = 0;
   let counted = 0;
@@ -192,13 +192,13 @@ export function gpuChangeShare(trace: Trace): number {
  * Boundaries for grouping sessions by their number of cells, as quantiles. The first group is the
  * smallest 25 % of the sessions, and the last is the largest 10 %.
  */
-export const SIZE_CLASSES = [0, 0.25, 0.5, 0.75, 0.9, 1] as const;
+export const SESSION_SIZE_QUANTILES = [0, 0.25, 0.5, 0.75, 0.9, 1] as const;
 
 /**
  * Mean minutes between consecutive cell submissions of a session. Returns one value for each group
- * of sessions in SIZE_CLASSES, from those with the fewest cells to those with the most.
+ * of sessions in SESSION_SIZE_QUANTILES, from those with the fewest cells to those with the most.
  */
-export function meanGapBySize(trace: Trace): number[] {
+export function meanCellGapBySessionSize(trace: Trace): number[] {
   const { sessions, cells } = trace;
   const { firstCell } = sessions;
   const order = Uint32Array.from({ length: sessions.count }, (_, s) => s).filter(
@@ -206,10 +206,10 @@ export function meanGapBySize(trace: Trace): number[] {
   );
   const size = (s: number): number => firstCell[s + 1]! - firstCell[s]!;
   order.sort((a, b) => size(a) - size(b) || a - b);
-  return SIZE_CLASSES.slice(1).map((to, k) => {
+  return SESSION_SIZE_QUANTILES.slice(1).map((to, k) => {
     let sum = 0;
     let gaps = 0;
-    const from = Math.floor(SIZE_CLASSES[k]! * order.length);
+    const from = Math.floor(SESSION_SIZE_QUANTILES[k]! * order.length);
     for (const s of order.subarray(from, Math.floor(to * order.length))) {
       sum += cells.submitMs[firstCell[s + 1]! - 1]! - cells.submitMs[firstCell[s]!]!;
       gaps += size(s) - 1;

@@ -3,7 +3,7 @@ import { NbosError } from '../../core/errors.ts';
 import { fitsIn, type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import { TraceBuilder } from './build.ts';
 import { cellInputOf } from './copy.ts';
-import { type ImportNoteList, percentText, totalCellWork } from './import-notes.ts';
+import { type ImportNoteList, percentText, totalCellGpuMillisMs } from './import-notes.ts';
 import type { Trace } from './trace.ts';
 
 /** What to do with a cell that needs more resources than any host has; see `fitToHosts`. */
@@ -86,7 +86,7 @@ function refusal(trace: Trace, fits: readonly boolean[], largest: Shape): NbosEr
     'trace-oversize',
     `${trace.name}: ${place}; the largest host has ${describe(largest)}` +
       (count > 1
-        ? ` (${count} such cells, ${percentText(work / Math.max(1, totalCellWork(trace)))} of the GPU-hours)`
+        ? ` (${count} such cells, ${percentText(work / Math.max(1, totalCellGpuMillisMs(trace)))} of the GPU-hours)`
         : ''),
     `${hasMoreGpus ? SPREADING : ''}Use larger hosts, --oversize drop or --oversize clip.`,
   );

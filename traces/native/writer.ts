@@ -4,11 +4,11 @@ import { join, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { CsvWriter, ESCAPES_FORMULAS_KEY } from '../../util/files/csv.ts';
 import {
+  AtomicOutputFile,
   makeFolder,
-  OutputFile,
   temporaryName,
   unwritableError,
-  writeWholeFile,
+  writeFileAtomicallySync,
 } from '../../util/files/output.ts';
 import { columnsFileParts } from './columns.ts';
 import {
@@ -27,8 +27,8 @@ import {
   PRIORITY_COLUMN,
   SESSIONS_FILE,
 } from './header.ts';
-import { sortByTime } from './order.ts';
 import type { RecordedSite } from './site.ts';
+import { sortByTime } from './sort-by-time.ts';
 import { type ImportNote, type Trace, UNKNOWN_MB } from './trace.ts';
 
 const MILLIS_PER_GPU = 1_000;
@@ -92,7 +92,7 @@ export function writeNativeTrace(
       ...(notes.length > 0 && { notes }),
       ...(options.site && { site: options.site }),
     };
-    writeWholeFile(join(folder, HEADER_FILE), `${JSON.stringify(header, null, 2)}\n`);
+    writeFileAtomicallySync(join(folder, HEADER_FILE), `${JSON.stringify(header, null, 2)}\n`);
     moveIntoPlace(folder, target);
   } catch (error) {
     rmSync(folder, { recursive: true, force: true });
@@ -242,7 +242,7 @@ function cellsBySubmission({ sessions, cells }: Trace): Uint32Array {
 }
 
 function writeColumns(trace: Trace, path: string): void {
-  const file = new OutputFile(path);
+  const file = new AtomicOutputFile(path);
   try {
     for (const part of columnsFileParts(trace)) file.write(part);
     file.close();

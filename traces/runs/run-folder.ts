@@ -5,17 +5,17 @@ import { REPORTS, type ReportColumn, type ReportName } from '../../core/record/c
 import { CsvWriter, ESCAPES_FORMULAS_KEY, formulaUnescaperFor } from '../../util/files/csv.ts';
 import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
 import {
+  AtomicOutputFile,
   makeFolder,
-  OutputFile,
   unwritableError,
-  writeWholeFile,
+  writeFileAtomicallySync,
 } from '../../util/files/output.ts';
-import { readVersioned } from '../../util/files/versioned.ts';
+import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
 import { growableFloat64 } from '../../util/growable-array.ts';
 import { tablePath } from '../native/header.ts';
-import { headersIn, readHead } from '../tables/header.ts';
+import { candidateHeadersIn, readHead } from '../tables/header.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
-import { COLUMNS_FROM_VERSION_1, RETIRED_COLUMNS, runFromVersion1 } from './run-version-1.ts';
+import { COLUMNS_FROM_VERSION_1, RETIRED_COLUMNS, upgradeRunMetadataV1 } from './run-version-1.ts';
 
 /**
  * The metadata file of a run's result folder. It is written last, so it marks the run as finished.
@@ -103,12 +103,12 @@ export class RunFolder {
    * @throws NbosError file-unwritable
    */
   write(name: string, content: string | Uint8Array): void {
-    writeWholeFile(join(this.path, name), content);
+    writeFileAtomicallySync(join(this.path, name), content);
   }
 
   /** Opens a file in the run folder for incremental writing. @throws NbosError file-unwritable */
-  file(name: string): OutputFile {
-    const file = new OutputFile(join(this.path, name));
+  file(name: string): AtomicOutputFile {
+    const file = new AtomicOutputFile(join(this.path, name));
     this.#open.push(file);
     return file;
   }
@@ -122,7 +122,7 @@ export class RunFolder {
       ...run,
       ...(escapes ? { [ESCAPES_FORMULAS_KEY]: true } : {}),
     };
-    writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
+    writeFileAtomicallySync(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
   }
 
   /** Discards unclosed writers' temporary files, and the folder if it is new and empty. */
@@ -192,8 +192,8 @@ export function readRun(path: string): RunMetadata {
       'Run it again.',
     );
   const expected = { format: RUN_FORMAT, version: RUN_VERSION };
-  const run = readVersioned(file, expected, { hint: 'Check the path, or run it again.' });
-  return (run.version === 1 ? runFromVersion1(run) : run) as RunMetadata;
+  const run = readVersionedJsonFile(file, expected, { hint: 'Check the path, or run it again.' });
+  return (run.version === 1 ? upgradeRunMetadataV1(run) : run) as RunMetadata;
 }
 
 /** One of a run's CSV reports, such as cells.csv, loaded into memory as one array per column. */
@@ -241,7 +241,7 @@ export async function readReport(
   const run = existsSync(join(folder, RUN_FILE)) ? readRun(folder) : undefined;
   const plain = formulaUnescaperFor(run);
   const migrated = run?.version === 1 ? COLUMNS_FROM_VERSION_1[name] : {};
-  const inFile = headersIn(await readHead(path))[0]?.names ?? [];
+  const inFile = candidateHeadersIn(await readHead(path))[0]?.names ?? [];
   const retired = (RETIRED_COLUMNS[name] ?? [])
     .filter((column) => inFile.includes(column))
     .map((column): ReportColumn => ({ name: column, kind: 'number', meaning: '' }));

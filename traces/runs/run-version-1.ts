@@ -93,7 +93,7 @@ function traceOfVersion1(source: Version1Source): TraceFile | undefined {
  * Upgrades a parsed run.json of version 1: converts `source` (the trace's origin) to today's
  * layout.
  */
-export function runFromVersion1<Run extends Members>(run: Run): Run {
+export function upgradeRunMetadataV1<Run extends Members>(run: Run): Run {
   const source = (run['source'] ?? {}) as Version1Source;
   const trace = traceOfVersion1(source);
   if (trace === undefined) return run;

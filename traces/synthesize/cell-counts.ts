@@ -1,10 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
 import type { UniformGenerator } from '../random.ts';
 import type { Profile } from './profiles.ts';
-import { quantileFromTable } from './tables.ts';
+import { quantileFromTable } from './quantile-tables.ts';
 
 /** How many cells each synthetic session has. Sessions are ordered from fewest cells to most. */
-export interface SessionSizes {
+export interface SessionCellCounts {
   /** each session's quantile by number of cells, from 0 (fewest cells) to 1 (most cells) */
   readonly rank: Float64Array;
   /** each session's cell count, at least 1; ascending, except for rounding differences */
@@ -23,7 +23,7 @@ export function drawCellCounts(
   sessions: number,
   cells: number | undefined,
   uniform: UniformGenerator,
-): SessionSizes {
+): SessionCellCounts {
   const rank = new Float64Array(sessions);
   const drawn = new Float64Array(sessions);
   for (let s = 0; s < sessions; s++) {

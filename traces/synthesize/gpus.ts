@@ -1,11 +1,11 @@
 import type { UniformGenerator } from '../random.ts';
-import type { SessionSizes } from './cell-counts.ts';
-import { GPU_CHANGE_BY_SIZE, GPU_CHOICES, type Profile } from './profiles.ts';
-import { interpolateColumn, normalCdf, quantileFromTable } from './tables.ts';
+import type { SessionCellCounts } from './cell-counts.ts';
+import { GPU_CHANGE_BY_SIZE, GPU_COUNT_CHOICES, type Profile } from './profiles.ts';
+import { interpolateColumn, normalCdf, quantileFromTable } from './quantile-tables.ts';
 
 /**
  * How many GPUs the cells of each synthetic session use. A session may change its GPU count once,
- * from `before` to `after`; both are indexes into GPU_CHOICES.
+ * from `before` to `after`; both are indexes into GPU_COUNT_CHOICES.
  */
 export interface SessionGpuCounts {
   readonly before: Uint8Array;
@@ -22,9 +22,9 @@ const WEIGHT_ROUNDS = 40;
  * match the profile. A count that earlier sessions got too often becomes less likely for the next
  * session (error diffusion), so the shares are off by at most about one session's cells.
  */
-export function drawGpus(
+export function drawSessionGpuCounts(
   profile: Profile,
-  sizes: SessionSizes,
+  sizes: SessionCellCounts,
   durationScore: Float64Array,
   normal: () => number,
   uniform: UniformGenerator,
@@ -57,7 +57,7 @@ export function drawGpus(
 }
 
 /**
- * Picks an index into GPU_CHOICES, other than `not`, with a probability proportional to its weight
+ * Picks an index into GPU_COUNT_CHOICES, other than `not`, with a probability proportional to its weight
  * in `owed`. `u` is a uniform random number.
  */
 function pick(owed: readonly number[], u: number, not: number): number {
@@ -75,7 +75,7 @@ function pick(owed: readonly number[], u: number, not: number): number {
 }
 
 function oddsAt(profile: Profile, weights: readonly number[], rank: number): number[] {
-  const odds = GPU_CHOICES.map(
+  const odds = GPU_COUNT_CHOICES.map(
     (_, g) => interpolateColumn(profile.gpuBySize, rank, g + 1) * weights[g]!,
   );
   const sum = odds[0]! + odds[1]! + odds[2]!;

@@ -1,16 +1,16 @@
-import { vectorForGpus } from '../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
 import { normalGenerator, seededGenerator, stratifiedNormals } from '../random.ts';
-import { drawCellCounts, type SessionSizes } from './cell-counts.ts';
-import { drawGpus, type SessionGpuCounts } from './gpus.ts';
-import { GPU_CHOICES, type Profile } from './profiles.ts';
+import { drawCellCounts, type SessionCellCounts } from './cell-counts.ts';
+import { drawSessionGpuCounts, type SessionGpuCounts } from './gpus.ts';
+import { GPU_COUNT_CHOICES, type Profile } from './profiles.ts';
+import { interpolateColumn, NormalScoreToTime } from './quantile-tables.ts';
 import { type CellTimes, fitSessionLifetimes } from './session-lifetimes.ts';
 import { drawStartTimes } from './start-times.ts';
-import { interpolateColumn, ScoreToValue } from './tables.ts';
 
-/** Options of `synthesizePopulation`, which generates synthetic traces of 30 days or more. */
-export interface PopulationRequest {
+/** Options of `synthesizeLongTrace`, which generates synthetic traces of 30 days or more. */
+export interface LongTraceRequest {
   readonly profile: Profile;
   readonly sessions: number;
   /** length of the trace, hours, at least 720 */
@@ -45,14 +45,14 @@ const PHASE_NEWS = Math.sqrt(1 - PHASE_MEMORY ** 2);
  * times from the profile's quantile tables. Swaps times between sessions until every session fits
  * into the trace, and finally chooses GPU counts and start times.
  */
-export function synthesizePopulation(request: PopulationRequest): Trace {
+export function synthesizeLongTrace(request: LongTraceRequest): Trace {
   const { profile, sessions, hours, seed } = request;
   const sizes = drawCellCounts(profile, sessions, request.cells, seededGenerator(seed, 'sizes'));
   const tendency = stratifiedNormals(sessions, seededGenerator(seed, 'duration-tendency'));
   const times = drawTimes(request, sizes, tendency);
   const limits = drawLimits(request, seededGenerator(seed, 'limits'));
   const lives = fitSessionLifetimes(times, sizes, limits, seededGenerator(seed, 'fit'));
-  const gpus = drawGpus(
+  const gpus = drawSessionGpuCounts(
     profile,
     sizes,
     tendency,
@@ -78,21 +78,21 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
  * A random maximum lifetime in minutes for each session: 93 to 100 % of the trace's length, or of
  * 30 days if the trace is longer.
  */
-function drawLimits({ sessions, hours }: PopulationRequest, uniform: () => number): Float64Array {
+function drawLimits({ sessions, hours }: LongTraceRequest, uniform: () => number): Float64Array {
   const max = Math.min(hours, PUBLISHED_TRACE_HOURS) * 60 - START_PAD_MIN - 1;
   return Float64Array.from({ length: sessions }, () => Math.floor(max * (0.93 + 0.07 * uniform())));
 }
 
 function drawTimes(
-  { profile, sessions, seed, gapFactor }: PopulationRequest,
-  sizes: SessionSizes,
+  { profile, sessions, seed, gapFactor }: LongTraceRequest,
+  sizes: SessionCellCounts,
   tendency: Float64Array,
 ): CellTimes {
   const total = sizes.firstCell[sessions]!;
   const duration = new Uint32Array(total);
   const think = new Uint32Array(total);
-  const durations = new ScoreToValue(profile, profile.durationMin, profile.durationBySize);
-  const thinks = new ScoreToValue(profile, profile.thinkMin, profile.thinkBySize);
+  const durations = new NormalScoreToTime(profile, profile.durationMin, profile.durationBySize);
+  const thinks = new NormalScoreToTime(profile, profile.thinkMin, profile.thinkBySize);
   const absence = stratifiedNormals(sessions, seededGenerator(seed, 'think-tendency'));
   const durationNormal = normalGenerator(seededGenerator(seed, 'durations'));
   const thinkNormal = normalGenerator(seededGenerator(seed, 'thinks'));
@@ -130,8 +130,8 @@ function effectAt(effect: Profile['thinkBySize'], rank: number) {
 }
 
 function assemble(
-  { profile, hours, seed }: PopulationRequest,
-  sizes: SessionSizes,
+  { profile, hours, seed }: LongTraceRequest,
+  sizes: SessionCellCounts,
   times: CellTimes,
   gpus: SessionGpuCounts,
   starts: Float64Array,
@@ -146,7 +146,7 @@ function assemble(
   const order = Uint32Array.from({ length: sessions }, (_, s) => s);
   order.sort((a, b) => firstMs[a]! - firstMs[b]! || a - b);
   const digits = String(sessions).length;
-  const shapes = GPU_CHOICES.map((gpus) => vectorForGpus(gpus * 1000));
+  const shapes = GPU_COUNT_CHOICES.map((gpus) => defaultResourcesForGpus(gpus * 1000));
   const builder = new TraceBuilder();
   for (let k = 0; k < sessions; k++) {
     const s = order[k]!;

@@ -15,7 +15,7 @@ export type PercentileTable = readonly (readonly [percent: number, value: number
  * cell count, 0 … 1. `mean` and `deviation` describe the times in such sessions as normal scores
  * (ranks mapped to a standard normal). `between` is the standard deviation of the session means.
  */
-export type SizeEffect = readonly (readonly [
+export type SessionSizeEffectTable = readonly (readonly [
   size: number,
   mean: number,
   deviation: number,
@@ -31,8 +31,8 @@ export interface Profile {
   readonly cells: PercentileTable;
   readonly durationMin: PercentileTable;
   readonly thinkMin: PercentileTable;
-  readonly durationBySize: SizeEffect;
-  readonly thinkBySize: SizeEffect;
+  readonly durationBySize: SessionSizeEffectTable;
+  readonly thinkBySize: SessionSizeEffectTable;
   /**
    * Correlation, across sessions, between a session's mean cell run time and its mean pause between
    * cells. Both are measured as ranks mapped to a standard normal distribution.
@@ -63,7 +63,7 @@ export interface Profile {
 }
 
 /** The numbers of GPUs that a cell of a synthetic trace can request. */
-export const GPU_CHOICES = [1, 4, 8] as const;
+export const GPU_COUNT_CHOICES = [1, 4, 8] as const;
 
 /**
  * Relative odds that a session uses 1, 4 or 8 GPUs, by `size`: its rank by cell count, 0 … 1. The
@@ -107,7 +107,7 @@ export const GPU_CHANGE_BY_SIZE = [
   [1.0, 0.25],
 ] as const;
 
-const DURATION_BY_SIZE: SizeEffect = [
+const DURATION_BY_SIZE: SessionSizeEffectTable = [
   [0.02, -0.9, 0.9, 0.8],
   [0.1, -0.25, 1.4, 1.0],
   [0.2, 0.1, 1.36, 0.95],
@@ -123,7 +123,7 @@ const DURATION_BY_SIZE: SizeEffect = [
   [0.99, -0.4, 0.92, 0.36],
 ];
 
-const THINK_BY_SIZE: SizeEffect = [
+const THINK_BY_SIZE: SessionSizeEffectTable = [
   [0.1, 1.3, 1.7, 1.0],
   [0.2, 1.12, 1.6, 0.82],
   [0.3, 0.88, 1.38, 0.78],
@@ -143,7 +143,7 @@ const THINK_BY_SIZE: SizeEffect = [
  * times: their mean moves by `shift` standard deviations. This calibrates the share of time in
  * which the median synthetic session is busy to that of the published trace.
  */
-function shiftedMiddle(effect: SizeEffect, shift: number): SizeEffect {
+function shiftedMiddle(effect: SessionSizeEffectTable, shift: number): SessionSizeEffectTable {
   return effect.map(([size, mean, deviation, between]) => [
     size,
     mean + (size > 0.05 && size < 0.75 ? shift : 0),

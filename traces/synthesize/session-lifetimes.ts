@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import type { UniformGenerator } from '../random.ts';
-import type { SessionSizes } from './cell-counts.ts';
+import type { SessionCellCounts } from './cell-counts.ts';
 
 /**
  * For each synthetic cell, in whole minutes: its run time, and the user's pause (think time) before
@@ -14,7 +14,7 @@ export interface CellTimes {
 const TRIES = 48;
 
 /** Each session's lifetime in minutes, from its first submission to the end of its last cell. */
-export function sessionLifetimes(times: CellTimes, sizes: SessionSizes): Float64Array {
+export function sessionLifetimes(times: CellTimes, sizes: SessionCellCounts): Float64Array {
   const lives = new Float64Array(sizes.cells.length);
   for (let s = 0; s < lives.length; s++) {
     let life = 0;
@@ -36,7 +36,7 @@ export function sessionLifetimes(times: CellTimes, sizes: SessionSizes): Float64
  */
 export function fitSessionLifetimes(
   times: CellTimes,
-  sizes: SessionSizes,
+  sizes: SessionCellCounts,
   limits: Float64Array,
   uniform: UniformGenerator,
 ): Float64Array {
@@ -67,7 +67,7 @@ function shorten(
   s: number,
   reach: number,
   times: CellTimes,
-  sizes: SessionSizes,
+  sizes: SessionCellCounts,
   lives: Float64Array,
   limits: Float64Array,
   uniform: UniformGenerator,

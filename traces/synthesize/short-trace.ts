@@ -2,18 +2,18 @@ import { NbosError } from '../../core/errors.ts';
 import { formatPercent } from '../../core/text.ts';
 import { cellGapsOf, gpuTimeOf } from '../native/measures.ts';
 import { quantileSorted, sortedCopy } from '../native/quantiles.ts';
+import type { Trace } from '../native/trace.ts';
 import {
   copyWindow,
   cutTraceWindow,
-  padSessions,
+  extendSessionEnds,
   sample,
   splitSessions,
-} from '../native/sample.ts';
-import type { Trace } from '../native/trace.ts';
+} from '../native/trace-transforms.ts';
 import { seededGenerator, shuffle } from '../random.ts';
-import { PUBLISHED_TRACE_HOURS, synthesizePopulation } from './population.ts';
+import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './population.ts';
 import type { PercentileTable, Profile } from './profiles.ts';
-import { quantileFromTable } from './tables.ts';
+import { quantileFromTable } from './quantile-tables.ts';
 
 /** Options of `synthesizeWindow`, which generates synthetic traces shorter than 30 days. */
 export interface WindowRequest {
@@ -94,14 +94,14 @@ function populationFor(request: WindowRequest, attempt: number): Trace {
   // Estimate how many sessions the month must have for a window of `hours` to contain the requested
   // number: about 30 % are open at any moment, and another 0.5 % open in each hour.
   const needed = request.sessions / (0.29 + 0.005 * hours);
-  const whole = synthesizePopulation({
+  const whole = synthesizeLongTrace({
     profile,
     sessions: Math.ceil((1.3 + attempt / 2) * needed) + 20,
     hours: PUBLISHED_TRACE_HOURS,
     seed: seed + attempt * 0x100000000,
     gapFactor,
   });
-  return padSessions(splitSessions(whole, { gapMs: LEFT_AFTER_MS }), OPEN_AFTER_MS);
+  return extendSessionEnds(splitSessions(whole, { gapMs: LEFT_AFTER_MS }), OPEN_AFTER_MS);
 }
 
 /** Picks a random time window and random sessions in it; undefined if it has too few sessions. */

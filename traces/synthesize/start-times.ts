@@ -1,5 +1,5 @@
 import type { UniformGenerator } from '../random.ts';
-import type { SessionSizes } from './cell-counts.ts';
+import type { SessionCellCounts } from './cell-counts.ts';
 import type { CellTimes } from './session-lifetimes.ts';
 
 /**
@@ -32,7 +32,7 @@ export interface StartTimeConstraints {
  */
 export function drawStartTimes(
   times: CellTimes,
-  sizes: SessionSizes,
+  sizes: SessionCellCounts,
   lives: Float64Array,
   room: StartTimeConstraints,
   uniform: UniformGenerator,
@@ -66,7 +66,12 @@ function placeInSlack(u: number, preference: number): number {
   return Math.min(low / (low + high), 1 - Number.EPSILON);
 }
 
-function weekendShare(times: CellTimes, sizes: SessionSizes, s: number, start: number): number {
+function weekendShare(
+  times: CellTimes,
+  sizes: SessionCellCounts,
+  s: number,
+  start: number,
+): number {
   let minute = start;
   let weekend = 0;
   for (let c = sizes.firstCell[s]!; c < sizes.firstCell[s + 1]!; c++) {

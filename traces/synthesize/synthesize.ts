@@ -4,9 +4,9 @@ import {
   isPeopleProfileName,
   PEOPLE_PROFILE_NAMES,
   type PeopleProfileName,
-  synthesizePeople,
-} from './people.ts';
-import { PUBLISHED_TRACE_HOURS, synthesizePopulation } from './population.ts';
+  synthesizeLabOrClassTrace,
+} from './lab-and-class-traces.ts';
+import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './population.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
 import { synthesizeWindow } from './short-trace.ts';
 
@@ -75,7 +75,7 @@ export function synthesize(request: SynthesisRequest): Trace {
   const { peakGpus, busyShare } = request;
   if (hours >= PUBLISHED_TRACE_HOURS) {
     if (peakGpus !== undefined || busyShare !== undefined) refuse('peak and busy share', 'below');
-    return synthesizePopulation({ profile, sessions, hours, seed, cells, gapFactor });
+    return synthesizeLongTrace({ profile, sessions, hours, seed, cells, gapFactor });
   }
   if (cells !== undefined) refuse('a number of cells', 'of at least');
   return synthesizeWindow({ profile, sessions, hours, seed, gapFactor, peakGpus, busyShare });
@@ -92,7 +92,7 @@ function people(profile: PeopleProfileName, request: SynthesisRequest): Trace {
   const days = Math.ceil(hours / 24);
   requireRange('users times days', users * days, 1, MAX_USER_DAYS, true);
   requireRange('--run-factor', runFactor, 0.1, 1000, false);
-  return synthesizePeople({ profile, users, days, seed, gapFactor, runFactor });
+  return synthesizeLabOrClassTrace({ profile, users, days, seed, gapFactor, runFactor });
 }
 
 /** Options of `synthesizeDemo`, which generates the 17.5-hour demo workload. */

@@ -47,7 +47,7 @@ export async function readHead(path: string): Promise<string> {
 }
 
 /** Parses each of a file's first lines as a candidate for the table's header line. */
-export function headersIn(head: string): Header[] {
+export function candidateHeadersIn(head: string): Header[] {
   const headers: Header[] = [];
   const lines = head.split('\n');
   for (const [at, text] of lines.slice(0, MAX_LINES_ABOVE).entries()) {

@@ -7,7 +7,7 @@ import { readText } from './text.ts';
  * Length limit, in UTF-16 units, for one element of a streamed JSON array, and for all text outside
  * the array.
  */
-export const MAX_JSON_TEXT = 1 << 26;
+export const MAX_JSON_ELEMENT_CHARS = 1 << 26;
 const LONGEST_KEY = 256;
 const QUOTE = 34;
 const BACKSLASH = 92;
@@ -194,8 +194,11 @@ class Splitter {
   #keep(text: string, from: number, to: number): void {
     if (this.#listDepth > 0) this.#element += text.slice(from, to);
     else this.#outside += text.slice(from, to);
-    if (this.#element.length > MAX_JSON_TEXT || this.#outside.length > MAX_JSON_TEXT)
-      throw corrupt(this.#path, `one element is longer than ${MAX_JSON_TEXT} characters`);
+    if (
+      this.#element.length > MAX_JSON_ELEMENT_CHARS ||
+      this.#outside.length > MAX_JSON_ELEMENT_CHARS
+    )
+      throw corrupt(this.#path, `one element is longer than ${MAX_JSON_ELEMENT_CHARS} characters`);
   }
 
   #emit(): void {

@@ -2,7 +2,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../../util/files/input.ts';
 import { JSON_TOO_DEEP_TEXT, parseJson } from '../../util/files/json.ts';
 import type { Header } from './header.ts';
-import { MAX_JSON_TEXT, streamJsonLists } from './json-stream.ts';
+import { MAX_JSON_ELEMENT_CHARS, streamJsonLists } from './json-stream.ts';
 import { RowError, RowErrorList } from './row-errors.ts';
 import { readText } from './text.ts';
 
@@ -18,7 +18,7 @@ const MAX_COLUMNS = 10_000;
 const USUAL_LISTS = ['sessions', 'items', 'jobs'];
 const SURELY_LONGEST = 1_000;
 
-export interface JsonSearch {
+export interface JsonTableSearchOptions {
   /** dotted path of the JSON array that holds the table's rows; '' to detect the array */
   readonly list?: string;
   /** look for columns in all rows, not only in the first ones */
@@ -56,10 +56,10 @@ async function tableIn(path: string, text: string, list: string): Promise<JsonTa
  * `outer.inner`, and elements of lists as `list.0`. Undefined for a file that is no such table.
  * @throws NbosError file-corrupt
  */
-export async function jsonHeader(
+export async function inferJsonTableHeader(
   path: string,
   text: string,
-  { list = '', isThorough = false }: JsonSearch = {},
+  { list = '', isThorough = false }: JsonTableSearchOptions = {},
 ): Promise<Header | undefined> {
   const table = await tableIn(path, text, list);
   if (table === undefined) return undefined;
@@ -145,10 +145,10 @@ async function readJson(
     lines[0] = rest + lines[0]!;
     rest = lines.pop()!;
     lines.forEach(read);
-    if (rest.length > MAX_JSON_TEXT)
+    if (rest.length > MAX_JSON_ELEMENT_CHARS)
       throw corruptLine(
         `${path}:${position + 1}`,
-        `a line is longer than ${MAX_JSON_TEXT} characters`,
+        `a line is longer than ${MAX_JSON_ELEMENT_CHARS} characters`,
       );
   }
   read(rest);

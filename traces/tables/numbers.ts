@@ -24,7 +24,7 @@ export function decimalMarkIn(fields: Iterable<string>): DecimalMark {
 }
 
 /** Whether `text` could be two different numbers, because the decimal separator is unknown. */
-export function isAmbiguous(text: string, mark: DecimalMark): boolean {
+export function isAmbiguousNumber(text: string, mark: DecimalMark): boolean {
   return mark === 'unclear' && ONE_GROUP.test(text.trim());
 }
 

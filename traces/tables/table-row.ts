@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import type { ErrorCode } from '../../core/errors.ts';
 import type { NameInterner } from '../native/interning.ts';
-import { type DecimalMark, isAmbiguous, parseDecimal } from './numbers.ts';
+import { type DecimalMark, isAmbiguousNumber, parseDecimal } from './numbers.ts';
 import { RowError } from './row-errors.ts';
 import { type DateOrder, parseInstant, parseTimestampBytes } from './times.ts';
 
@@ -140,7 +140,7 @@ export class TableRow {
   fail(c: number, expected: string): never {
     const text = this.text(c);
     const shown = JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
-    if (isAmbiguous(text, this.#header.mark))
+    if (isAmbiguousNumber(text, this.#header.mark))
       this.refuse(
         'trace-bad-value',
         c,

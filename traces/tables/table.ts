@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream';
 import { CsvError, parse } from 'csv-parse';
 import { NbosError } from '../../core/errors.ts';
-import { findColumnIndex, type Header, headersIn, readHead } from './header.ts';
+import { candidateHeadersIn, findColumnIndex, type Header, readHead } from './header.ts';
 import { readJsonRows } from './json.ts';
 import { isParquet, readParquet } from './parquet.ts';
 import { RowErrorList } from './row-errors.ts';
@@ -14,7 +14,7 @@ export { TableRow } from './table-row.ts';
 export const MAX_LINE_BYTES = 1 << 20;
 
 /** The names of the columns that `readTable` should read. */
-export interface TableColumns {
+export interface TableColumnsToRead {
   readonly required: readonly string[];
   readonly optional?: readonly string[];
   /** overrides header detection, as for a file whose first line is already data */
@@ -58,7 +58,7 @@ const QUOTE_BYTE = 34;
  */
 export async function readTable(
   path: string,
-  columns: TableColumns,
+  columns: TableColumnsToRead,
   onRow: (row: TableRow) => void,
   options: ReadTableOptions = {},
 ): Promise<TableReadResult> {
@@ -104,8 +104,8 @@ export async function readTable(
 }
 
 /** The first line that names all required columns; titles may stand above it. */
-function headerFor(path: string, columns: TableColumns, head: string): Header {
-  const candidates = headersIn(head);
+function headerFor(path: string, columns: TableColumnsToRead, head: string): Header {
+  const candidates = candidateHeadersIn(head);
   const [first] = candidates;
   if (first === undefined)
     throw new NbosError(
@@ -133,7 +133,7 @@ class TableReader {
   /** for each requested column that the file has, its index among the file's columns */
   positions: readonly number[] = [];
   readonly #path: string;
-  readonly #columns: TableColumns;
+  readonly #columns: TableColumnsToRead;
   readonly #onRow: (row: TableRow) => void;
   readonly #faults: RowErrorList;
   readonly #row: TableRow;
@@ -145,7 +145,7 @@ class TableReader {
 
   constructor(
     path: string,
-    columns: TableColumns,
+    columns: TableColumnsToRead,
     onRow: (row: TableRow) => void,
     faults = new RowErrorList(false),
   ) {

@@ -1,4 +1,4 @@
-import { setStallAwareTimeout } from './timeout.ts';
+import { setStallAwareTimeout } from './stall-aware-timeout.ts';
 
 interface Asker<Answer> {
   resolve(answer: Answer): void;

@@ -1,4 +1,4 @@
-import { setStallAwareTimeout } from './timeout.ts';
+import { setStallAwareTimeout } from './stall-aware-timeout.ts';
 
 /**
  * Awaits `work` with a timeout. After `ms`, calls `late` and resolves with the result, or rejects

@@ -8,12 +8,12 @@ type Call = [
 ];
 
 /**
- * File operations that the caller performs with `runSync` or `runAsync`. The simulator writes from
+ * File operations that the caller performs with `runFileOperationsSync` or `runFileOperationsAsync`. The simulator writes from
  * synchronous code, while a server must not block its event loop on a slow disk.
  */
-export type FileOperations = Generator<Call, void, unknown>;
+export type FileOperationSteps = Generator<Call, void, unknown>;
 
-export function runSync(steps: FileOperations): void {
+export function runFileOperationsSync(steps: FileOperationSteps): void {
   for (let step = steps.next(); !step.done; ) {
     const [name, ...words] = step.value;
     let result: unknown;
@@ -27,7 +27,7 @@ export function runSync(steps: FileOperations): void {
   }
 }
 
-export async function runAsync(steps: FileOperations): Promise<void> {
+export async function runFileOperationsAsync(steps: FileOperationSteps): Promise<void> {
   for (let step = steps.next(); !step.done; ) {
     const [name, ...words] = step.value;
     const call = async (): Promise<unknown> => Reflect.apply(promisify(fs[name]), fs, words);
@@ -51,17 +51,17 @@ export class AtomicFile {
   }
 
   /** Creates the temporary file. A `mode` applies exactly, regardless of the umask. */
-  *open(mode?: number): FileOperations {
+  *open(mode?: number): FileOperationSteps {
     this.#fd = (yield ['open', this.#temporary, 'wx', mode ?? 0o666]) as number;
     if (mode !== undefined) yield* this.#orDiscard(['fchmod', this.#fd, mode]);
   }
 
-  write(content: string | Uint8Array): FileOperations {
+  write(content: string | Uint8Array): FileOperationSteps {
     return this.#orDiscard(['writeFile', this.#fd, content]);
   }
 
   /** Gives the file its name. `link` fails with EEXIST where `rename` replaces another file. */
-  *finish(path: string, how: { by: 'rename' | 'link'; durable: boolean }): FileOperations {
+  *finish(path: string, how: { by: 'rename' | 'link'; durable: boolean }): FileOperationSteps {
     if (how.durable) yield* this.#orDiscard(['fsync', this.#fd]);
     yield* this.#orDiscard(['close', this.#takeFd()]);
     yield* this.#orDiscard([how.by, this.#temporary, path]);
@@ -69,7 +69,7 @@ export class AtomicFile {
   }
 
   /** Removes the temporary file. Safe to call at any time, and more than once. */
-  *discard(): FileOperations {
+  *discard(): FileOperationSteps {
     try {
       if (this.#fd !== undefined) yield ['close', this.#takeFd()];
     } finally {
@@ -83,7 +83,7 @@ export class AtomicFile {
     return fd;
   }
 
-  *#orDiscard(call: Call): FileOperations {
+  *#orDiscard(call: Call): FileOperationSteps {
     try {
       yield call;
     } catch (error) {

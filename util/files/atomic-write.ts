@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { AtomicFile, runAsync } from './atomic-file.ts';
-import { withDiskReserve } from './disk-reserve.ts';
+import { AtomicFile, runFileOperationsAsync } from './atomic-file.ts';
+import { retryWithDiskBallast } from './disk-ballast.ts';
 
 export interface AtomicWriteOptions {
   /** the exact file mode, regardless of the umask; 0o600 by default */
@@ -17,7 +17,7 @@ export async function writeFileAtomically(
   content: string | Uint8Array,
   options: AtomicWriteOptions = {},
 ): Promise<void> {
-  await withDiskReserve(path, () => written(path, content, options, 'rename'));
+  await retryWithDiskBallast(path, () => written(path, content, options, 'rename'));
 }
 
 /** Creates a file atomically. Returns false, and changes nothing, if it already exists. */
@@ -49,9 +49,9 @@ async function written(
   by: 'rename' | 'link',
 ): Promise<void> {
   const file = new AtomicFile(join(dirname(path), randomTemporaryName()));
-  await runAsync(file.open(mode));
-  await runAsync(file.write(content));
-  await runAsync(file.finish(path, { by, durable }));
+  await runFileOperationsAsync(file.open(mode));
+  await runFileOperationsAsync(file.write(content));
+  await runFileOperationsAsync(file.finish(path, { by, durable }));
   if (durable) await syncFolder(dirname(path));
 }
 

@@ -1,5 +1,5 @@
 import { assert } from '../../core/errors.ts';
-import { OutputFile } from './output.ts';
+import { AtomicOutputFile } from './output.ts';
 
 export type CsvValue = string | number | null | undefined;
 
@@ -60,7 +60,7 @@ export class CsvWriter {
   readonly path: string;
   rows = 0;
   hasEscapedFormula = false;
-  readonly #file: OutputFile;
+  readonly #file: AtomicOutputFile;
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   #used = 0;
   readonly #columns: number;
@@ -74,7 +74,7 @@ export class CsvWriter {
     this.path = path;
     this.#columns = columns.length;
     this.#onBytes = onBytes;
-    this.#file = new OutputFile(path);
+    this.#file = new AtomicOutputFile(path);
     this.row(columns);
     this.rows = 0;
   }

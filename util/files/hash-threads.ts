@@ -123,7 +123,7 @@ abstract class ThreadedHash {
 }
 
 /** Hashes a file, also while it is being written. */
-export class FileHash extends ThreadedHash {
+export class ThreadedFileHasher extends ThreadedHash {
   readonly #path: string;
   #upTo = 0;
 
@@ -150,7 +150,7 @@ export class FileHash extends ThreadedHash {
 }
 
 /** Hashes a long stream while its next pieces arrive. */
-export class StreamHash extends ThreadedHash {
+export class ThreadedStreamHasher extends ThreadedHash {
   #queuedBytes = 0;
 
   /** Queues a copy of `piece`. Await `room()` between calls to keep the queue bounded. */

@@ -6,7 +6,7 @@ import {
   COMPRESSION_FORMATS,
   type CompressionFormat,
   detectCompression,
-  MAGIC_BYTES,
+  MAGIC_BYTE_COUNT,
 } from './unpack.ts';
 
 const CHUNK_BYTES = 1 << 20;
@@ -91,7 +91,7 @@ export async function* readBytes(
 
 async function packingAt(path: string, size: number): Promise<CompressionFormat | undefined> {
   const start: Buffer[] = [];
-  const end = MAGIC_BYTES - 1;
+  const end = MAGIC_BYTE_COUNT - 1;
   for await (const chunk of createReadStream(path, { end })) start.push(chunk as Buffer);
   const packing = detectCompression(Buffer.concat(start));
   const named = COMPRESSION_FORMATS.find(({ ending }) => path.endsWith(ending));
@@ -119,7 +119,7 @@ function sizeOf(paths: readonly string[]): number {
 }
 
 /** Combines the progress of files that are read in sequence into one overall progress. */
-export function joinProgress(
+export function combineFileProgress(
   paths: readonly string[],
   onProgress: OnProgress | undefined,
 ): (path: string) => OnProgress | undefined {

@@ -6,7 +6,7 @@ import { hostname } from 'node:os';
 const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /** Identifies this machine until its next boot, as GET /nbos/machine does for the gateway's. */
-export function machineId(): string {
+export function machineBootId(): string {
   const id = process.platform === 'linux' ? readFileSync(BOOT_ID) : hostname();
   return createHash('sha256').update('nbos machine ').update(id).digest('hex');
 }

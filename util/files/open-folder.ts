@@ -2,7 +2,7 @@ import { constants, existsSync, type Stats } from 'node:fs';
 import { type FileHandle, open, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { rawPath } from './raw-names.ts';
+import { toFsPath } from './non-utf8-file-names.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
 /** On Linux, this directory has a link to each file that the process has open. */
@@ -44,7 +44,7 @@ export class OpenFolder {
   /** Opens a subfolder. Rejects with ENOTDIR for a symbolic link, whatever its target. */
   async enter(name: string): Promise<OpenFolder> {
     const path = this.at(name);
-    return new OpenFolder(await open(rawPath(path), TO_PASS | O_NOFOLLOW), path);
+    return new OpenFolder(await open(toFsPath(path), TO_PASS | O_NOFOLLOW), path);
   }
 
   /** The path to pass to node:fs for `name` in this folder. The call must not follow links. */
@@ -56,7 +56,7 @@ export class OpenFolder {
 
   /** Like `at`, for a name that may not be UTF-8. */
   rawAt(name: string): string | Buffer {
-    return rawPath(this.at(name));
+    return toFsPath(this.at(name));
   }
 
   /** The path to pass to node:fs for the folder itself. */

@@ -1,7 +1,7 @@
 import { mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { AtomicFile, type FileOperations, runSync } from './atomic-file.ts';
+import { AtomicFile, type FileOperationSteps, runFileOperationsSync } from './atomic-file.ts';
 
 let temporaries = 0;
 
@@ -72,7 +72,7 @@ function makeEach(path: string, mode: number): void {
  * and `abort` removes. Creates the parent folder. Writes are synchronous, so memory stays bounded
  * and a full disk is reported by the call that hits it.
  */
-export class OutputFile {
+export class AtomicOutputFile {
   readonly path: string;
   readonly #file: AtomicFile;
   #size = 0;
@@ -103,12 +103,12 @@ export class OutputFile {
 
   /** Discards the temporary file. Safe to call at any time, and more than once. */
   abort(): void {
-    runSync(this.#file.discard());
+    runFileOperationsSync(this.#file.discard());
   }
 
-  #run(steps: FileOperations): void {
+  #run(steps: FileOperationSteps): void {
     try {
-      runSync(steps);
+      runFileOperationsSync(steps);
     } catch (error) {
       throw unwritableError(this.path, error);
     }
@@ -119,8 +119,8 @@ export class OutputFile {
  * Writes a small file atomically.
  * @throws NbosError file-unwritable
  */
-export function writeWholeFile(path: string, content: string | Uint8Array): void {
-  const file = new OutputFile(path);
+export function writeFileAtomicallySync(path: string, content: string | Uint8Array): void {
+  const file = new AtomicOutputFile(path);
   file.write(typeof content === 'string' ? Buffer.from(content) : content);
   file.close();
 }

@@ -37,7 +37,7 @@ export const COMPRESSION_FORMATS: readonly CompressionFormat[] = [
 ];
 
 /** How many bytes to read from the start of a file to detect its compression format. */
-export const MAGIC_BYTES = 8;
+export const MAGIC_BYTE_COUNT = 8;
 
 export function detectCompression(start: Buffer): CompressionFormat | undefined {
   const text = start.toString('latin1');

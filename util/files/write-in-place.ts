@@ -3,18 +3,18 @@ import { type FileHandle, lstat, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { succeeds } from '../async/succeeds.ts';
 import { randomTemporaryName, syncFolder } from './atomic-write.ts';
+import { lockFile } from './file-lock.ts';
 import {
   createFile,
   type DirectoryEntryRef,
   type FileContent,
   isWritable,
-  KEEP_PRIVATE,
+  KEEP_PRIVATE_PERMISSIONS,
   readChunks,
   replaceFile,
   samePermissionsAs,
   withFile,
-} from './directory-entries.ts';
-import { lockFile } from './file-lock.ts';
+} from './folder-relative-files.ts';
 import { OpenFolder } from './open-folder.ts';
 
 /**
@@ -40,7 +40,7 @@ function isNotebook({ name }: DirectoryEntryRef): boolean {
 }
 
 /** Opens a file for reading. Of a notebook whose writer was killed, `use` gets the backup. */
-export function withIntactFile<Result>(
+export function withFileOrItsBackup<Result>(
   place: DirectoryEntryRef,
   use: Use<Result>,
 ): Promise<Result> {
@@ -154,7 +154,7 @@ async function makeBackup(
   size: number,
 ): Promise<DirectoryEntryRef> {
   try {
-    await createFile(backup, readChunks(file, size), KEEP_PRIVATE);
+    await createFile(backup, readChunks(file, size), KEEP_PRIVATE_PERMISSIONS);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') await discard(backup);
     throw error;

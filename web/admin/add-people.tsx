@@ -5,21 +5,21 @@ import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/text.ts';
 import type { TokenRecord } from '../../live/protocol/api/admin-types.ts';
 import {
-  type ClassList,
+  type ClassRosterResponse,
   DEFAULT_SIGN_IN_LINK_DAYS,
-  isWorkingLink,
+  isUnexpiredSignInLink,
   linksCsv,
-} from '../../live/protocol/api/people.ts';
-import { CopyButton } from '../copy.tsx';
+} from '../../live/protocol/api/sign-in-links-and-csv.ts';
+import { CopyButton } from '../copy-button.tsx';
 import { askForConfirmation, Dialog } from '../dialog.tsx';
 import { GatewayResponseError } from '../gateway-request.ts';
-import { DownloadCsv } from './download.tsx';
+import { DownloadCsvButton } from './download-csv-button.tsx';
 import {
-  addLink,
+  createSignInLink,
+  fetchSiteUrl,
   newSignInLinks,
   readClassList,
   releaseNameKeepingFiles,
-  siteUrl,
 } from './requests.ts';
 
 interface Failure {
@@ -38,7 +38,7 @@ addEventListener(
 );
 
 /** The field for how long a sign-in link works. */
-export function LinkDaysField() {
+export function SignInLinkDaysField() {
   return (
     <label>
       Days for which a link works
@@ -55,9 +55,9 @@ interface AddProps {
 /** Adds typed names at once, and the names of a class list after it has shown them. */
 export function AddPeopleForm({ tokens, onClose }: AddProps) {
   const [file, setFile] = useState<File>();
-  const [list, setList] = useState<ClassList>();
+  const [list, setList] = useState<ClassRosterResponse>();
   const hasLink = (name: string): boolean =>
-    tokens.some((each) => each.name === name && isWorkingLink(each));
+    tokens.some((each) => each.name === name && isUnexpiredSignInLink(each));
   const submit = async (form: FormData): Promise<'stay' | undefined> => {
     const typed = String(form.get('names'))
       .split(/[\n,;]/)
@@ -103,7 +103,7 @@ export function AddPeopleForm({ tokens, onClose }: AddProps) {
           </label>
         )}
       </div>
-      <LinkDaysField />
+      <SignInLinkDaysField />
       <div role="status" class="preview">
         {list?.notes.map((note) => (
           <p key={note} class="help">
@@ -127,16 +127,16 @@ export function AddPeopleForm({ tokens, onClose }: AddProps) {
 
 /** Goes on after a name that fails, as `nbos users add` does. */
 async function addAll(names: readonly string[], days: number): Promise<void> {
-  const url = await siteUrl();
+  const url = await fetchSiteUrl();
   failures.value = [];
   for (const name of names)
-    await addLink(name, url, days).catch((error: Error) => {
+    await createSignInLink(name, url, days).catch((error: Error) => {
       failures.value = [...failures.value, { name, days, error }];
     });
 }
 
 /** The new sign-in links, and the people who got none. */
-export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
+export function AddedPeopleResult({ tokens }: Pick<AddProps, 'tokens'>) {
   const links = newSignInLinks.value;
   const hide = (): void =>
     askForConfirmation({
@@ -153,7 +153,7 @@ export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
           <div class="title">
             <h2 id="links">New sign-in links</h2>
             <CopyButton text={linksCsv(links)} title="Copy all" />
-            <DownloadCsv name="sign-in-links.csv" text={linksCsv(links)} />
+            <DownloadCsvButton name="sign-in-links.csv" text={linksCsv(links)} />
             <button type="button" onClick={hide}>
               Hide
             </button>
@@ -229,7 +229,7 @@ function readmit(failure: Failure): void {
     action: 'Add again',
     run: async () => {
       await releaseNameKeepingFiles(name);
-      await addLink(name, await siteUrl(), days);
+      await createSignInLink(name, await fetchSiteUrl(), days);
       failures.value = failures.value.filter((each) => each !== failure);
     },
   });

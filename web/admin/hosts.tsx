@@ -1,8 +1,8 @@
 import { useState } from 'preact/hooks';
 import { pluralize } from '../../core/text.ts';
 import type { HostStatus, SystemStatus } from '../../live/protocol/api/admin-types.ts';
-import { stopObstacles } from '../../live/protocol/api/stop-obstacles.ts';
-import { CopyButton } from '../copy.tsx';
+import { risksOfStoppingHost } from '../../live/protocol/api/host-stop-risks.ts';
+import { CopyButton } from '../copy-button.tsx';
 import { askForConfirmation } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';
 
@@ -117,7 +117,7 @@ function Row({ host, status }: RowProps) {
 }
 
 function stopText(status: SystemStatus, host: string): string {
-  const obstacles = stopObstacles(status, host).map(({ text }) => text);
+  const obstacles = risksOfStoppingHost(status, host).map(({ text }) => text);
   if (obstacles.length === 0) return 'Stopping it now would lose no work.';
   return `Do not stop it yet: ${obstacles.join('; ')}.`;
 }

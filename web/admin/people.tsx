@@ -6,17 +6,20 @@ import type {
   TokenRecord,
   UserUsage,
 } from '../../live/protocol/api/admin-types.ts';
-import { LINK_LABEL, linkExpiryDay } from '../../live/protocol/api/people.ts';
-import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../live/protocol/api/quotas.ts';
+import { isQuotaShown, QUOTA_DEFINITIONS, QUOTA_KINDS } from '../../live/protocol/api/quotas.ts';
+import {
+  linkExpiryDay,
+  SIGN_IN_TOKEN_LABEL,
+} from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { askForConfirmation } from '../dialog.tsx';
 import { usePolled } from '../use-polled.ts';
-import { AddedPeople, AddPeopleForm } from './add-people.tsx';
-import { LinkDialog, type PersonRecord, QuotaDialog } from './person-dialogs.tsx';
+import { AddedPeopleResult, AddPeopleForm } from './add-people.tsx';
+import { type PersonRecord, QuotaDialog, SignInLinkDialog } from './person-dialogs.tsx';
 import { removePerson } from './requests.ts';
 import { UsagePage } from './usage.tsx';
 
 const ORDER = new Intl.Collator('en', { numeric: true });
-const DIALOGS = { Quotas: QuotaDialog, Link: LinkDialog };
+const DIALOGS = { Quotas: QuotaDialog, Link: SignInLinkDialog };
 type Opened = { dialog: keyof typeof DIALOGS; person: PersonRecord } | 'add';
 
 /** The administrator's page of users: one table, with each everyday action in its row. */
@@ -41,7 +44,7 @@ export function PeoplePage({ status }: { status: SystemStatus }) {
   const PersonDialog = typeof opened === 'object' && DIALOGS[opened.dialog];
   return (
     <main class="admin">
-      <AddedPeople tokens={tokens} />
+      <AddedPeopleResult tokens={tokens} />
       <section class="listing" aria-labelledby="people">
         <div class="title">
           <h2 id="people">
@@ -64,7 +67,7 @@ export function PeoplePage({ status }: { status: SystemStatus }) {
               <th>Signs in with</th>
               {kinds.map((kind) => (
                 <th key={kind} class="figure">
-                  {QUOTAS[kind].column}
+                  {QUOTA_DEFINITIONS[kind].column}
                 </th>
               ))}
               <th class="buttons">Actions</th>
@@ -79,7 +82,7 @@ export function PeoplePage({ status }: { status: SystemStatus }) {
                 </td>
                 <td>{person.tokens.map(accessText).join(', ') || 'nothing: removed'}</td>
                 {kinds.map((kind) => (
-                  <td key={kind} class="figure" data-label={QUOTAS[kind].column}>
+                  <td key={kind} class="figure" data-label={QUOTA_DEFINITIONS[kind].column}>
                     <UsedOf {...person.usage[kind]} />
                   </td>
                 ))}
@@ -99,7 +102,7 @@ export function PeoplePage({ status }: { status: SystemStatus }) {
 
 function accessText(token: TokenRecord): string {
   const { label, endsAt } = token;
-  const what = label === LINK_LABEL ? 'link' : (label ?? 'token');
+  const what = label === SIGN_IN_TOKEN_LABEL ? 'link' : (label ?? 'token');
   if (endsAt === undefined) return what;
   return `${what} ${Date.parse(endsAt) > Date.now() ? 'until' : 'that expired on'} ${linkExpiryDay(token)}`;
 }

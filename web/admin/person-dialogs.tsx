@@ -1,10 +1,19 @@
 import type { QuotaChange, TokenRecord, UserUsage } from '../../live/protocol/api/admin-types.ts';
-import { LINK_LABEL, linkExpiryDay } from '../../live/protocol/api/people.ts';
-import { QUOTA_KINDS, QUOTAS } from '../../live/protocol/api/quotas.ts';
+import { QUOTA_DEFINITIONS, QUOTA_KINDS } from '../../live/protocol/api/quotas.ts';
+import {
+  linkExpiryDay,
+  SIGN_IN_TOKEN_LABEL,
+} from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { Dialog } from '../dialog.tsx';
 import { requestGateway } from '../gateway-request.ts';
-import { LinkDaysField } from './add-people.tsx';
-import { addLink, newSignInLinks, renewLink, revokeLink, siteUrl } from './requests.ts';
+import { SignInLinkDaysField } from './add-people.tsx';
+import {
+  createSignInLink,
+  fetchSiteUrl,
+  newSignInLinks,
+  renewSignInLink,
+  revokeSignInLink,
+} from './requests.ts';
 
 export interface PersonRecord {
   readonly usage: UserUsage;
@@ -22,7 +31,7 @@ export function QuotaDialog({ person: { usage }, onClose }: PersonProps) {
   const fields = [
     ...QUOTA_KINDS.map((kind) => ({
       kind,
-      label: QUOTAS[kind].help,
+      label: QUOTA_DEFINITIONS[kind].help,
       value: usage[kind].most,
       min: 0,
     })),
@@ -70,22 +79,22 @@ export function QuotaDialog({ person: { usage }, onClose }: PersonProps) {
 }
 
 /** Extends a user's sign-in link, or makes a new one. */
-export function LinkDialog({ person: { usage, tokens }, onClose }: PersonProps) {
+export function SignInLinkDialog({ person: { usage, tokens }, onClose }: PersonProps) {
   const { name } = usage;
-  const link = tokens.find(({ label }) => label === LINK_LABEL);
+  const link = tokens.find(({ label }) => label === SIGN_IN_TOKEN_LABEL);
   const submit = async (form: FormData): Promise<void> => {
     const days = Number(form.get('days'));
     if (form.get('change') === 'renew') {
-      const until = linkExpiryDay(await renewLink(name, days));
+      const until = linkExpiryDay(await renewSignInLink(name, days));
       newSignInLinks.value = newSignInLinks.value.map((each) =>
         each.name === name ? { ...each, until } : each,
       );
       return;
     }
-    const url = await siteUrl();
+    const url = await fetchSiteUrl();
     // A request that the gateway would refuse must not cost the user the old link.
-    if (link !== undefined) await renewLink(name, days).then(() => revokeLink(name));
-    await addLink(name, url, days, link?.admin);
+    if (link !== undefined) await renewSignInLink(name, days).then(() => revokeSignInLink(name));
+    await createSignInLink(name, url, days, link?.admin);
     scrollTo(0, 0);
   };
   return (
@@ -107,7 +116,7 @@ export function LinkDialog({ person: { usage, tokens }, onClose }: PersonProps) 
           </label>
         </>
       )}
-      <LinkDaysField />
+      <SignInLinkDaysField />
     </Dialog>
   );
 }

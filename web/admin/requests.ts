@@ -6,12 +6,12 @@ import type {
   TokenRecord,
 } from '../../live/protocol/api/admin-types.ts';
 import {
-  type ClassList,
-  LINK_LABEL,
+  type ClassRosterResponse,
+  SIGN_IN_TOKEN_LABEL,
   type SignInLink,
   signInLinkOf,
   siteUrlOf,
-} from '../../live/protocol/api/people.ts';
+} from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { requestGateway } from '../gateway-request.ts';
 
 /** In base64, a larger class list exceeds the gateway's limit on the body of a request. */
@@ -29,7 +29,7 @@ export async function readClassList(
   names: string[],
   file: File | undefined,
   column: string,
-): Promise<ClassList> {
+): Promise<ClassRosterResponse> {
   if (file !== undefined && file.size > MAX_LIST_BYTES)
     throw new NbosError(
       'usage',
@@ -44,13 +44,13 @@ export async function readClassList(
   });
 }
 
-export async function siteUrl(): Promise<string> {
+export async function fetchSiteUrl(): Promise<string> {
   const ownUrl = new URL('.', location.href).href;
   return siteUrlOf(await requestGateway<EffectiveSettings>('nbos/settings'), ownUrl);
 }
 
 /** Creates a sign-in link, and its user if needed. */
-export async function addLink(
+export async function createSignInLink(
   name: string,
   url: string,
   days: number,
@@ -60,19 +60,19 @@ export async function addLink(
     name,
     days,
     admin,
-    label: LINK_LABEL,
+    label: SIGN_IN_TOKEN_LABEL,
   });
   forgetLink(record.name);
   newSignInLinks.value = [...newSignInLinks.value, signInLinkOf(record, url)];
 }
 
-export async function revokeLink(name: string): Promise<void> {
-  await requestGateway(`${tokensOf(name)}?label=${LINK_LABEL}`, 'DELETE');
+export async function revokeSignInLink(name: string): Promise<void> {
+  await requestGateway(`${tokensOf(name)}?label=${SIGN_IN_TOKEN_LABEL}`, 'DELETE');
   forgetLink(name);
 }
 
-export function renewLink(name: string, days: number): Promise<TokenRecord> {
-  return requestGateway(`${tokensOf(name)}/renew`, 'POST', { label: LINK_LABEL, days });
+export function renewSignInLink(name: string, days: number): Promise<TokenRecord> {
+  return requestGateway(`${tokensOf(name)}/renew`, 'POST', { label: SIGN_IN_TOKEN_LABEL, days });
 }
 
 /** Frees a removed user's name, and leaves the files to its next holder. */

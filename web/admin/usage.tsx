@@ -1,8 +1,8 @@
 import { useState } from 'preact/hooks';
 import type { MonthlyUsage } from '../../live/protocol/api/admin-types.ts';
-import { usageCsv } from '../../live/protocol/api/people.ts';
+import { usageCsv } from '../../live/protocol/api/sign-in-links-and-csv.ts';
 import { usePolled } from '../use-polled.ts';
-import { DownloadCsv } from './download.tsx';
+import { DownloadCsvButton } from './download-csv-button.tsx';
 
 /** GPU-hours by user and month, as `nbos usage` prints them. */
 export function UsagePage() {
@@ -26,7 +26,7 @@ export function UsagePage() {
             />
           </label>
         ))}
-        {trouble === '' && <DownloadCsv name="usage.csv" text={usageCsv(rows)} />}
+        {trouble === '' && <DownloadCsvButton name="usage.csv" text={usageCsv(rows)} />}
       </div>
       {!hasRows && <p class="empty">{trouble || 'No GPUs were used in this time.'}</p>}
       {hasRows && (

@@ -1,4 +1,4 @@
-import type { LabModules } from './jupyterlab.ts';
+import type { LabModules } from './jupyterlab-types.ts';
 
 /**
  * Shows `text` in a dialog. If `action` is given, the dialog has Cancel and a button with that

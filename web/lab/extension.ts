@@ -1,11 +1,17 @@
-import type { Application, FileBrowser, LabModules, Launcher, MainMenu } from './jupyterlab.ts';
-import { kernelAwaitingExecutor } from './served/cells-before-kernel.ts';
-import { addGatewayCommands } from './served/commands.ts';
+import type {
+  Application,
+  FileBrowser,
+  LabModules,
+  Launcher,
+  MainMenu,
+} from './jupyterlab-types.ts';
+import { createKernelAwaitingExecutor } from './served/cells-before-kernel.ts';
+import { addGatewayLabCommands } from './served/commands.ts';
 import { mergeExternalChanges } from './served/merging/external-changes.ts';
 import { explainMissingRenderers } from './served/missing-renderers.ts';
 import { addStatusButton, notebookosKernelOf } from './status-button.ts';
 import { EXTENSION_CSS } from './style.ts';
-import { addRestoreCommand } from './variables.ts';
+import { addRestoreCommand } from './variable-commands.ts';
 
 /**
  * The entry of the prebuilt extension. JupyterLab loads it as a container of webpack's module
@@ -55,14 +61,14 @@ function servedPluginsOf(lab: LabModules): object[] {
     autoStart: true,
     requires: [lab.IDefaultFileBrowser, lab.ILauncher, lab.IMainMenu],
     activate: (app: Application, browser: FileBrowser, launcher: Launcher, menu: MainMenu): void =>
-      addGatewayCommands(lab, app, browser, launcher, menu),
+      addGatewayLabCommands(lab, app, browser, launcher, menu),
   };
   // The last provider wins. JupyterLab's own stays enabled, so that notebooks work without ours.
   const executor = {
     id: 'notebookos:cell-executor',
     description: 'Runs cells that were started before their kernel.',
     provides: lab.INotebookCellExecutor,
-    activate: (app: Application) => kernelAwaitingExecutor(lab, app),
+    activate: (app: Application) => createKernelAwaitingExecutor(lab, app),
   };
   const connectionLost = {
     id: 'notebookos:connection-lost',

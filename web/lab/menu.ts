@@ -1,9 +1,12 @@
 import { gpusText } from '../../core/text.ts';
-import type { NotebookRequest, NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
-import type { Command, LabModules, Menu } from './jupyterlab.ts';
+import type {
+  NotebookControlRequest,
+  NotebookStatus,
+} from '../../live/protocol/api/notebook-status.ts';
+import type { Command, LabModules, Menu } from './jupyterlab-types.ts';
 import { statusDetailLines } from './status-text.ts';
 
-type Change = (request: NotebookRequest) => Promise<void>;
+type Change = (request: NotebookControlRequest) => Promise<void>;
 
 interface VariableActions {
   duplicate(): Promise<void>;
@@ -16,7 +19,7 @@ const OFFERED = [0, 0.25, 0.5, 1, 2, 4, 8];
 /**
  * Opens the menu of the toolbar button. The kernel status in the menu is not updated while open.
  */
-export function openMenu(
+export function openStatusMenu(
   lab: LabModules,
   status: NotebookStatus,
   [x, y]: [number, number],

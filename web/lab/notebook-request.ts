@@ -1,9 +1,9 @@
 import {
-  NOTEBOOK_REQUEST,
-  type NotebookReply,
-  type NotebookRequest,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+  type NotebookControlReply,
+  type NotebookControlRequest,
 } from '../../live/protocol/api/notebook-status.ts';
-import type { Kernel } from './jupyterlab.ts';
+import type { Kernel } from './jupyterlab-types.ts';
 
 /**
  * Timeout of requests that change a kernel, such as hibernating or forking it. The timeout is long
@@ -17,14 +17,14 @@ export const KERNEL_CHANGE_TIMEOUT_MS = 600_000;
  */
 export function sendNotebookRequest(
   kernel: Kernel,
-  content: NotebookRequest,
+  content: NotebookControlRequest,
   limitMs: number,
-): Promise<NotebookReply | undefined> {
+): Promise<NotebookControlReply | undefined> {
   // Do not send while disconnected: JupyterLab would queue the request and deliver it much later.
   if (kernel.connectionStatus !== 'connected') return Promise.resolve(undefined);
   const header = {
     msg_id: crypto.getRandomValues(new Uint32Array(4)).join('-'),
-    msg_type: NOTEBOOK_REQUEST,
+    msg_type: NOTEBOOK_REQUEST_MSG_TYPE,
     session: kernel.clientId,
     username: '',
     date: new Date().toISOString(),
@@ -33,7 +33,7 @@ export function sendNotebookRequest(
   const message = { channel: 'control', header, parent_header: {}, metadata: {}, content };
   return new Promise((resolve) => {
     const future = kernel.sendControlMessage({ ...message, buffers: [] }, true);
-    const end = (reply?: NotebookReply): void => {
+    const end = (reply?: NotebookControlReply): void => {
       clearTimeout(timer);
       // Dispose of JupyterLab's request object now. It would otherwise wait forever for an `idle`
       // status message, which the gateway does not send for this request.
@@ -41,6 +41,6 @@ export function sendNotebookRequest(
       resolve(reply);
     };
     const timer = setTimeout(end, limitMs);
-    future.onReply = (reply) => end(reply.content as NotebookReply);
+    future.onReply = (reply) => end(reply.content as NotebookControlReply);
   });
 }

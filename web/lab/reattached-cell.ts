@@ -1,9 +1,9 @@
 import {
-  CELL_OUTPUTS,
+  CELL_OUTPUTS_MSG_TYPE,
   type CellOutputs,
   type NotebookStatus,
 } from '../../live/protocol/api/notebook-status.ts';
-import type { CodeCell, Kernel, LabKernelMessage } from './jupyterlab.ts';
+import type { CodeCell, Kernel, LabKernelMessage } from './jupyterlab-types.ts';
 
 /**
  * Shows the outputs of an execute request that was sent before the page was reloaded. This object
@@ -51,7 +51,7 @@ export class ReattachedCell {
     const type = header.msg_type;
     if (this.#cell.isDisposed) this.dispose();
     else if (!this.isAttached) {
-      if (type === CELL_OUTPUTS && content['msgId'] === this.#msgId)
+      if (type === CELL_OUTPUTS_MSG_TYPE && content['msgId'] === this.#msgId)
         this.#attach(content as unknown as CellOutputs);
     } else if (parent.msg_id === this.#msgId) {
       this.onIOPub(message);

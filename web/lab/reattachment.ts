@@ -1,5 +1,5 @@
 import type { NotebookStatus, RecentCell } from '../../live/protocol/api/notebook-status.ts';
-import type { CodeCell, Kernel, LabModules, NotebookPanel } from './jupyterlab.ts';
+import type { CodeCell, Kernel, LabModules, NotebookPanel } from './jupyterlab-types.ts';
 import { sendNotebookRequest } from './notebook-request.ts';
 import { ReattachedCell } from './reattached-cell.ts';
 

@@ -1,6 +1,6 @@
 import {
-  KERNEL_INFO_FEATURE,
-  type NotebookRequest,
+  NBOS_SUPPORTED_FEATURE,
+  type NotebookControlRequest,
   type NotebookStatus,
 } from '../../live/protocol/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/protocol/api/saving-status.ts';
@@ -12,12 +12,12 @@ import type {
   LabModules,
   NotebookPanel,
   Widget,
-} from './jupyterlab.ts';
-import { openMenu } from './menu.ts';
+} from './jupyterlab-types.ts';
+import { openStatusMenu } from './menu.ts';
 import { KERNEL_CHANGE_TIMEOUT_MS, sendNotebookRequest } from './notebook-request.ts';
 import { CellReattacher } from './reattachment.ts';
 import { statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
-import { duplicateWithVariables, runUndo } from './variables.ts';
+import { duplicateWithVariables, runUndo } from './variable-commands.ts';
 
 const POLL_MS = 1_000;
 const ANSWER_MS = 5_000;
@@ -96,7 +96,7 @@ class Indicator {
     this.#reattachment?.close();
     this.widget.setHidden(true);
     const info = await kernel?.info.catch(() => undefined);
-    if (kernel !== current() || info?.supported_features?.includes(KERNEL_INFO_FEATURE) !== true)
+    if (kernel !== current() || info?.supported_features?.includes(NBOS_SUPPORTED_FEATURE) !== true)
       return;
     this.#kernel = kernel;
     kernel!.iopubMessage.connect(this.#onMessage);
@@ -164,13 +164,13 @@ class Indicator {
           showErrorMessage('The notebook was not duplicated', message),
         );
     };
-    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), {
+    openStatusMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), {
       duplicate: fork,
       undo: (name) => runUndo(this.#lab, this.#kernel!, name),
     });
   }
 
-  async #change(request: NotebookRequest): Promise<void> {
+  async #change(request: NotebookControlRequest): Promise<void> {
     const kernel = this.#kernel;
     const reply =
       kernel &&

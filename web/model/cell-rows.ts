@@ -5,7 +5,7 @@ import {
   CELL_STEPS,
   type Execution,
   enterStep,
-  isUnderWay,
+  hasRunInProgress,
   totalSuspendedMs,
 } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
@@ -13,10 +13,10 @@ import {
   cellState,
   type GatewayKernelFacts,
   type NotebookState,
-  scheduledCell,
+  schedulerCellStatusOf,
 } from '../../core/status/notebook-state.ts';
-import type { WorkOutcome } from '../../core/status/outcome.ts';
-import type { CellView } from './view.ts';
+import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
+import type { CellView } from './view-types.ts';
 
 /** The dashboard's data on one cell execution. Times are in ms on the scheduler's clock. */
 export interface CellRow {
@@ -37,7 +37,7 @@ export interface CellRow {
   /** present until the cell has ended */
   readonly state?: NotebookState | undefined;
   /** Present once the cell has ended. The journal may have it just after the scheduler's reply. */
-  outcome?: WorkOutcome | undefined;
+  outcome?: CellOrJobOutcome | undefined;
 }
 
 /**
@@ -124,12 +124,12 @@ export function unfinishedCellRow(
   refused: HostRefusalCodes,
   { cell, preparedAt }: CellProgressOnHost,
 ): CellRow {
-  const state = cellState(scheduledCell(execution), cell);
-  const isStarted = isUnderWay(execution) || execution.state === 'replying';
+  const state = cellState(schedulerCellStatusOf(execution), cell);
+  const isStarted = hasRunInProgress(execution) || execution.state === 'replying';
   const row = cellRowOf(execution, isStarted ? 'running' : 'waiting', at, refused);
   const isPreparing = cell?.number === row.cell && cell.stage === 'preparing';
   const steps = [...row.steps];
-  if (isUnderWay(execution)) {
+  if (hasRunInProgress(execution)) {
     // The scheduler learns only at the cell's end how much of its run was preparation.
     const preparedMs = (isPreparing ? at : preparedAt) - execution.executedAt;
     const ms = Math.max(0, Math.min(preparedMs, steps[CELL_STEP_INDEX.run]!));
@@ -140,26 +140,29 @@ export function unfinishedCellRow(
 }
 
 /** The scheduler counts an aborted cell's run as a delay. The pages show it as a run. */
-export function isLastRunLost({ status }: CellRow): boolean {
+export function isAbortedCellRow({ status }: CellRow): boolean {
   return status === 'aborted';
 }
 
 function stepsIn(row: CellRow): CellView['steps'] {
   return CELL_STEPS.flatMap((step, index) => {
     const ms = row.steps[index]!;
-    return ms > 0 ? [{ step: step === 'lost' && isLastRunLost(row) ? 'run' : step, ms }] : [];
+    return ms > 0 ? [{ step: step === 'lost' && isAbortedCellRow(row) ? 'run' : step, ms }] : [];
   });
 }
 
 /** How a journal part's numbers and times are shown. */
-export interface CellNames {
+export interface CellViewContext {
   readonly epochMs: number;
   /** id of the cell's notebook */
   readonly notebook: string;
   readonly hostName: (host: number) => string;
 }
 
-export function cellViewOf(row: CellRow, { epochMs, notebook, hostName }: CellNames): CellView {
+export function cellViewOf(
+  row: CellRow,
+  { epochMs, notebook, hostName }: CellViewContext,
+): CellView {
   const { cell, status, reason, migrations, attempt, state, outcome } = row;
   return {
     cell,

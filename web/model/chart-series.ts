@@ -1,10 +1,10 @@
 import type { HostType } from '../../core/config/options.ts';
-import type { PastSession } from '../../core/record/history.ts';
+import type { PastSession } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import type { MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { CellRow } from './cell-rows.ts';
-import { type ChartData, MEMORY_LAYERS } from './chart.ts';
-import type { GpuTimeSample } from './samples.ts';
+import { type ChartData, GPU_MEMORY_CHART_LAYERS } from './chart-types.ts';
+import type { GpuTimeSample } from './gpu-time-samples.ts';
 
 /**
  * The GPU use, notebooks and cells in the time range of one journal file. The usage chart and the
@@ -17,7 +17,7 @@ export interface HistorySegment {
   readonly cells: readonly CellRow[];
   /** each notebook's cell that was waiting or running at the end of this time range */
   readonly active?: readonly CellRow[];
-  readonly resumptions?: readonly Resumption[];
+  readonly resumptions?: readonly CellResumption[];
   readonly hostNames?: ReadonlyMap<number, string>;
   readonly sharedMemory?: MeasuredGpuMemory | undefined;
   /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
@@ -35,7 +35,7 @@ export interface HistorySegment {
 }
 
 /** The end of one suspension of a cell. */
-export interface Resumption {
+export interface CellResumption {
   readonly session: number;
   readonly cell: number;
   readonly at: number;
@@ -65,8 +65,10 @@ export function chartSeriesOf(
   const [provisioned, bound, held] = [grid.line(), grid.line(), grid.line()];
   const [reserved, oracle] = [grid.line(), grid.line()];
   const [delays, answered] = [grid.line(), grid.line()];
-  const memory = [...MEMORY_LAYERS, 'total' as const].map((name) => [name, grid.line()] as const);
-  const waits = new ClusterDelays();
+  const memory = [...GPU_MEMORY_CHART_LAYERS, 'total' as const].map(
+    (name) => [name, grid.line()] as const,
+  );
+  const waits = new CellDelayCalculator();
   /** by notebook: when its latest cell would have ended if no cell had waited for the cluster */
   const ends = new Map<string, number>();
   const need = (epochMs: number, cell: Demand, endFrom: (start: number) => number): void => {
@@ -137,7 +139,7 @@ type Answered = Parameters<typeof startDelayMs>[0] & { readonly submittedAt: num
  * Computes cell delays, excluding time spent behind an earlier cell of the same notebook, which no
  * cluster could avoid.
  */
-export class ClusterDelays {
+export class CellDelayCalculator {
   /** time at which each notebook's latest cell ended, by notebook */
   readonly #answeredAt = new Map<string | number, number>();
 

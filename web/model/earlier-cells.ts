@@ -1,6 +1,6 @@
 import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
 import type { HistorySegment } from './chart-series.ts';
-import type { CellView } from './view.ts';
+import type { CellView } from './view-types.ts';
 
 export function cellViewInSegment(
   row: CellRow,

@@ -1,8 +1,13 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { defaultSpanMs, type LongWait, type WhatIfAnswer, type WhatIfScenario } from './chart.ts';
 import { chartSeriesOf, type HistorySegment } from './chart-series.ts';
+import {
+  defaultChartSpanMs,
+  type LongWait,
+  type WhatIfAnswer,
+  type WhatIfScenario,
+} from './chart-types.ts';
 import { withEarlierCells } from './earlier-cells.ts';
 import {
   type DashboardJournalLine,
@@ -13,14 +18,14 @@ import {
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
 import { type JournalSource, PastViewBuilder } from './past-views.ts';
 import { recentActivityOf } from './recent-activity.ts';
-import type { ActivityEvent, DashboardView } from './view.ts';
+import type { ActivityEvent, DashboardView } from './view-types.ts';
 import { longestWaits } from './waits.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from './what-if.ts';
 
 /**
  * What the web worker provides to the Follower: journal access, a clock and a channel to the page.
  */
-export interface FollowerOptions extends JournalSource {
+export interface JournalFollowerOptions extends JournalSource {
   readonly notify: (message: WorkerToPageMessage) => void;
   /** Returns the current time on the browser's clock, in ms since the epoch. */
   readonly now: () => number;
@@ -45,7 +50,7 @@ const CHART_MS = 2_000;
  * them.
  */
 export class JournalFollower {
-  readonly #options: FollowerOptions;
+  readonly #options: JournalFollowerOptions;
   readonly #past: PastViewBuilder;
   #live: Live | undefined;
   /** chart data of the older files of the gateway's journal, by file name */
@@ -75,7 +80,7 @@ export class JournalFollower {
   #shownAt = Number.NEGATIVE_INFINITY;
   #chartedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(options: FollowerOptions) {
+  constructor(options: JournalFollowerOptions) {
     this.#options = options;
     this.#past = new PastViewBuilder(options);
   }
@@ -161,7 +166,7 @@ export class JournalFollower {
   }
 
   get #spanMs(): number {
-    return this.#chosenSpanMs || defaultSpanMs(this.#isOver);
+    return this.#chosenSpanMs || defaultChartSpanMs(this.#isOver);
   }
 
   #moveRange(untilMs: number | undefined): void {

@@ -1,18 +1,21 @@
 import type { Config } from '../../core/config/options.ts';
-import { type HistoryLine, notReplayedText } from '../../core/record/history.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
 import { historyOfJournalPart } from '../../core/record/journal-history.ts';
+import {
+  type HistoryViewMessage,
+  notReplayedText,
+} from '../../core/record/recorded-run-history.ts';
 import { compareReplayWithJournal, REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import type { HistorySegment } from './chart-series.ts';
+import { segmentFromRecord } from './from-record.ts';
 import { knownPolicies } from './policies.ts';
 import { viewFromRecord } from './record-view.ts';
-import { segmentFromRecord } from './recorded.ts';
 import { JournalReplay } from './replay.ts';
 import { type ViewRequest, viewFromReplay } from './replay-view.ts';
-import type { DashboardView } from './view.ts';
+import type { DashboardView } from './view-types.ts';
 
 /** A line of a journal part (one file of a run's history), from a gateway or from `nbos view`. */
-export type DashboardJournalLine = JournalLine | HistoryLine;
+export type DashboardJournalLine = JournalLine | HistoryViewMessage;
 
 /**
  * One time range of a run, as the dashboard holds it. Its state comes either from replaying the
@@ -78,7 +81,7 @@ export function replayedJournalPart(start: JournalStart): LoadedJournalPart {
 }
 
 /** Creates a Part from the recorded outcomes of a run, without running the scheduler. */
-export function recordedJournalPart(record: HistoryLine): LoadedJournalPart {
+export function recordedJournalPart(record: HistoryViewMessage): LoadedJournalPart {
   const { history } = record;
   let stretch: HistorySegment | undefined;
   return {
@@ -103,7 +106,7 @@ export function recordedJournalPart(record: HistoryLine): LoadedJournalPart {
 export async function historyIfReplayDiverges(
   start: JournalStart,
   lines: readonly JournalLine[],
-): Promise<HistoryLine | undefined> {
+): Promise<HistoryViewMessage | undefined> {
   const why = await whyNotRepeated(start, lines);
   if (why === '') return undefined;
   const history = historyOfJournalPart(start, lines);

@@ -1,12 +1,12 @@
-import type { JournalKernel } from '../../core/record/journal.ts';
-import type { ActivityEvent } from './view.ts';
+import type { JournalKernelFactsLine } from '../../core/record/journal.ts';
+import type { ActivityEvent } from './view-types.ts';
 
 export type KernelChange = Pick<ActivityEvent, 'kind' | 'detail'>;
 
 /** The events for the activity log that lie between two lines of the journal about one kernel. */
-export function changesBetween(
-  before: JournalKernel | undefined,
-  after: JournalKernel,
+export function kernelChangesBetween(
+  before: JournalKernelFactsLine | undefined,
+  after: JournalKernelFactsLine,
 ): KernelChange[] {
   // A kernel's first line in a journal file only says how things stand.
   if (before === undefined) return [];

@@ -1,5 +1,5 @@
-import type { ChartData, WhatIfAnswer, WhatIfScenario } from './chart.ts';
-import type { DashboardView } from './view.ts';
+import type { ChartData, WhatIfAnswer, WhatIfScenario } from './chart-types.ts';
+import type { DashboardView } from './view-types.ts';
 
 /** A message from the page to its worker. Only changed fields are set. */
 export interface PageToWorkerMessage {

@@ -1,5 +1,5 @@
-import type { HistoryLine } from '../../core/record/history.ts';
 import type { JournalLine, JournalStart } from '../../core/record/journal.ts';
+import type { HistoryViewMessage } from '../../core/record/recorded-run-history.ts';
 import {
   type DashboardJournalLine,
   historyIfReplayDiverges,
@@ -7,7 +7,7 @@ import {
   recordedJournalPart,
   replayedJournalPart,
 } from './journal-part.ts';
-import type { DashboardView } from './view.ts';
+import type { DashboardView } from './view-types.ts';
 
 /** One file ("part") of the gateway's journal of scheduler events, as GET /nbos/parts lists it. */
 export interface JournalPartInfo {
@@ -26,7 +26,7 @@ export interface JournalSource {
 /** The journal part being shown, and the replay position in it. */
 interface Opened {
   readonly name: string;
-  readonly start: JournalStart | HistoryLine;
+  readonly start: JournalStart | HistoryViewMessage;
   /** the journal lines to replay after `start`; empty if the part is shown without a replay */
   readonly lines: readonly JournalLine[];
   /** index in `lines` of the next journal line to replay */

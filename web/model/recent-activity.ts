@@ -1,5 +1,5 @@
 import { isFailureOutcome } from '../../core/status/outcome.ts';
-import type { ActivityEvent } from './view.ts';
+import type { ActivityEvent } from './view-types.ts';
 
 /** How many of the latest events a view has, and how many earlier notable ones besides. */
 const MAX_RECENT = 300;

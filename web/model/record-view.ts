@@ -1,19 +1,19 @@
 import {
-  existsAt,
-  type HistoryLine,
+  cellRunInterval,
+  type HistoryViewMessage,
+  isWithinLifetime,
   type PastCell,
   type PastHost,
   type PastSession,
-  runSpan,
-} from '../../core/record/history.ts';
+} from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { notebookState } from '../../core/status/notebook-state.ts';
-import type { WorkOutcome } from '../../core/status/outcome.ts';
-import type { NamedGpu, NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
+import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
+import type { GpuWithNamedHolders, NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
-import { changesBetween } from './kernel-changes.ts';
+import { cellRowFromRecord, outcomeOfRecord, recordedStageAt } from './from-record.ts';
+import { kernelChangesBetween } from './kernel-changes.ts';
 import { recentActivityOf } from './recent-activity.ts';
-import { outcomeOfRecord, recordedStageAt, rowOfRecord } from './recorded.ts';
 import type { ViewRequest } from './replay-view.ts';
 import type {
   ActivityEvent,
@@ -21,19 +21,21 @@ import type {
   DashboardHost,
   DashboardNotebook,
   DashboardView,
-} from './view.ts';
+} from './view-types.ts';
 
 /** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
 export function viewFromRecord(
-  record: HistoryLine,
+  record: HistoryViewMessage,
   { at, isPast, chosen }: ViewRequest,
 ): DashboardView {
   const builder = new RecordViewBuilder(record, at);
   const { history, note } = record;
-  const hosts = history.hosts.filter(({ requestedAt, endAt }) => existsAt(requestedAt, endAt, at));
-  const up = hosts.filter(({ upAt }) => existsAt(upAt, -1, at));
+  const hosts = history.hosts.filter(({ requestedAt, endAt }) =>
+    isWithinLifetime(requestedAt, endAt, at),
+  );
+  const up = hosts.filter(({ upAt }) => isWithinLifetime(upAt, -1, at));
   const open = history.sessions.filter(({ openedAt, closedAt }) =>
-    existsAt(openedAt, closedAt, at),
+    isWithinLifetime(openedAt, closedAt, at),
   );
   const notebooks = open
     .map((session) => builder.notebook(session))
@@ -75,7 +77,10 @@ export function viewFromRecord(
 }
 
 /** A record has no memory, so its running cells fill whole GPUs in order. */
-function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: DashboardNotebook[]): NamedGpu[] {
+function gpusOf(
+  { name: host, gpuMillis }: PastHost,
+  notebooks: DashboardNotebook[],
+): GpuWithNamedHolders[] {
   const holders = Array.from({ length: gpuMillis / 1000 }, (): NamedGpuHolder[] => []);
   let held = 0;
   for (const { id, isKnown, user, path, cell } of notebooks) {
@@ -95,14 +100,14 @@ function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: DashboardNoteboo
 }
 
 class RecordViewBuilder {
-  readonly #history: HistoryLine['history'];
+  readonly #history: HistoryViewMessage['history'];
   readonly #at: number;
   readonly #sessions: ReadonlyMap<number, PastSession>;
   readonly #hostNames: ReadonlyMap<number, string>;
   /** cells submitted up to the shown moment, by session, oldest first */
   readonly #cells = new Map<number, PastCell[]>();
 
-  constructor({ history }: HistoryLine, at: number) {
+  constructor({ history }: HistoryViewMessage, at: number) {
     this.#history = history;
     this.#at = at;
     this.#sessions = new Map(history.sessions.map((each) => [each.session, each]));
@@ -121,7 +126,7 @@ class RecordViewBuilder {
   }
 
   host({ name, upAt, gpuType }: PastHost): DashboardHost {
-    const state = existsAt(upAt, -1, this.#at) ? 'up' : 'coming';
+    const state = isWithinLifetime(upAt, -1, this.#at) ? 'up' : 'coming';
     return { id: name, state, isSuspect: false, gpuType, replicas: [] };
   }
 
@@ -130,7 +135,7 @@ class RecordViewBuilder {
     const facts = kernelLines?.findLast(({ at }) => at <= this.#at)?.facts ?? { life: 'awake' };
     const cells = this.#cells.get(session) ?? [];
     const [active, ...queued] = cells.filter(({ endedAt }) => endedAt === -1 || endedAt > this.#at);
-    const done = cells.filter(({ endedAt }) => existsAt(endedAt, -1, this.#at));
+    const done = cells.filter(({ endedAt }) => isWithinLifetime(endedAt, -1, this.#at));
     const cell = active && this.#cell(active);
     return {
       id,
@@ -151,7 +156,7 @@ class RecordViewBuilder {
   }
 
   #cell(past: PastCell): CellView {
-    return cellViewOf(rowOfRecord(past, this.#at, this.#history), {
+    return cellViewOf(cellRowFromRecord(past, this.#at, this.#history), {
       epochMs: this.#history.epochMs,
       notebook: this.#sessions.get(past.session)?.id ?? `#${past.session}`,
       hostName: (host) => this.#hostName(host),
@@ -180,7 +185,7 @@ class RecordViewBuilder {
     for (const { session, openedAt, isAdopted, kernelLines = [] } of sessions) {
       if (!isAdopted) add(openedAt, 'opened', { session });
       for (const [index, line] of kernelLines.entries())
-        for (const { kind, detail } of changesBetween(kernelLines[index - 1], line))
+        for (const { kind, detail } of kernelChangesBetween(kernelLines[index - 1], line))
           add(line.at, kind, { session, detail });
     }
     for (const past of [...this.#cells.values()].flat()) {
@@ -191,7 +196,7 @@ class RecordViewBuilder {
           past,
           detail: past.reason,
         });
-      add(runSpan(past)?.[0] ?? -1, 'start', { session, past, host });
+      add(cellRunInterval(past)?.[0] ?? -1, 'start', { session, past, host });
       add(past.endedAt, 'reply', {
         session,
         past,
@@ -226,5 +231,5 @@ interface About {
   readonly session?: number;
   readonly past?: PastCell;
   readonly detail?: string;
-  readonly outcome?: WorkOutcome;
+  readonly outcome?: CellOrJobOutcome;
 }

@@ -4,7 +4,7 @@ import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import type { Host } from '../../core/state/host.ts';
 import type { Session } from '../../core/state/session.ts';
 import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
-import { addNamesToUsage, type NamedGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
+import { addNamesToUsage, type NamedClusterGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { JournalReplay, RawActivityEvent } from './replay.ts';
@@ -14,7 +14,7 @@ import type {
   DashboardHost,
   DashboardNotebook,
   DashboardView,
-} from './view.ts';
+} from './view-types.ts';
 
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
@@ -92,7 +92,7 @@ class ReplayViewBuilder {
     return this.#replay.core.state;
   }
 
-  usage(states: ReadonlyMap<number, NotebookState>): NamedGpuUsage {
+  usage(states: ReadonlyMap<number, NotebookState>): NamedClusterGpuUsage {
     const usage = addNamesToUsage(
       clusterUsage(this.#state, this.#at),
       {

@@ -1,29 +1,29 @@
-import { recordedConfig } from '../../core/config/config.ts';
+import { resolveRecordedConfig } from '../../core/config/config.ts';
 import type { ReplyToCell, ReportFact, SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import { ParkingChangeDetector } from '../../core/gpus/parking-watch.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import type { PastSession } from '../../core/record/history.ts';
 import {
   JOURNAL_VERSION,
-  type JournalKernel,
+  type JournalKernelFactsLine,
   type JournalLine,
   type JournalOutcome,
-  type JournalSession,
+  type JournalSessionLine,
   type JournalStart,
-  WHOLE_JOB_CELL,
+  WHOLE_JOB_CELL_NUMBER,
 } from '../../core/record/journal.ts';
+import type { PastSession } from '../../core/record/recorded-run-history.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import { type Execution, totalSuspendedMs } from '../../core/state/execution.ts';
 import type { Session } from '../../core/state/session.ts';
 import {
-  factsFromScheduler,
-  firstScheduledCell,
+  activeCellStatus,
+  kernelFactsFromScheduler,
   type NotebookState,
   notebookState,
 } from '../../core/status/notebook-state.ts';
-import { type WorkOutcome, workOutcomeOf } from '../../core/status/outcome.ts';
+import { type CellOrJobOutcome, cellOrJobOutcomeOf } from '../../core/status/outcome.ts';
 import { jobIdOf } from '../../live/protocol/api/job-name.ts';
 import { GpuMemoryCollector } from '../../sim/recorded/gpu-memory.ts';
 import {
@@ -33,12 +33,12 @@ import {
   hostRefusalCodesOf,
   unfinishedCellRow,
 } from './cell-rows.ts';
-import type { Resumption } from './chart-series.ts';
-import { changesBetween } from './kernel-changes.ts';
+import type { CellResumption } from './chart-series.ts';
+import { GpuTimeSampler } from './gpu-time-samples.ts';
+import { kernelChangesBetween } from './kernel-changes.ts';
 import { knownPolicies } from './policies.ts';
 import { recentActivityOf } from './recent-activity.ts';
-import { GpuTimeSampler } from './samples.ts';
-import type { ActivityEvent, ActivityEventKind } from './view.ts';
+import type { ActivityEvent, ActivityEventKind } from './view-types.ts';
 
 /**
  * An event for the activity log, before the scheduler's numeric host and session ids are replaced
@@ -53,7 +53,7 @@ export interface RawActivityEvent {
   readonly cell: number;
   readonly gpuMillis: number;
   readonly detail: ActivityEvent['detail'];
-  outcome?: WorkOutcome;
+  outcome?: CellOrJobOutcome;
 }
 
 const FACTS: Partial<Record<ReportFact['fact'], ActivityEventKind>> = {
@@ -84,18 +84,18 @@ export class JournalReplay {
   readonly samples: GpuTimeSampler;
   readonly gpuMemory: GpuMemoryCollector;
   readonly cells: CellRow[] = [];
-  readonly resumptions: Resumption[] = [];
-  readonly names = new Map<number, JournalSession>();
+  readonly resumptions: CellResumption[] = [];
+  readonly names = new Map<number, JournalSessionLine>();
   readonly hostNames = new Map<number, string>();
   happenings: RawActivityEvent[] = [];
   #happened = 0;
   readonly #hasOutcomes: boolean;
   /** the gateway's latest line about each session */
-  readonly #kernels = new Map<number, JournalKernel>();
+  readonly #kernels = new Map<number, JournalKernelFactsLine>();
   readonly #preparedAt = new Map<number, number>();
   /** A cell's outcome and the scheduler's reply come in either order. The first waits here. */
-  readonly #outcomes = new Map<string, WorkOutcome>();
-  readonly #replies = new Map<string, { outcome?: WorkOutcome | undefined }[]>();
+  readonly #outcomes = new Map<string, CellOrJobOutcome>();
+  readonly #replies = new Map<string, { outcome?: CellOrJobOutcome | undefined }[]>();
   /** by session: the number of the cell that the scheduler answered last */
   readonly #answered = new Map<number, number>();
   /** by session: the id of its latest cell that has waited for a quota */
@@ -128,7 +128,7 @@ export class JournalReplay {
     this.epochMs = start.epochMs;
     this.policy = policy;
     const { snapshot } = start;
-    const config = recordedConfig(start.config);
+    const config = resolveRecordedConfig(start.config);
     this.core =
       snapshot === undefined
         ? SchedulerCore.create(config, policy, { facts: true })
@@ -159,7 +159,7 @@ export class JournalReplay {
     else if (line.t === 'effects') this.#lineAt = Math.max(this.#lineAt, line.stoppedAt ?? 0);
   }
 
-  #takeKernel(line: JournalKernel): void {
+  #takeKernel(line: JournalKernelFactsLine): void {
     const { session, at } = line;
     const before = this.#kernels.get(session);
     this.#kernels.set(session, line);
@@ -168,7 +168,7 @@ export class JournalReplay {
     const { ranOn: host = -1, need } =
       state.executions.slots[state.sessions[session]?.active ?? -1] ?? {};
     if (before?.facts.cell?.stage === 'preparing') this.#preparedAt.set(session, at);
-    for (const change of changesBetween(before, line))
+    for (const change of kernelChangesBetween(before, line))
       this.#notify({
         ...NO_DETAILS,
         at,
@@ -187,7 +187,7 @@ export class JournalReplay {
     for (const each of replied ?? []) each.outcome = outcome;
     if (replied !== undefined) return;
     // A job can end before the scheduler has had its cell.
-    if (cell === WHOLE_JOB_CELL && (this.core.state.sessions[session]?.active ?? -1) === -1)
+    if (cell === WHOLE_JOB_CELL_NUMBER && (this.core.state.sessions[session]?.active ?? -1) === -1)
       this.#notify({ ...NO_DETAILS, at, session, kind: 'reply', outcome });
     else this.#outcomes.set(key, outcome);
   }
@@ -197,12 +197,12 @@ export class JournalReplay {
   }
 
   #outcomeKey(session: number, cell: number): string {
-    return `${session} ${this.#isJob(session) ? WHOLE_JOB_CELL : cell}`;
+    return `${session} ${this.#isJob(session) ? WHOLE_JOB_CELL_NUMBER : cell}`;
   }
 
   stateOf(session: Session): NotebookState {
     const { state } = this.core;
-    const scheduled = firstScheduledCell(state, session.id);
+    const scheduled = activeCellStatus(state, session.id);
     const recorded = this.#kernels.get(session.id)?.facts;
     // The gateway's lines are samples. They may still name a cell that the scheduler has answered.
     if (recorded !== undefined) {
@@ -210,7 +210,7 @@ export class JournalReplay {
       const isOver = scheduled === undefined && cell?.number === this.#answered.get(session.id);
       return notebookState(isOver ? rest : recorded, scheduled);
     }
-    const facts = factsFromScheduler(state, session, this.isSimulated);
+    const facts = kernelFactsFromScheduler(state, session, this.isSimulated);
     if (!this.#isJob(session.id)) return notebookState(facts, scheduled);
     const life = session.executed > 0 && scheduled === undefined ? 'closed' : facts.life;
     return notebookState({ life, isJob: true }, scheduled);
@@ -318,7 +318,8 @@ export class JournalReplay {
     const key = this.#hasOutcomes ? this.#outcomeKey(session, cell) : '';
     const recorded = this.#outcomes.get(key);
     const outcome =
-      recorded ?? workOutcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
+      recorded ??
+      cellOrJobOutcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
     row.outcome = outcome;
     const about = { host, session, cell, gpuMillis: need.gpuMillis };
     const happening = this.#notify({ at, kind: 'reply', ...about, detail: '', outcome });

@@ -1,12 +1,12 @@
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
-import { type CellRow, isLastRunLost } from './cell-rows.ts';
-import type { LongWait } from './chart.ts';
+import { type CellRow, isAbortedCellRow } from './cell-rows.ts';
 import {
-  ClusterDelays,
+  CellDelayCalculator,
+  type CellResumption,
   type HistorySegment,
-  type Resumption,
   segmentStartMs,
 } from './chart-series.ts';
+import type { LongWait } from './chart-types.ts';
 import { cellViewInSegment } from './earlier-cells.ts';
 
 const MAX_WAITS = 10;
@@ -33,7 +33,7 @@ export function longestWaits(
   untilMs: number,
 ): LongWait[] {
   const stretches = all.toSorted((a, b) => segmentStartMs(a) - segmentStartMs(b));
-  const delays = new ClusterDelays();
+  const delays = new CellDelayCalculator();
   const endedAt = new Map<string, number>();
   const found: Found[] = [];
   for (const stretch of stretches) {
@@ -51,7 +51,7 @@ export function longestWaits(
       const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? 0);
       const freeAt = Math.max(firstAt, end);
       endedAt.set(key, freeAt);
-      const ranMs = isLastRunLost(row) ? row.steps[CELL_STEP_INDEX.lost]! : 0;
+      const ranMs = isAbortedCellRow(row) ? row.steps[CELL_STEP_INDEX.lost]! : 0;
       const delayMs = Math.max(0, delays.of(key, row, freeAt) - ranMs);
       const waitedMs = delayMs + row.steps[CELL_STEP_INDEX.suspended]!;
       const isInRange = epochMs + firstAt <= untilMs && epochMs + end >= fromMs;
@@ -77,7 +77,7 @@ function waitOf(found: Found, stretches: readonly HistorySegment[]): LongWait {
 }
 
 /** The last moment of the longest part of a cell's wait: its delay, or one of its suspensions. */
-function lastMomentOf(found: Found, resumptions: readonly Resumption[]): number {
+function lastMomentOf(found: Found, resumptions: readonly CellResumption[]): number {
   const { stretch, row, delayMs, waitedMs, firstAt } = found;
   // A record has no times of suspensions, and shows all waiting before the run.
   if (stretch.resumptions === undefined) return firstAt + waitedMs - 1;

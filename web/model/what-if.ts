@@ -1,25 +1,25 @@
-import { hostBoundsOf } from '../../core/config/config.ts';
+import { hostCountBoundsOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import type { RecorderTargets } from '../../sim/record/recorder.ts';
-import type { EndedRun } from '../../sim/record/reports.ts';
+import type { RecorderCsvWriters } from '../../sim/record/recorder.ts';
+import type { FinishedSimulation } from '../../sim/record/reports.ts';
 import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
+import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
+import { recordedWorkToTrace } from '../../sim/recorded/recording-to-trace.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { recordedWork } from '../../sim/recorded/work.ts';
-import { recordedWorkToTrace } from '../../sim/recorded/workload.ts';
 import {
   applyOptionChanges,
   buildRunConfig,
   mergeOptions,
   nonDefaultOptions,
 } from '../../sim/run-config.ts';
-import { type RunOutput, runSimulation } from '../../sim/simulation.ts';
+import { runSimulation, type SimulationOutputSink } from '../../sim/simulation.ts';
 import { importNoteText } from '../../traces/native/import-notes.ts';
-import type { WhatIfAnswer, WhatIfScenario, WhatIfSimulation } from './chart.ts';
 import { chartSeriesOf, type HistorySegment, segmentStartMs } from './chart-series.ts';
+import type { WhatIfAnswer, WhatIfScenario, WhatIfSimulationResult } from './chart-types.ts';
+import { type GpuTimeSample, GpuTimeSampler } from './gpu-time-samples.ts';
 import { knownPolicies } from './policies.ts';
-import { type GpuTimeSample, GpuTimeSampler } from './samples.ts';
 
 /**
  * The basis of a what-if on a running site: the work of its journal from `fromMs` on, and its
@@ -38,7 +38,7 @@ export function whatIfBasisOfJournal(
   }));
   // The times of a trace are whole milliseconds.
   const epochMs = Math.floor(fromMs);
-  const work = recordedWork(recordings, epochMs);
+  const work = mergeRecordings(recordings, epochMs);
   const workload = recordedWorkToTrace({ ...work, endMs: Math.floor(work.endMs) }, 'the journal');
   if (workload === undefined) return undefined;
   const hosts = Math.max(1, ...parts.map(({ mostHosts = 0 }) => mostHosts));
@@ -79,7 +79,7 @@ async function simulated(
   changes: PartialConfig,
   { trace, options, epochMs, note }: WhatIfBasis,
   signal: AbortSignal | undefined,
-): Promise<WhatIfSimulation | string> {
+): Promise<WhatIfSimulationResult | string> {
   const policy = knownPolicies.get(name);
   if (policy === undefined) return `This page does not have the policy ${name}.`;
   const chart = new ChartOutput();
@@ -94,7 +94,7 @@ async function simulated(
     const aboutWork = result.notes.filter(({ share }) => share !== undefined).map(importNoteText);
     return {
       policy: policy.name,
-      hosts: hostBoundsOf(config).max,
+      hosts: hostCountBoundsOf(config).max,
       times,
       provisioned,
       bound,
@@ -108,11 +108,11 @@ async function simulated(
 }
 
 /** Samples a simulation for the chart, in the place of timeline.csv. */
-class ChartOutput implements RunOutput {
+class ChartOutput implements SimulationOutputSink {
   samples: readonly GpuTimeSample[] = [];
   #sampler: GpuTimeSampler | undefined;
 
-  open(): RecorderTargets {
+  open(): RecorderCsvWriters {
     const before = (at: number, state: SchedulerState | undefined): void => {
       this.#sampler ??= state && new GpuTimeSampler(state);
       this.#sampler?.before(at);
@@ -120,7 +120,7 @@ class ChartOutput implements RunOutput {
     return { timeline: { before, finish: () => undefined, warnings: () => [] } };
   }
 
-  close({ endMs }: EndedRun): void {
+  close({ endMs }: FinishedSimulation): void {
     if (this.#sampler) this.samples = [...this.#sampler.list, this.#sampler.upTo(endMs)];
   }
 }

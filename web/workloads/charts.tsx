@@ -1,7 +1,7 @@
 import {
   CHART_COLUMNS,
   SESSION_STATE_LETTERS,
-  type SessionRow,
+  type SessionTimelineRow,
   type Workload,
 } from '../../live/protocol/api/workload-types.ts';
 import { timelinePathOf } from './timeline-path.ts';
@@ -9,7 +9,7 @@ import { timelinePathOf } from './timeline-path.ts';
 const HEIGHT = 40;
 
 /** Chart of a workload's busy GPUs, live and simulated. */
-export function GpuChart({ live, simulated }: Workload) {
+export function WorkloadGpuChart({ live, simulated }: Workload) {
   const max = Math.max(1, ...live, ...simulated);
   const line = (values: readonly number[]): string =>
     values.map((value, at) => `${at},${HEIGHT + 1 - (HEIGHT * value) / max}`).join(' ');
@@ -69,7 +69,7 @@ export function SessionTimelines({ rows = {}, sessions }: Workload) {
   );
 }
 
-function Session({ id, row }: { id: string; row: SessionRow }) {
+function Session({ id, row }: { id: string; row: SessionTimelineRow }) {
   const { letters, reason, host } = row;
   const now = SHOWN.find((state) => SESSION_STATE_LETTERS[state] === letters.at(-1));
   const where = host === '' ? '' : ` on ${host}`;

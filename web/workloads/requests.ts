@@ -91,7 +91,7 @@ export async function requestWorkloadRemoval(name: string): Promise<void> {
  * Fetches the trace list. Avoids `ask`, which would show an error for a request the user never
  * made.
  */
-export async function listTraces(): Promise<void> {
+export async function refreshTraceList(): Promise<void> {
   const answer = await fetch('nbos/traces').catch(() => undefined);
   if (answer?.ok) traceList.value = (await answer.json()) as TraceFile[];
 }
@@ -117,7 +117,7 @@ export async function uploadTrace(file: File, columns: string): Promise<string |
   const name = traceNameOf(file.name);
   const query = columns === '' ? '' : `?${new URLSearchParams({ columns })}`;
   const isUsable = await checked(ask('PUT', trace(name) + query, file));
-  await listTraces();
+  await refreshTraceList();
   return isUsable ? name : undefined;
 }
 
@@ -126,6 +126,6 @@ export async function requestSyntheticTrace(
   wanted: SyntheticTraceRequest,
 ): Promise<boolean> {
   const isUsable = await checked(ask('POST', trace(name), wanted));
-  await listTraces();
+  await refreshTraceList();
   return isUsable;
 }

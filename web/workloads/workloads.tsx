@@ -2,7 +2,7 @@ import { Fragment } from 'preact';
 import type { Workload } from '../../live/protocol/api/workload-types.ts';
 import { askForConfirmation } from '../dialog.tsx';
 import { systemStatus } from '../status-polling.ts';
-import { formatHours, GpuChart, SessionTimelines } from './charts.tsx';
+import { formatHours, SessionTimelines, WorkloadGpuChart } from './charts.tsx';
 import {
   lastRequestError,
   pollWorkloads,
@@ -12,8 +12,8 @@ import {
   shownWorkloadName,
   workloadList,
 } from './requests.ts';
-import { SpeedSlider } from './speed.tsx';
-import { StartWorkloadForm } from './start.tsx';
+import { SpeedSlider } from './speed-slider.tsx';
+import { StartWorkloadForm } from './start-form.tsx';
 
 /**
  * The dashboard section in which administrators start and watch replays of traces on the cluster.
@@ -41,7 +41,7 @@ export function WorkloadsSection() {
   );
 }
 
-export function isActive({ state }: Pick<Workload, 'state'>): boolean {
+export function isWorkloadActive({ state }: Pick<Workload, 'state'>): boolean {
   return state === 'starting' || state === 'running' || state === 'stopping';
 }
 
@@ -74,7 +74,7 @@ function Row(workload: Workload) {
         {cells.lost > 0 && `, ${cells.lost} without a reply`}
       </span>
       <span class="actions">
-        {isActive(workload) && state !== 'stopping' && (
+        {isWorkloadActive(workload) && state !== 'stopping' && (
           <>
             <button
               type="button"
@@ -87,7 +87,7 @@ function Row(workload: Workload) {
             </button>
           </>
         )}
-        {!isActive(workload) && (
+        {!isWorkloadActive(workload) && (
           <button type="button" onClick={() => askToDelete(name)}>
             Delete
           </button>
@@ -117,7 +117,7 @@ function askToDelete(name: string): void {
 
 function playedText(workload: Workload): string {
   const { trace, played } = workload;
-  const what = `${isActive(workload) ? 'replaying' : 'replayed'} ${trace}`;
+  const what = `${isWorkloadActive(workload) ? 'replaying' : 'replayed'} ${trace}`;
   return played === undefined
     ? what
     : `${what}: ${formatHours(played.ms)} of ${formatHours(played.totalMs)}`;
@@ -135,14 +135,14 @@ function Details(workload: Workload) {
           Note: {note}.
         </p>
       ))}
-      {isActive(workload) && (
+      {isWorkloadActive(workload) && (
         <SpeedSlider
           key={name}
           speed={speed}
           set={(value) => requestWorkloadChange(name, { speed: value })}
         />
       )}
-      <GpuChart {...workload} />
+      <WorkloadGpuChart {...workload} />
       <SessionTimelines {...workload} />
       {files.length > 0 && (
         <p>

@@ -5,10 +5,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { createEngineClient, DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/index.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import {
-  findSystem,
-  findSystemByDataFolder,
+  findGatewayAddress,
+  findGatewayByDataFolder,
+  listRunningGateways,
   normalizeGatewayUrl,
-  runningSystems,
 } from '../../../live/client/running-systems.ts';
 import { diagnoseContainerExit, findKernelDeaths } from '../../../live/doctor/dead-kernels.ts';
 import { QUICK_CHECKS, runDoctorChecks } from '../../../live/doctor/doctor.ts';
@@ -16,7 +16,11 @@ import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { findingsSummaryText, findingText } from '../../../live/doctor/findings-text.ts';
 import { reportText } from '../../../live/doctor/gpu/report.ts';
 import type { HostUnderCheck } from '../../../live/doctor/host-under-check.ts';
-import { installedHostData, SITE_FILE, UNIT_FILE } from '../../../live/launch/install/layout.ts';
+import {
+  installedHostDataFolder,
+  SITE_FILE,
+  UNIT_FILE,
+} from '../../../live/launch/install/layout.ts';
 import { missingSystemSettings } from '../../../live/launch/install/system-settings.ts';
 import { dataFolder, gatewayDataFolder, readClusterFile } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
@@ -35,25 +39,25 @@ import {
   printResult,
 } from '../../arguments.ts';
 import { storedAgentArguments } from '../serve/joined-host.ts';
-import { hostSettings } from '../setting-flags.ts';
-import { buildGpuTrialRequest } from './gpu-system.ts';
+import { resolveHostSettings } from '../setting-flags.ts';
+import { buildGpuTrialRequest } from './gpu-trial-request.ts';
 
 /** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
 export async function runDoctorCommand(given: ParsedArguments): Promise<void> {
   const notify = (finding: DoctorFinding): void => {
     if (!isFlagSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
-  const findings = await runChecks(given, notify);
+  const findings = await runChecksFromFlags(given, notify);
   printResult(given, findingsSummaryText(findings), findings);
   if (findings.some(({ level }) => level === 'problem')) process.exitCode = 1;
 }
 
 /** Runs the checks that the flags of `nbos doctor` ask for, and tells each finding at once. */
-export async function runChecks(
+export async function runChecksFromFlags(
   given: ParsedArguments,
   notify: (finding: DoctorFinding) => void,
 ): Promise<DoctorFinding[]> {
-  const host = hostSettings(
+  const host = resolveHostSettings(
     storedAgentArguments(given) ?? withRememberedSite(given) ?? withInstalledSite(given),
   );
   const [kernel, container] = [getString(given, 'kernel'), getString(given, 'container')];
@@ -108,7 +112,7 @@ function withRememberedSite(given: ParsedArguments): ParsedArguments | undefined
 
 /** On a server of `nbos install`, root examines that site unless the flags name another. */
 function withInstalledSite(given: ParsedArguments): ParsedArguments {
-  const data = process.getuid?.() === 0 ? installedHostData() : undefined;
+  const data = process.getuid?.() === 0 ? installedHostDataFolder() : undefined;
   if (data !== undefined && (given['config'] ?? given['data']) === undefined)
     return storedAgentArguments({ ...given, data }) ?? given;
   const isInstalled = process.getuid?.() === 0 && [UNIT_FILE, SITE_FILE].every(existsSync);
@@ -152,7 +156,7 @@ async function examineGpus(
 async function kernelDeaths(data: string, name: string): Promise<DoctorFinding[]> {
   let id: string;
   try {
-    const { kernels } = await new AdminClient(findSystemByDataFolder(data)).status();
+    const { kernels } = await new AdminClient(findGatewayByDataFolder(data)).status();
     id = findKernelByName(kernels, name).id;
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
@@ -178,7 +182,8 @@ function ofGateway({
   const gateway = config === undefined ? {} : readSiteFile(config).gateway;
   const { url, 'tls-cert': tlsCert, 'tls-key': tlsKey, 'behind-proxy': behindProxy } = gateway;
   const isHere =
-    url !== undefined && runningSystems().some((each) => each.url === normalizeGatewayUrl(url));
+    url !== undefined &&
+    listRunningGateways().some((each) => each.url === normalizeGatewayUrl(url));
   const name = url === undefined || behindProxy ? '' : new URL(url).hostname;
   const hasFiles = tlsCert !== undefined && tlsKey !== undefined && existsSync(tlsCert);
   return {
@@ -225,7 +230,10 @@ function described(given: ParsedArguments, host: Settings): HostUnderCheck {
     gateway:
       gateway === undefined
         ? undefined
-        : findSystem({ ...process.env, NBOS_URL: normalizeGatewayUrl(gateway, '--gateway') }),
+        : findGatewayAddress({
+            ...process.env,
+            NBOS_URL: normalizeGatewayUrl(gateway, '--gateway'),
+          }),
     ports: port === undefined ? [] : [port],
     python: host.python ?? '',
     env: process.env,

@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
-import { CellQueue } from '../../../live/client/exec/cell-queue.ts';
 import {
   formatCellSelection,
   type SelectedCell,
 } from '../../../live/client/exec/cell-selection.ts';
 import { findOrStartKernel } from '../../../live/client/exec/notebook-kernel.ts';
 import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
+import { RemainingNotebookCells } from '../../../live/client/exec/remaining-cells.ts';
 import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import { succeeds } from '../../../util/async/succeeds.ts';
@@ -25,7 +25,7 @@ import {
   buildCellResult,
   CellRunner,
   type ExecCellResult,
-  logsCommandText,
+  followLogsCommandText,
 } from './cell-runner.ts';
 
 /** EX_TEMPFAIL of sysexits.h: the cell has not ended yet. */
@@ -74,7 +74,8 @@ export async function execCode(given: ParsedArguments): Promise<void> {
   const file = writer.open(name);
   // Read the notebook now, so that a damaged file is rejected before any code runs.
   const notebook = writes ? await file.read() : undefined;
-  const queue = choice === undefined ? undefined : new CellQueue(file, notebook!, choice, onNote);
+  const queue =
+    choice === undefined ? undefined : new RemainingNotebookCells(file, notebook!, choice, onNote);
   let cell: SelectedCell | undefined = queue ? queue.take() : { code };
   if (cell === undefined) printer.note(`--cells ${choice}: ${name} has no code to run there.`);
   const run = new CellRunner({ given, client, kernel, printer, writer, writes });
@@ -192,7 +193,7 @@ function conclude(
   if (isFlagSet(given, 'json'))
     printResult(given, '', { kernel, id, state, count, ...printed, cells });
   else if (isCellUnfinished({ state })) {
-    const command = logsCommandText(kernel, id);
+    const command = followLogsCommandText(kernel, id);
     printNote(given, withSenderPrefix(`the cell is still ${state}. To see its output: ${command}`));
   } else if (state === 'aborted' && !printer.hasError)
     printer.note(

@@ -9,7 +9,7 @@ import {
   printNote,
 } from '../../arguments.ts';
 import { joinMultilineText, outputsText, withTrailingNewline } from '../inspect/outputs-text.ts';
-import { OutputFolder } from './output-folder.ts';
+import { CellOutputFolder } from './output-folder.ts';
 import { OutputTruncator } from './output-truncator.ts';
 import { RedrawnLineFilter } from './redrawn-line-filter.ts';
 
@@ -33,7 +33,7 @@ const PLACEHOLDER = /^<IPython\.[\w.]+ object>$/;
 const MAX_VALUE_CHARS = 1_000;
 
 /** What `--json` reports of a cell's outputs. The texts are those that would be printed. */
-export interface PrintedOutputs extends Record<Stream, string> {
+export interface CellOutputsJson extends Record<Stream, string> {
   error: { name: string; value: string } | null;
   /** images, in the order in which the cell showed them */
   files: string[];
@@ -44,10 +44,10 @@ export interface PrintedOutputs extends Record<Stream, string> {
 /** Prints a cell's outputs: text on stdout, errors on stderr, and images as paths of files. */
 export class CellPrinter {
   readonly #given: ParsedArguments;
-  readonly #folder: OutputFolder;
+  readonly #folder: CellOutputFolder;
   readonly #shortened: Partial<Record<Stream, OutputTruncator>> = {};
   readonly #folded: Partial<Record<Stream, RedrawnLineFilter>> = {};
-  readonly #printed: PrintedOutputs = {
+  readonly #printed: CellOutputsJson = {
     stdout: '',
     stderr: '',
     error: null,
@@ -57,7 +57,7 @@ export class CellPrinter {
 
   constructor(given: ParsedArguments, cell: string) {
     this.#given = given;
-    this.#folder = new OutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
+    this.#folder = new CellOutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
     for (const stream of ['stdout', 'stderr'] as const) {
       if (getBoolean(given, 'full') !== false || this.#isTerminal(stream)) continue;
       const print = (text: string): void => this.#print(stream, text);
@@ -90,7 +90,7 @@ export class CellPrinter {
     } else this.#writeColoured('stdout', this.#displayed(output.data));
   }
 
-  close(): PrintedOutputs {
+  close(): CellOutputsJson {
     for (const stream of ['stdout', 'stderr'] as const) {
       this.#folded[stream]?.close();
       this.#shortened[stream]?.close();

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { BatchedWrites } from '../../../live/client/exec/batched-writes.ts';
+import { BatchedNotebookWriter } from '../../../live/client/exec/batched-writes.ts';
 import type { SelectedCell } from '../../../live/client/exec/cell-selection.ts';
 import type { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
 import { SentCell, type SentCellOutcome } from '../../../live/client/exec/sent-cell.ts';
@@ -30,13 +30,13 @@ export class CellRunner {
   isInterrupted = false;
   readonly #parts: RunnerParts;
   readonly #leaving: Promise<unknown>;
-  readonly #batch: BatchedWrites;
+  readonly #batch: BatchedNotebookWriter;
   #current: SentCell | undefined;
 
   constructor(parts: RunnerParts) {
     const { given, printer } = parts;
     this.#parts = parts;
-    this.#batch = new BatchedWrites(parts.writer);
+    this.#batch = new BatchedNotebookWriter(parts.writer);
     // After the first Ctrl-C no listener is left, so a second one ends this command.
     process.once('SIGINT', () => {
       this.isInterrupted = true;
@@ -64,7 +64,7 @@ export class CellRunner {
     const outcome = await this.#current.run(cell, this.#leaving).catch((error: unknown) => {
       printer.close();
       if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
-      const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommandText(kernel, id)}`;
+      const hint = `The cell may still run, so do not send it again. When the server is back: ${followLogsCommandText(kernel, id)}`;
       throw new NbosError(error.code, error.message, hint);
     });
     const result = buildCellResult(id, outcome, printer);
@@ -111,6 +111,6 @@ export function buildCellResult(
   return { ...outcome, id, ...(hasFailed && { state: 'error' }) };
 }
 
-export function logsCommandText(kernel: string, id: string): string {
+export function followLogsCommandText(kernel: string, id: string): string {
   return `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
 }

@@ -8,7 +8,7 @@ import {
 } from '../../arguments.ts';
 
 /** Flags of `nbos exec` and `nbos logs --id`. */
-export const OUTPUT_FLAGS: FlagTable = {
+export const CELL_OUTPUT_FLAGS: FlagTable = {
   full: booleanOption(
     'print all output (default); --no-full shortens long output, except in a terminal',
   ),
@@ -41,7 +41,7 @@ export function addExecCommands(program: CommandParser): void {
       ),
       detach: booleanOption('return at once, while the cell continues'),
       interrupt: booleanOption("run no code, and interrupt the kernel's running cell"),
-      ...OUTPUT_FLAGS,
+      ...CELL_OUTPUT_FLAGS,
     },
     async (given) => (await import('./actions.ts')).execCode(given),
     {

@@ -1,6 +1,6 @@
 import { appendFileSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { runningSystemsFolder } from '../../../live/client/running-systems.ts';
+import { runningGatewaysFolder } from '../../../live/client/running-systems.ts';
 import { systemErrorText } from '../../../util/files/output.ts';
 
 /** The default place keeps the folders of this many cells. */
@@ -9,7 +9,7 @@ const MAX_BYTES = 256 * 2 ** 20;
 const MAX_FILES = 1_000;
 
 /** The folder for one cell's images and long texts. It is made when the first file is written. */
-export class OutputFolder {
+export class CellOutputFolder {
   readonly #path: string;
   readonly #isDefault: boolean;
   readonly #onNote: (text: string) => void;
@@ -19,7 +19,7 @@ export class OutputFolder {
 
   constructor(parent: string | undefined, cell: string, onNote: (text: string) => void) {
     this.#isDefault = parent === undefined;
-    this.#path = resolve(parent ?? join(dirname(runningSystemsFolder()), 'outputs'), cell);
+    this.#path = resolve(parent ?? join(dirname(runningGatewaysFolder()), 'outputs'), cell);
     this.#onNote = onNote;
   }
 

@@ -1,5 +1,5 @@
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
-import type { OutputFolder } from './output-folder.ts';
+import type { CellOutputFolder } from './output-folder.ts';
 
 /** A long text keeps this many characters of its start, and as many of its end. */
 export const TRUNCATION_KEEP_CHARS = 6_000;
@@ -9,13 +9,13 @@ export class OutputTruncator {
   /** the file with the whole text, if that was shortened */
   file: string | undefined;
   readonly #name: string;
-  readonly #folder: OutputFolder;
+  readonly #folder: CellOutputFolder;
   readonly #pass: (text: string) => void;
   #head = '';
   #tail = '';
   #leftOut = 0;
 
-  constructor(name: string, folder: OutputFolder, pass: (text: string) => void) {
+  constructor(name: string, folder: CellOutputFolder, pass: (text: string) => void) {
     this.#name = name;
     this.#folder = folder;
     this.#pass = pass;

@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from 'node:util';
-import { TerminalText } from '../../../live/protocol/jupyter/terminal-text.ts';
+import { TerminalTextBuffer } from '../../../live/protocol/jupyter/terminal-text.ts';
 
 /** Nested progress bars move the cursor up by at most this many lines. */
 const MAX_HELD_LINES = 8;
@@ -10,7 +10,7 @@ const ESCAPE = '\u001b';
 const CONTROL = new RegExp(`(\\r?\\n|${ESCAPE}\\[\\d*A|${ESCAPE}\\[2K|\\r${ESCAPE}\\[0?K)`);
 
 interface Line {
-  text: TerminalText;
+  text: TerminalTextBuffer;
   isRedrawn: boolean;
   end: string;
 }
@@ -38,7 +38,7 @@ export class RedrawnLineFilter {
       } else if (piece.endsWith('\n')) done.push(...this.#lineFeed(piece));
       else if (piece.endsWith('A'))
         this.#row = Math.max(0, this.#row - (Number(piece.slice(2, -1)) || 1));
-      else Object.assign(line, { text: new TerminalText(), isRedrawn: true });
+      else Object.assign(line, { text: new TerminalTextBuffer(), isRedrawn: true });
     }
     if (done.length > 0) this.#pass(done.map(textOf).join(''));
     if (this.#lines[this.#row]!.text.length > MAX_LINE_CHARS) this.close();
@@ -66,7 +66,7 @@ export class RedrawnLineFilter {
 }
 
 function newLine(): Line {
-  return { text: new TerminalText(), isRedrawn: false, end: '' };
+  return { text: new TerminalTextBuffer(), isRedrawn: false, end: '' };
 }
 
 function textOf({ text, isRedrawn, end }: Line): string {

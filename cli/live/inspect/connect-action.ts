@@ -1,5 +1,5 @@
-import { findSystem, runningDataFolder } from '../../../live/client/running-systems.ts';
-import { pathSecret } from '../../../live/gateway/index.ts';
+import { findGatewayAddress, runningDataFolder } from '../../../live/client/running-systems.ts';
+import { pathSecretOfToken } from '../../../live/gateway/index.ts';
 import { publicUrlOf } from '../../../live/launch/startup-message.ts';
 import { readClusterFile } from '../../../live/site/cluster-file.ts';
 import { type ParsedArguments, printResult } from '../../arguments.ts';
@@ -14,14 +14,14 @@ const GATEWAY_SETTINGS =
 
 /** `nbos connect`: prints the exact link or command for each kind of client. */
 export function showConnectInstructions(given: ParsedArguments): void {
-  const system = findSystem();
+  const system = findGatewayAddress();
   const data = runningDataFolder();
   const { token } = system;
   const url = publicUrlOf(data ? readClusterFile(data) : undefined, system.url.split(',')[0]!);
   const links = {
     lab: `${url}/lab?token=${token}`,
     dashboard: `${url}/?token=${token}`,
-    withoutToken: `${url}/t/${pathSecret(token)}`,
+    withoutToken: `${url}/t/${pathSecretOfToken(token)}`,
   };
   const lines = [
     'These links hold your token, so treat them like a password.',

@@ -1,18 +1,18 @@
 import { usedMb } from '../../../core/gpus/usage.ts';
 import {
+  type GpuWithNamedHolders,
   holderActivityText,
   holderNameText,
-  type NamedGpu,
+  type NamedClusterGpuUsage,
   type NamedGpuHolder,
-  type NamedGpuUsage,
-  parkedText,
+  parkedHolderText,
   queuePositionText,
 } from '../../../live/protocol/api/gpu-usage.ts';
 import { gbText } from '../../../live/protocol/wire/gpu-memory.ts';
 import { textTable } from '../../../util/text/text-table.ts';
 
 /** The table of who is on each GPU, who is parked and who waits; '' without GPUs. */
-export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedGpuUsage): string {
+export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedClusterGpuUsage): string {
   const rows = [
     ...gpus.flatMap((gpu) => {
       const empty = ['', '', '', gpu.isExcluded ? 'out of use' : 'free'];
@@ -23,7 +23,7 @@ export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedGpuUsa
     ...group(
       'parked in RAM',
       '',
-      parked.map((each) => rowOf(each, parkedText(each))),
+      parked.map((each) => rowOf(each, parkedHolderText(each))),
     ),
     ...group('waiting', '', [
       ...waiting.map((each, place) => rowOf(each, queuePositionText(each, place))),
@@ -38,7 +38,7 @@ function group(title: string, used: string, rows: readonly string[][]): string[]
   return rows.map((row, at) => (at === 0 ? [title, used, ...row] : ['', '', ...row]));
 }
 
-function usedText(gpu: NamedGpu): string {
+function usedText(gpu: GpuWithNamedHolders): string {
   return gpu.totalMb === 0 ? '' : `${(usedMb(gpu) / 1024).toFixed(1)} of ${gbText(gpu.totalMb)}`;
 }
 

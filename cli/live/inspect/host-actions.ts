@@ -8,7 +8,7 @@ import type {
   KernelStatus,
   SystemStatus,
 } from '../../../live/protocol/api/admin-types.ts';
-import { majorityObstacle } from '../../../live/protocol/api/stop-obstacles.ts';
+import { quorumLossRisk } from '../../../live/protocol/api/host-stop-risks.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
 import {
   getNumber,
@@ -28,7 +28,7 @@ const SETTLE_MS = 120_000;
 const POLL_MS = 500;
 
 /** `nbos hosts`: lists the hosts, or drains, enables, removes or revokes one. */
-export async function showHosts(given: ParsedArguments): Promise<void> {
+export async function runHostsCommand(given: ParsedArguments): Promise<void> {
   const client = connectAdminClient();
   const change = getString(given, 'change') as Change | undefined;
   const waitMs = getNumber(given, 'wait');
@@ -50,7 +50,7 @@ export async function showHosts(given: ParsedArguments): Promise<void> {
   } else status = await client.changeHost(host, change);
   if (waitMs === undefined && change === 'drain') {
     const now = await client.status();
-    for (const { text } of now.kernels.flatMap((each) => majorityObstacle(now, each, host) ?? []))
+    for (const { text } of now.kernels.flatMap((each) => quorumLossRisk(now, each, host) ?? []))
       printNote(given, `warning: do not stop ${host} yet: ${text}`);
   }
   printResult(given, hostsText([status]), status);

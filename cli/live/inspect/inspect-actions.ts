@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
 import { pluralize } from '../../../core/text.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running-systems.ts';
+import { findGatewayAddress } from '../../../live/client/running-systems.ts';
 import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
 import type { KernelStatus } from '../../../live/protocol/api/admin-types.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
@@ -22,7 +22,7 @@ const CLEAR_SCREEN = '\u001b[2J\u001b[H';
 
 /** A client for the admin API of the running system. */
 export function connectAdminClient(): AdminClient {
-  return new AdminClient(findSystem());
+  return new AdminClient(findGatewayAddress());
 }
 
 /** Returns an admin API client, and the status of the kernel named by the KERNEL argument. */
@@ -110,11 +110,13 @@ export async function saveOutput(given: ParsedArguments): Promise<void> {
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );
-  const { insertOutputs, LocalNotebook } = await import(
+  const { fillNotebookOutputs, LocalNotebook } = await import(
     '../../../live/client/notebook/notebook-file.ts'
   );
   const notebook = new LocalNotebook(file, client, (note) => printNote(given, note));
-  const { filled, missed } = await notebook.change((text) => insertOutputs(text, withOutputs));
+  const { filled, missed } = await notebook.change((text) =>
+    fillNotebookOutputs(text, withOutputs),
+  );
   const rest = missed === 0 ? '' : `; not in the file: ${pluralize(missed, 'cell')} that ran`;
   const text = `${file}: outputs of ${pluralize(filled, 'cell')}${rest}`;
   printResult(given, text, { file, filled, missed });

@@ -12,9 +12,9 @@ import type {
   ReplicaStatus,
   SystemStatus,
 } from '../../../live/protocol/api/admin-types.ts';
-import { fullDiskText } from '../../../live/protocol/api/disks.ts';
-import { NO_USAGE } from '../../../live/protocol/api/gpu-usage.ts';
-import { withoutVsCodeIds } from '../../../live/protocol/api/session-path.ts';
+import { fullDiskText } from '../../../live/protocol/api/full-disks.ts';
+import { EMPTY_GPU_USAGE } from '../../../live/protocol/api/gpu-usage.ts';
+import { withoutVsCodeIds } from '../../../live/protocol/api/vscode-session-path.ts';
 import {
   caveatsOf,
   pinsWithCost,
@@ -30,7 +30,7 @@ const BYTES_PER_MB = 1e6;
 
 /** The full output of `nbos status`. `showsRaft` adds the table of replicas. */
 export function statusText(status: SystemStatus, showsRaft = false): string {
-  const { gateway, hosts, kernels, gpuUsage = NO_USAGE } = status;
+  const { gateway, hosts, kernels, gpuUsage = EMPTY_GPU_USAGE } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
   const parts = [gpuUsageText(gpuUsage), `${head}\n`, hostsText(hosts)].filter(Boolean);
   for (const { what, advice } of [

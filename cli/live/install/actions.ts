@@ -6,15 +6,19 @@ import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystemByDataFolder } from '../../../live/client/running-systems.ts';
+import { findGatewayByDataFolder } from '../../../live/client/running-systems.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
+import {
+  commandSucceeds,
+  InstallActionRunner,
+} from '../../../live/launch/install/install-action-runner.ts';
 import { installJupyterLab } from '../../../live/launch/install/jupyterlab.ts';
 import {
   AGENT_DATA_FOLDER,
   CHECKSUMS_FILE,
   GATEWAY_DATA_FOLDER,
   type InstalledSiteFile,
-  installedHostData,
+  installedHostDataFolder,
   newSiteFile,
   SELF_SIGNED_TLS_PATHS,
   SERVICE_NAME,
@@ -22,7 +26,6 @@ import {
   systemdUnitText,
   UNIT_FILE,
 } from '../../../live/launch/install/layout.ts';
-import { commandSucceeds, MachineChanger } from '../../../live/launch/install/machine.ts';
 import {
   checkHostnameResolves,
   ensureSelfSignedCert,
@@ -46,10 +49,14 @@ import {
   printNote,
   printResult,
 } from '../../arguments.ts';
-import { runChecks } from '../doctor/actions.ts';
+import { runChecksFromFlags } from '../doctor/actions.ts';
 import { joinedHostId } from '../serve/joined-host.ts';
-import { applyHostsFlag, installHost, rejoinCommand } from './additional-hosts.ts';
-import { prepareDocker } from './docker.ts';
+import {
+  applyHostsFlag,
+  installAdditionalHost,
+  reinstallHostCommandText,
+} from './additional-hosts.ts';
+import { ensureDockerImageAndNetwork } from './docker.ts';
 import { applyFlagsToSite } from './site-flags.ts';
 
 /** The wanted site file, while the doctor checks it. */
@@ -62,8 +69,8 @@ export async function install(given: ParsedArguments): Promise<void> {
   const machine = machineFor(given, 'install');
   const warn = (text: string): void => printNote(given, `warning: ${text}`);
   const program = serviceCommandLine();
-  if ((given['join'] ?? installedHostData()) !== undefined)
-    return installHost(machine, given, program);
+  if ((given['join'] ?? installedHostDataFolder()) !== undefined)
+    return installAdditionalHost(machine, given, program);
   refuseSecondSite();
   const site = wantedSite(machine, given);
   const {
@@ -160,7 +167,7 @@ export async function install(given: ParsedArguments): Promise<void> {
 export function uninstall(given: ParsedArguments): void {
   const machine = machineFor(given, 'uninstall');
   const isInstalled = existsSync(UNIT_FILE);
-  const hostData = installedHostData();
+  const hostData = installedHostDataFolder();
   if (isInstalled) {
     machine.run(['systemctl', 'disable', '--now', SERVICE_NAME]);
     revertSystemSettings(machine);
@@ -171,7 +178,7 @@ export function uninstall(given: ParsedArguments): void {
   const kept =
     hostData === undefined
       ? `Users' files, variables and tokens, ${SITE_FILE} and the account ${SERVICE_NAME} stay.\nTo bring it back: sudo nbos install`
-      : `${hostData} and the users' accounts stay.\nTo bring it back: ${rejoinCommand(hostData) || 'invite this machine again'}\nTo take it out for good, run on the first server: sudo nbos hosts remove ${joinedHostId({ data: hostData }) ?? 'ID'}`;
+      : `${hostData} and the users' accounts stay.\nTo bring it back: ${reinstallHostCommandText(hostData) || 'invite this machine again'}\nTo take it out for good, run on the first server: sudo nbos hosts remove ${joinedHostId({ data: hostData }) ?? 'ID'}`;
   const text = removed
     ? `The service is removed. ${kept}`
     : `Nothing was changed${isInstalled ? '' : `: there is no ${UNIT_FILE}`}.`;
@@ -180,7 +187,8 @@ export function uninstall(given: ParsedArguments): void {
 
 /** @throws NbosError change-refused on a former host, which still mounts its site's homes */
 function refuseSecondSite(): void {
-  const rejoin = existsSync(SITE_FILE) || process.getuid?.() !== 0 ? '' : rejoinCommand();
+  const rejoin =
+    existsSync(SITE_FILE) || process.getuid?.() !== 0 ? '' : reinstallHostCommandText();
   if (rejoin === '') return;
   throw new NbosError(
     'change-refused',
@@ -189,7 +197,7 @@ function refuseSecondSite(): void {
   );
 }
 
-function machineFor(given: ParsedArguments, command: string): MachineChanger {
+function machineFor(given: ParsedArguments, command: string): InstallActionRunner {
   const isDryRun = isFlagSet(given, 'dry-run');
   if (!isDryRun && process.getuid?.() !== 0)
     throw new NbosError(
@@ -207,11 +215,11 @@ function machineFor(given: ParsedArguments, command: string): MachineChanger {
   process.umask(0o022);
   process.env['HOME'] = userInfo().homedir;
   for (const name of ['XDG_STATE_HOME', 'NBOS_URL', 'NBOS_TOKEN']) delete process.env[name];
-  return new MachineChanger(CHECKSUMS_FILE, isDryRun, (text) => printNote(given, text));
+  return new InstallActionRunner(CHECKSUMS_FILE, isDryRun, (text) => printNote(given, text));
 }
 
 /** @throws NbosError file-exists if the flags ask for a change of a file that was edited */
-function wantedSite(machine: MachineChanger, given: ParsedArguments): InstalledSiteFile {
+function wantedSite(machine: InstallActionRunner, given: ParsedArguments): InstalledSiteFile {
   const hosts = getNumber(given, 'hosts');
   if (!existsSync(SITE_FILE)) return applyHostsFlag(applyFlagsToSite(newSiteFile(), given), hosts);
   if (!gatewayRunsKernels(readSiteFile(SITE_FILE).gateway))
@@ -250,9 +258,9 @@ function refuseLeavingData(before: InstalledSiteFile, site: InstalledSiteFile): 
 async function check(given: ParsedArguments, isInstalled: boolean): Promise<void> {
   const { gateway } = readSiteFile(CANDIDATE);
   const { port, 'trust-users': isTrusting } = gateway;
-  await prepareDocker(gateway, given);
+  await ensureDockerImageAndNetwork(gateway, given);
   printNote(given, 'running: nbos doctor');
-  const findings = await runChecks(
+  const findings = await runChecksFromFlags(
     { config: CANDIDATE, ...(!isInstalled && { port }) },
     (finding) => printNote(given, findingText(finding).trimEnd()),
   );
@@ -276,7 +284,7 @@ async function untilServing(data: string): Promise<number> {
   let why = '';
   for (const end = performance.now() + START_MS; performance.now() < end; await sleep(POLL_MS)) {
     try {
-      const { hosts } = await new AdminClient(findSystemByDataFolder(data)).status();
+      const { hosts } = await new AdminClient(findGatewayByDataFolder(data)).status();
       if (hosts.length > 0 && hosts[0]!.state !== 'down')
         return hosts.reduce((sum, { gpus }) => sum + gpus, 0);
       why = 'its host has not connected';

@@ -3,24 +3,24 @@ import { resolve } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
+import type { InstallActionRunner } from '../../../live/launch/install/install-action-runner.ts';
 import {
   AGENT_DATA_FOLDER,
   AGENT_LISTEN_ADDRESS,
   type InstalledSiteFile,
-  installedHostData,
+  installedHostDataFolder,
   SERVICE_NAME,
   systemdUnitText,
   UNIT_FILE,
 } from '../../../live/launch/install/layout.ts';
-import type { MachineChanger } from '../../../live/launch/install/machine.ts';
 import { applySystemSettings } from '../../../live/launch/install/system-settings.ts';
-import { readInvitation } from '../../../live/protocol/keys/invitation.ts';
+import { decodeInvitation } from '../../../live/protocol/keys/invitation.ts';
 import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
-import { runChecks } from '../doctor/actions.ts';
-import { readSecret } from '../read-secret.ts';
+import { runChecksFromFlags } from '../doctor/actions.ts';
+import { promptForSecret } from '../read-secret.ts';
 import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../serve/joined-host.ts';
-import { hostSettings } from '../setting-flags.ts';
-import { prepareDocker } from './docker.ts';
+import { resolveHostSettings } from '../setting-flags.ts';
+import { ensureDockerImageAndNetwork } from './docker.ts';
 
 /** `nbos install --join` adds a machine to a site, and `--hosts` limits the number of hosts. */
 
@@ -52,21 +52,21 @@ export function applyHostsFlag(
 }
 
 /** A machine that has already joined needs no invitation, so do not block on standard input. */
-export async function installHost(
-  machine: MachineChanger,
+export async function installAdditionalHost(
+  machine: InstallActionRunner,
   given: ParsedArguments,
   program: readonly string[],
 ): Promise<void> {
   const misplaced = SITE_FLAGS.find((name) => given[name] !== undefined);
   if (misplaced !== undefined)
     throw new NbosError('usage', `--${misplaced}: a host takes that from the first server`);
-  if (existsSync(UNIT_FILE) && installedHostData() === undefined)
+  if (existsSync(UNIT_FILE) && installedHostDataFolder() === undefined)
     throw new NbosError(
       'change-refused',
       '--join: this machine is a server of its own',
       'Run this on the new machine, or first run sudo nbos uninstall here.',
     );
-  const data = resolve(getString(given, 'data') ?? installedHostData() ?? AGENT_DATA_FOLDER);
+  const data = resolve(getString(given, 'data') ?? installedHostDataFolder() ?? AGENT_DATA_FOLDER);
   if (machine.isDryRun) printNote(given, 'would fetch the site file, and run: nbos doctor');
   const shared = machine.isDryRun ? ['/home'] : await enrol(given, data);
   await machine.write(UNIT_FILE, systemdUnitText(program, shared, data));
@@ -78,7 +78,7 @@ export async function installHost(
 }
 
 /** The command that installs a machine again which has joined with `data`; '' if it has not. */
-export function rejoinCommand(data = AGENT_DATA_FOLDER): string {
+export function reinstallHostCommandText(data = AGENT_DATA_FOLDER): string {
   const host = joinedHostId({ data });
   const place = data === AGENT_DATA_FOLDER ? '' : ` --data ${shellQuote(data)}`;
   return host === undefined ? '' : `sudo nbos install --join ${host}${place}`;
@@ -87,7 +87,7 @@ export function rejoinCommand(data = AGENT_DATA_FOLDER): string {
 /** Fetches keys and settings, and checks this machine. Returns the directories that hosts share. */
 async function enrol(given: ParsedArguments, data: string): Promise<string[]> {
   const invitation = await givenInvitation(given, data);
-  if (invitation !== '') refuseUnmounted(readInvitation(invitation).sharedPaths ?? []);
+  if (invitation !== '') refuseUnmounted(decodeInvitation(invitation).sharedPaths ?? []);
   const joined = await joiningAgentArguments(
     { data, host: getString(given, 'join') || undefined },
     invitation,
@@ -98,13 +98,13 @@ async function enrol(given: ParsedArguments, data: string): Promise<string[]> {
       '--join needs an invitation',
       'Run sudo nbos invite on the first server, and here the command that it prints.',
     );
-  const settings = hostSettings(joined);
+  const settings = resolveHostSettings(joined);
   const { workspace = '/', store = '' } = settings;
   const shared = [workspace, ...(store.startsWith('file:') ? [store.slice('file:'.length)] : [])];
   refuseUnmounted(shared);
-  await prepareDocker(settings, given);
+  await ensureDockerImageAndNetwork(settings, given);
   printNote(given, 'running: nbos doctor');
-  const findings = await runChecks({ data }, (each) =>
+  const findings = await runChecksFromFlags({ data }, (each) =>
     printNote(given, findingText(each).trimEnd()),
   );
   if (findings.every(({ level }) => level !== 'problem')) return shared;
@@ -124,7 +124,7 @@ async function givenInvitation(given: ParsedArguments, data: string): Promise<st
   // A repeated run needs no invitation, and must not wait for the end of a script's input.
   const isRepeated = given['join'] !== '' && storedAgentArguments({ data }) !== undefined;
   if (isRepeated || process.stdin.isTTY) return '';
-  return (await readSecret('Invitation')).trim().replace(/^NBOS_INVITATION=/, '');
+  return (await promptForSecret('Invitation')).trim().replace(/^NBOS_INVITATION=/, '');
 }
 
 /** @throws NbosError file-not-found */

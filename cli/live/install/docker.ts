@@ -1,5 +1,5 @@
 import { createEngineClient, ensureIsolatedNetwork } from '../../../live/agent/index.ts';
-import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/network.ts';
+import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/docker-network-isolation.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
 import type { Settings } from '../../../live/site/settings.ts';
 import { type ParsedArguments, printNote } from '../../arguments.ts';
@@ -14,7 +14,10 @@ made the Docker network ${DEFAULT_DOCKER_NETWORK}. Kernels cannot reach each oth
 /**
  * Creates the kernels' Docker image and network, if they have NotebookOS's names and are missing.
  */
-export async function prepareDocker(settings: Settings, output: ParsedArguments): Promise<void> {
+export async function ensureDockerImageAndNetwork(
+  settings: Settings,
+  output: ParsedArguments,
+): Promise<void> {
   const docker = resolveDockerSettings(settings, undefined);
   if (docker === undefined) return;
   await buildImageIfMissing(docker, output);

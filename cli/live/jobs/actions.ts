@@ -1,10 +1,10 @@
 import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
+import { combineGpuTypes } from '../../../core/state/gpu-type-matching.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running-systems.ts';
-import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
+import { findGatewayAddress } from '../../../live/client/running-systems.ts';
+import { type JobRequest, parseSchedulingHints } from '../../../live/gateway/index.ts';
 import { JOB_ID_PATTERN, type JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import { fileIdAt } from '../../../live/protocol/notebook/notebook-identity.ts';
@@ -20,10 +20,10 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { attachToJob, isInBackground, reportJobEnd, terminalSize } from './attach.ts';
-import { chooseEnvironment, shellEnvForJob } from './environment.ts';
+import { chooseJobKernelspec, shellEnvForJob } from './environment.ts';
 import { parseEnvFlags, parseMemoryFlag, parseNotebookParameters } from './flags.ts';
+import { jobDetailsText, jobTableText } from './job-text.ts';
 import { RemoteJob } from './remote-job.ts';
-import { jobDetailsText, jobTableText } from './table.ts';
 
 /** `nbos run`: submits a command or a notebook as a job. */
 export async function runJob(given: ParsedArguments): Promise<void> {
@@ -96,7 +96,7 @@ function gpusOfNotebook(path: string): Pick<JobRequest, 'gpus' | 'gpuType'> {
     return {};
   }
   let usual: number | 'default' = 'default';
-  const hints = sources.map(readHints);
+  const hints = sources.map(parseSchedulingHints);
   const types = new Set(
     hints.flatMap(({ gpuType, notebookGpuType }) => [notebookGpuType, gpuType]),
   );
@@ -138,9 +138,9 @@ export async function runShellCommand(given: ParsedArguments): Promise<void> {
 }
 
 async function submit(given: ParsedArguments, request: Partial<JobRequest>): Promise<void> {
-  const client = new AdminClient(findSystem());
+  const client = new AdminClient(findGatewayAddress());
   const [name, cwd] = [getString(given, 'environment'), getString(given, 'cwd') ?? process.cwd()];
-  const environment = name ? { name } : await chooseEnvironment(client, { ...request, cwd });
+  const environment = name ? { name } : await chooseJobKernelspec(client, { ...request, cwd });
   if (environment.note) printNote(given, withSenderPrefix(environment.note));
   const body = {
     ...request,
@@ -180,7 +180,7 @@ export async function showJobOrKernelLogs(given: ParsedArguments): Promise<void>
   if (given['full'] !== undefined || given['out'] !== undefined)
     throw new NbosError('usage', '--full and --out need --id', 'Other logs are never shortened.');
   const word = requireString(given, 'kernel');
-  const client = new AdminClient(findSystem());
+  const client = new AdminClient(findGatewayAddress());
   const isId = JOB_ID_PATTERN.test(word) && (await client.json(pathOf(word)).catch(() => false));
   const id = isId ? word : await newestJobNamed(client, word, given);
   const tail = getNumber(given, 'tail');
@@ -230,7 +230,7 @@ async function newestJobNamed(
 /** `nbos jobs`: prints a table of all jobs or of those with a name, or all about one job. */
 export async function listJobs(given: ParsedArguments): Promise<void> {
   const word = getString(given, 'job');
-  const all = await new AdminClient(findSystem()).json<JobStatus[]>('/nbos/jobs');
+  const all = await new AdminClient(findGatewayAddress()).json<JobStatus[]>('/nbos/jobs');
   const jobs = word === undefined ? all : jobsCalled(word, all, all);
   if (word !== undefined && jobs[0]!.id === word)
     printResult(given, jobDetailsText(jobs[0]!), jobs[0]);
@@ -278,7 +278,7 @@ async function refuseUnlessAdmin(client: AdminClient): Promise<void> {
 
 /** `nbos cancel`: asks the gateway to cancel the given jobs, and prints the state of each. */
 export async function cancelJobs(given: ParsedArguments): Promise<void> {
-  const client = new AdminClient(findSystem());
+  const client = new AdminClient(findGatewayAddress());
   const jobs: JobStatus[] = [];
   let refusal: unknown;
   // The last job goes first, so that no waiting job starts in the place of a cancelled one.
@@ -301,7 +301,7 @@ export async function cancelJobs(given: ParsedArguments): Promise<void> {
 
 /** `nbos release`: lets held jobs run. A job that cannot be released does not stop the others. */
 export async function releaseJobs(given: ParsedArguments): Promise<void> {
-  const client = new AdminClient(findSystem());
+  const client = new AdminClient(findGatewayAddress());
   const held = (await selectedJobs(client, given)).filter(({ cause }) => cause === 'held');
   const jobs: JobStatus[] = [];
   for (const { id } of held)

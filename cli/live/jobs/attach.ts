@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
 import pLimit from 'p-limit';
 import type { JobStatus, TerminalSize } from '../../../live/protocol/api/job-types.ts';
-import { noteContent } from '../../../live/protocol/jupyter/user-notes.ts';
+import { stderrNoteContent } from '../../../live/protocol/jupyter/user-notes.ts';
 import { type RemoteJob, writeToStream } from './remote-job.ts';
 
 /** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */
@@ -115,7 +115,7 @@ export async function reportJobEnd({
   if (reason !== '' || state === 'cancelled')
     await writeToStream(
       process.stderr,
-      noteContent(`job ${id} ${state}${reason && `: ${reason}`}`).text,
+      stderrNoteContent(`job ${id} ${state}${reason && `: ${reason}`}`).text,
     );
   if (cause === 'time-limit') return TIMED_OUT;
   return state === 'cancelled' ? exitCode || CANCELLED : (exitCode ?? FAILED);

@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
+import { HttpFailure } from '../../../live/client/http-errors.ts';
 import type { JobRequest } from '../../../live/gateway/index.ts';
-import { shellVariables } from '../../../live/protocol/grants/shell-variables.ts';
-import { machineId } from '../../../util/files/machine-id.ts';
+import { inheritableShellVariables } from '../../../live/protocol/grants/shell-variables.ts';
+import { machineBootId } from '../../../util/files/machine-id.ts';
 
 const PROBE_MS = 30_000;
 
@@ -15,7 +15,7 @@ interface Offered {
 }
 
 /** The kernelspec of a job without `--environment`, and what its user must know of the choice. */
-export async function chooseEnvironment(
+export async function chooseJobKernelspec(
   client: Pick<AdminClient, 'json'>,
   { kind, command = [], cwd }: Partial<JobRequest> & { cwd: string },
   active = process.env['VIRTUAL_ENV'] ?? '',
@@ -48,7 +48,7 @@ export async function shellEnvForJob(
     // A gateway of 0.8.0 has no such route, and takes no variables of a shell.
     if (!(error instanceof HttpFailure) || error.httpStatus !== 404) throw error;
   });
-  return gateway?.id === machineId() ? shellVariables(process.env) : undefined;
+  return gateway?.id === machineBootId() ? inheritableShellVariables(process.env) : undefined;
 }
 
 /** The kernelspec that a notebook names; '' for the usual ones. */

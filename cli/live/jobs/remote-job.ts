@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
+import { HttpFailure } from '../../../live/client/http-errors.ts';
 import {
   type JobInput,
   type JobLogPage,
-  type JobOutput,
+  type JobOutputChunk,
   type JobStatus,
   MAX_JOB_INPUT_BYTES,
 } from '../../../live/protocol/api/job-types.ts';
-import { noteContent } from '../../../live/protocol/jupyter/user-notes.ts';
+import { stderrNoteContent } from '../../../live/protocol/jupyter/user-notes.ts';
 import { isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
@@ -36,7 +36,7 @@ export class RemoteJob {
   }
 
   note(text: string): void {
-    if (!isFlagSet(this.#given, 'quiet')) process.stderr.write(noteContent(text).text);
+    if (!isFlagSet(this.#given, 'quiet')) process.stderr.write(stderrNoteContent(text).text);
   }
 
   /** Prints the last lines of the job's output, and makes `print` go on after them. */
@@ -90,7 +90,7 @@ export class RemoteJob {
       if (stream === 'note') printNote(this.#given, `${Buffer.from(data, 'base64')}`.trimEnd());
   }
 
-  async #write(output: JobOutput): Promise<void> {
+  async #write(output: JobOutputChunk): Promise<void> {
     const bytes = Buffer.from(output.data, 'base64');
     if (isFlagSet(this.#given, 'json'))
       await writeToStream(process.stdout, `${JSON.stringify(output)}\n`);
@@ -148,9 +148,9 @@ export class RemoteJob {
 
 /** The outputs that make up the last `count` lines; undefined unless there are more lines. */
 export function tailJobOutputs(
-  outputs: readonly JobOutput[],
+  outputs: readonly JobOutputChunk[],
   count: number,
-): JobOutput[] | undefined {
+): JobOutputChunk[] | undefined {
   if (count === 0) return [];
   let [left, isLastByte] = [count, true];
   for (let index = outputs.length - 1; index >= 0; index--) {

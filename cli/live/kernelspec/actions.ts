@@ -3,18 +3,18 @@ import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { PendingKernel } from '../../../live/client/relay/pending-kernel.ts';
+import { PlaceholderKernel } from '../../../live/client/relay/placeholder-kernel.ts';
 import {
-  Relay,
+  KernelRelay,
   type RelayExitReason,
   type RelayedKernel,
   readConnectionFile,
 } from '../../../live/client/relay/relay.ts';
 import { NotebookRenameTracker } from '../../../live/client/relay/renames.ts';
-import { VsCodeKernel } from '../../../live/client/relay/vscode-kernel.ts';
+import { VsCodeKernelResolver } from '../../../live/client/relay/vscode-kernel.ts';
 import { isVsCodeConnectionFile } from '../../../live/client/relay/vscode-requests.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
-import { findSystem } from '../../../live/client/running-systems.ts';
+import { findGatewayAddress } from '../../../live/client/running-systems.ts';
 import { HostShortageError } from '../../../live/protocol/api/host-shortage.ts';
 import { readNotebookIdentity } from '../../../live/protocol/notebook/notebook-identity.ts';
 import { unwritableError } from '../../../util/files/output.ts';
@@ -25,7 +25,7 @@ import {
   printResult,
   requireString,
 } from '../../arguments.ts';
-import { jupyterFolder } from './jupyter-folder.ts';
+import { jupyterDataDirFor } from './jupyter-folder.ts';
 
 /** Names that Jupyter accepts for a kernelspec. */
 const NAME = /^[A-Za-z0-9._-]+$/;
@@ -47,7 +47,7 @@ function namedFolder(given: ParsedArguments): { name: string; folder: string } {
       'usage',
       `--name: expected letters, digits, ".", "_" and "-", found "${name}"`,
     );
-  return { name, folder: join(jupyterFolder(getString(given, 'prefix')), 'kernels', name) };
+  return { name, folder: join(jupyterDataDirFor(getString(given, 'prefix')), 'kernels', name) };
 }
 
 /**
@@ -98,7 +98,7 @@ async function describedSpec(
   const unknown = { name: spec || 'Python 3', language: 'python', hasDebugger: true };
   let client: AdminClient;
   try {
-    client = new AdminClient(findSystem());
+    client = new AdminClient(findGatewayAddress());
   } catch {
     return unknown;
   }
@@ -140,12 +140,12 @@ export function uninstallKernelspec(given: ParsedArguments): Promise<void> {
 }
 
 /** `nbos kernelspec run FILE`: relays a connection file's sockets to a kernel of the gateway. */
-export async function runRelay(given: ParsedArguments): Promise<void> {
+export async function runKernelspecRelay(given: ParsedArguments): Promise<void> {
   const onNote = (text: string): void => printNote(given, `nbos: ${text}`);
   let resolveEnd: (ending: RelayExitReason) => void;
   const end = new Promise<RelayExitReason>((resolve) => (resolveEnd = resolve));
   const file = requireString(given, 'file');
-  const relay = new Relay(readConnectionFile(file), {
+  const relay = new KernelRelay(readConnectionFile(file), {
     onNote,
     onShutdown: (restart) => resolveEnd(restart ? 'restart' : 'shutdown'),
   });
@@ -175,9 +175,9 @@ export async function runRelay(given: ParsedArguments): Promise<void> {
   };
   if (isVsCodeConnectionFile(file) || process.env['JPY_PARENT_PID']) whenOrphaned(onGone);
   if (isVsCodeConnectionFile(file)) {
-    const kernel = new VsCodeKernel({
+    const kernel = new VsCodeKernelResolver({
       relay,
-      client: new AdminClient(findSystem()),
+      client: new AdminClient(findGatewayAddress()),
       wanted,
       language: async () => (await describedSpec(spec)).language,
       onNote,
@@ -198,7 +198,7 @@ export async function runRelay(given: ParsedArguments): Promise<void> {
     return { JPY_SESSION_NAME: path };
   };
   const create = async (): Promise<RemoteKernel> =>
-    RemoteKernel.create(new AdminClient(findSystem()), {
+    RemoteKernel.create(new AdminClient(findGatewayAddress()), {
       ...wanted,
       env: { ...wanted.env, ...(await renamed()) },
       successor: basename(file),
@@ -216,7 +216,7 @@ export async function runRelay(given: ParsedArguments): Promise<void> {
     const reason = waits
       ? reasonOf(error)
       : `${error.message}. Restart Jupyter with a valid NBOS_TOKEN, or without it after nbos login URL.`;
-    const pending = new PendingKernel(relay, language, reason, waits);
+    const pending = new PlaceholderKernel(relay, language, reason, waits);
     relay.attach(pending);
     const started = await (waits ? Promise.race([end, retryCreate(create, pending)]) : end);
     if (typeof started !== 'string') return started;
@@ -245,7 +245,7 @@ function reasonOf({ message, hint }: NbosError): string {
 /** Requests the kernel until it starts, for at most AWAY_MS. */
 async function retryCreate(
   create: () => Promise<RemoteKernel>,
-  pending: PendingKernel,
+  pending: PlaceholderKernel,
 ): Promise<RemoteKernel> {
   const deadline = performance.now() + GATEWAY_RECONNECT_MS;
   for (;;) {

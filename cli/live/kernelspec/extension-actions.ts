@@ -4,12 +4,12 @@ import { NbosError } from '../../../core/errors.ts';
 import { EXTENSION_NAME, loadNbosExtension } from '../../../live/gateway/index.ts';
 import { unwritableError } from '../../../util/files/output.ts';
 import { getString, type ParsedArguments, printResult } from '../../arguments.ts';
-import { jupyterFolder } from './jupyter-folder.ts';
+import { jupyterDataDirFor } from './jupyter-folder.ts';
 
 const MANIFEST = new URL('../../../../package.json', import.meta.url);
 
 function folderOf(given: ParsedArguments): string {
-  return join(jupyterFolder(getString(given, 'prefix')), 'labextensions', EXTENSION_NAME);
+  return join(jupyterDataDirFor(getString(given, 'prefix')), 'labextensions', EXTENSION_NAME);
 }
 
 /** `nbos extension install`: writes a prebuilt extension as JupyterLab 4 and Notebook 7 load it. */

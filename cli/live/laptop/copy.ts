@@ -5,8 +5,8 @@ import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
-import { findSystem } from '../../../live/client/running-systems.ts';
+import { HttpFailure } from '../../../live/client/http-errors.ts';
+import { findGatewayAddress } from '../../../live/client/running-systems.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
 import { pathKindOf } from '../../../util/files/input.ts';
 import { systemErrorText } from '../../../util/files/output.ts';
@@ -42,7 +42,7 @@ export async function runCopyCommand(given: ParsedArguments): Promise<void> {
       `cp: exactly one of the paths must begin with "${REMOTE}"`,
       `For example: nbos cp thesis ${REMOTE}ann`,
     );
-  const copier = new Copier(new AdminClient(findSystem()));
+  const copier = new Copier(new AdminClient(findGatewayAddress()));
   const copying = to.startsWith(REMOTE)
     ? copier.toServer(from, to.slice(REMOTE.length))
     : copier.fromServer(from.slice(REMOTE.length), to);

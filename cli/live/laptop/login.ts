@@ -5,21 +5,21 @@ import { userInfo } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { HttpFailure } from '../../../live/client/failures.ts';
+import { HttpFailure } from '../../../live/client/http-errors.ts';
 import {
   loginFile,
+  readStoredLogin,
   type StoredLogin,
-  storedLogin,
   storeLogin,
 } from '../../../live/client/login.ts';
-import { findSystem, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
+import { findGatewayAddress, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import {
+  LOCAL_GATEWAY_INFO_FILE,
   LOGIN_LINK_MINUTES,
-  LOGIN_PATH,
-  type LocalServer,
+  LOGIN_URL_PATH,
+  type LocalGatewayInfo,
   type LoginAnswer,
   proofPath,
-  SERVER_FILE,
 } from '../../../live/protocol/grants/login-proof.ts';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import { unwritableError } from '../../../util/files/output.ts';
@@ -30,7 +30,7 @@ import {
   printResult,
   requireString,
 } from '../../arguments.ts';
-import { readSecret } from '../read-secret.ts';
+import { promptForSecret } from '../read-secret.ts';
 
 /** The address of a JupyterLab page. It captures the gateway's URL. */
 const LAB_ADDRESS = /^(\w+:\/\/.+?)\/(?:lab|doc)(?:\/(?:tree|workspaces)\/.*|\/tree)?$/;
@@ -42,7 +42,7 @@ export async function logIn(given: ParsedArguments): Promise<void> {
   const file = getString(given, 'certificate');
   if (file !== undefined && !existsSync(file))
     throw new NbosError('file-not-found', `--certificate: ${file} does not exist`);
-  const token = (await readSecret(`Your token for ${typed}`)).trim();
+  const token = (await promptForSecret(`Your token for ${typed}`)).trim();
   const tryAt = async (url: string) => {
     const login = { url, token, certificate: file && resolve(file) };
     const me = await new AdminClient(login).json<{ identity: { name: string } }>('/api/me');
@@ -60,22 +60,22 @@ export async function logIn(given: ParsedArguments): Promise<void> {
 
 async function keep(given: ParsedArguments, login: StoredLogin): Promise<void> {
   await storeLogin(login);
-  const used = findSystem();
+  const used = findGatewayAddress();
   if (used.url !== login.url || used.token !== login.token)
     printNote(given, 'warning: NBOS_URL, NBOS_TOKEN or a system that you run here comes first');
 }
 
 /** `nbos login` on the server: proves the Unix account, and prints a link for a browser. */
 async function logInLocally(given: ParsedArguments): Promise<void> {
-  const text = await readFile(SERVER_FILE, 'utf8').catch(() => '');
+  const text = await readFile(LOCAL_GATEWAY_INFO_FILE, 'utf8').catch(() => '');
   if (text === '')
     throw new NbosError(
       'system-not-found',
       'no server on this machine signs in Unix accounts (accounts.localLogin)',
       'With a token, run nbos login URL.',
     );
-  const { publicUrl, ...server } = JSON.parse(text) as LocalServer;
-  const before = storedLogin();
+  const { publicUrl, ...server } = JSON.parse(text) as LocalGatewayInfo;
+  const before = readStoredLogin();
   // A stored token that works is kept, because running programs may be using it.
   const needsToken =
     before?.url !== server.url || !(await succeeds(new AdminClient(before).json('/api/me')));
@@ -84,7 +84,7 @@ async function logInLocally(given: ParsedArguments): Promise<void> {
   const proof = proofPath(secret);
   await mkdir(proof, 0o700).catch((error) => Promise.reject(unwritableError(proof, error)));
   const { user, link, token } = await new AdminClient({ ...server, token: '' })
-    .json<LoginAnswer>(LOGIN_PATH, { method: 'POST', body })
+    .json<LoginAnswer>(LOGIN_URL_PATH, { method: 'POST', body })
     .finally(() => succeeds(rmdir(proof)));
   if (token !== undefined) await keep(given, { ...server, token });
   const page = `${publicUrl}/lab?token=${link}`;

@@ -1,4 +1,4 @@
-import { QUOTAS } from '../../../live/protocol/api/quotas.ts';
+import { QUOTA_DEFINITIONS } from '../../../live/protocol/api/quotas.ts';
 import {
   addCommand,
   addCommandGroup,
@@ -106,8 +106,7 @@ function addUserCommands(program: CommandParser): void {
     'closed',
     'list the closed notebooks whose variables still take disk space',
     { delete: stringOption('id or path of a notebook whose variables to delete; its file stays') },
-    async (given) =>
-      (await import('../people/closed-notebook-actions.ts')).showClosedNotebooks(given),
+    async (given) => (await import('../people/closed-notebook-actions.ts')).runClosedCommand(given),
   );
   addCommand(
     program,
@@ -128,7 +127,10 @@ function addUserCommands(program: CommandParser): void {
     "set a user's quotas (0: unlimited; default: the general limit)",
     {
       ...Object.fromEntries(
-        Object.values(QUOTAS).map((each) => [each.flag, numberOrStringOption(each.help)]),
+        Object.values(QUOTA_DEFINITIONS).map((each) => [
+          each.flag,
+          numberOrStringOption(each.help),
+        ]),
       ),
       weight: numberOrStringOption('share of the GPUs when users take turns (others have 1)'),
       priority: numberOrStringOption('a higher number gets its turn first (others have 0)'),

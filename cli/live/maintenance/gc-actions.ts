@@ -1,7 +1,7 @@
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystemByDataFolder } from '../../../live/client/running-systems.ts';
+import { findGatewayByDataFolder } from '../../../live/client/running-systems.ts';
 import { gatewayDataFolder, requireClusterFile } from '../../../live/site/cluster-file.ts';
-import { openSystemKernelStore } from '../../../live/site/system-options.ts';
+import { openSystemKernelStore } from '../../../live/site/resolve-cluster-settings.ts';
 import { assumedStoresNote, storeUrlsInUse } from '../../../live/site/used-stores.ts';
 import {
   findExpiredFiles,
@@ -64,7 +64,7 @@ async function strayKernelsOf(
   keepMs: number,
 ): Promise<readonly GarbageItem[]> {
   if (stores.length === 0) return [];
-  const client = new AdminClient(findSystemByDataFolder(data));
+  const client = new AdminClient(findGatewayByDataFolder(data));
   const { hosts } = await client.status();
   const away = hosts.filter(({ state }) => state === 'down').map(({ id }) => id);
   if (away.length > 0) {

@@ -1,15 +1,15 @@
 import { NbosError } from '../../../core/errors.ts';
+import { InstallActionRunner } from '../../../live/launch/install/install-action-runner.ts';
 import { CHECKSUMS_FILE } from '../../../live/launch/install/layout.ts';
-import { MachineChanger } from '../../../live/launch/install/machine.ts';
 import {
-  isWorkingLink,
-  LINK_LABEL,
+  isUnexpiredSignInLink,
   linkExpiryDay,
   linksCsv,
+  SIGN_IN_TOKEN_LABEL,
   signInLinkOf,
   siteUrlOf,
-} from '../../../live/protocol/api/people.ts';
-import { SYSTEM_DIRECTORY } from '../../../live/protocol/grants/user-directory.ts';
+} from '../../../live/protocol/api/sign-in-links-and-csv.ts';
+import { NSS_USER_LOOKUP } from '../../../live/protocol/grants/unix-user-lookup.ts';
 import {
   getNumber,
   isFlagSet,
@@ -19,7 +19,7 @@ import {
 } from '../../arguments.ts';
 import { warnOfDownHosts } from '../inspect/admin-actions.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
-import { readUserNames } from './list.ts';
+import { readUserNames } from './read-user-names.ts';
 
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */
 export async function addPeople(given: ParsedArguments): Promise<void> {
@@ -28,7 +28,7 @@ export async function addPeople(given: ParsedArguments): Promise<void> {
   if (createsAccounts && process.getuid?.() !== 0)
     throw new NbosError('usage', '--create-accounts needs root', 'Run it with sudo on the server.');
   const client = connectAdminClient();
-  const links = (await client.tokens()).filter(isWorkingLink);
+  const links = (await client.tokens()).filter(isUnexpiredSignInLink);
   const known = names.filter((name) => links.some((link) => link.name === name));
   if (known.length > 0) printNote(given, `these users keep their links: ${known.join(', ')}`);
   const url = siteUrlOf(await client.settings(), client.url);
@@ -36,7 +36,12 @@ export async function addPeople(given: ParsedArguments): Promise<void> {
     names.filter((name) => !known.includes(name)),
     async (name) => {
       if (createsAccounts) await createAccount(given, name);
-      const record = await client.addToken(name, false, getNumber(given, 'days'), LINK_LABEL);
+      const record = await client.addToken(
+        name,
+        false,
+        getNumber(given, 'days'),
+        SIGN_IN_TOKEN_LABEL,
+      );
       return signInLinkOf(record, url);
     },
   );
@@ -47,12 +52,14 @@ export async function addPeople(given: ParsedArguments): Promise<void> {
 }
 
 /** `nbos users renew` */
-export async function renewPeople(given: ParsedArguments): Promise<void> {
+export async function renewSignInLinks(given: ParsedArguments): Promise<void> {
   const names = await readUserNames(given);
   const client = connectAdminClient();
   const renewed = await forEach(names, async (name) => ({
     name,
-    until: linkExpiryDay(await client.renewToken(name, LINK_LABEL, getNumber(given, 'days')!)),
+    until: linkExpiryDay(
+      await client.renewToken(name, SIGN_IN_TOKEN_LABEL, getNumber(given, 'days')!),
+    ),
   }));
   const lines = renewed.map(({ name, until }) => `${name}: the link works until ${until}`);
   printResult(given, lines.join('\n'), renewed);
@@ -91,10 +98,10 @@ async function forEach<Result>(
 
 /** Creates an account without a password, and with a home that is closed to others. */
 async function createAccount(given: ParsedArguments, name: string): Promise<void> {
-  if (await SYSTEM_DIRECTORY.user(name)) return;
-  const machine = new MachineChanger(CHECKSUMS_FILE, false, (text) => printNote(given, text));
+  if (await NSS_USER_LOOKUP.user(name)) return;
+  const machine = new InstallActionRunner(CHECKSUMS_FILE, false, (text) => printNote(given, text));
   // useradd refuses a student number unless it is told otherwise.
   const lenient = /^\d+$/.test(name) ? ['--badname'] : [];
   machine.run(['useradd', '--create-home', '--shell', '/bin/bash', ...lenient, name]);
-  machine.run(['chmod', '700', (await SYSTEM_DIRECTORY.user(name))!.home]);
+  machine.run(['chmod', '700', (await NSS_USER_LOOKUP.user(name))!.home]);
 }

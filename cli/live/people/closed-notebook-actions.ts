@@ -4,7 +4,7 @@ import { getString, type ParsedArguments, printResult } from '../../arguments.ts
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
 
 /** `nbos closed`: lists the closed notebooks that still have variables, or deletes those of one. */
-export async function showClosedNotebooks(given: ParsedArguments): Promise<void> {
+export async function runClosedCommand(given: ParsedArguments): Promise<void> {
   const client = connectAdminClient();
   const all = await client.closedNotebooks();
   const name = getString(given, 'delete');

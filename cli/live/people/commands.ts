@@ -1,4 +1,4 @@
-import { DEFAULT_SIGN_IN_LINK_DAYS } from '../../../live/protocol/api/people.ts';
+import { DEFAULT_SIGN_IN_LINK_DAYS } from '../../../live/protocol/api/sign-in-links-and-csv.ts';
 import {
   addCommand,
   booleanOption,
@@ -20,7 +20,7 @@ const DAYS = {
   }),
 };
 
-function action(name: 'addPeople' | 'renewPeople' | 'removePeople') {
+function action(name: 'addPeople' | 'renewSignInLinks' | 'removePeople') {
   return async (given: ParsedArguments): Promise<void> =>
     (await import('./actions.ts'))[name](given);
 }
@@ -44,7 +44,7 @@ export function addPeopleCommands(users: CommandParser): CommandParser {
     'renew [names..]',
     'extend the sign-in links that these users have',
     { ...FROM, ...DAYS },
-    action('renewPeople'),
+    action('renewSignInLinks'),
     NAMES,
   );
   return addCommand(

@@ -3,7 +3,7 @@ import { VARIABLE_NAME_PATTERN } from '../../../live/protocol/grants/grant.ts';
 import { textTable } from '../../../util/text/text-table.ts';
 import { type ParsedArguments, printResult, requireString } from '../../arguments.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
-import { readSecret } from '../read-secret.ts';
+import { promptForSecret } from '../read-secret.ts';
 
 const APPLIES = 'kernels that run see the change after a restart, or after nbos sleep';
 
@@ -11,7 +11,7 @@ const APPLIES = 'kernels that run see the change after a restart, or after nbos 
 export async function setSecret(given: ParsedArguments): Promise<void> {
   const name = nameOf(given);
   const client = connectAdminClient();
-  const value = await readSecret(`Value of ${name}`);
+  const value = await promptForSecret(`Value of ${name}`);
   const record = await client.setSecret(name, value.replace(/\r?\n$/, ''));
   printResult(given, `${name}: set; ${APPLIES}`, record);
 }

@@ -5,8 +5,8 @@ import type {
   QuotaUsage,
   UserUsage,
 } from '../../../live/protocol/api/admin-types.ts';
-import { usageCsv } from '../../../live/protocol/api/people.ts';
-import { isQuotaShown, QUOTA_KINDS, QUOTAS } from '../../../live/protocol/api/quotas.ts';
+import { isQuotaShown, QUOTA_DEFINITIONS, QUOTA_KINDS } from '../../../live/protocol/api/quotas.ts';
+import { usageCsv } from '../../../live/protocol/api/sign-in-links-and-csv.ts';
 import { formatShortNumber, textTable } from '../../../util/text/text-table.ts';
 import {
   getString,
@@ -27,7 +27,7 @@ export async function listUsers(given: ParsedArguments): Promise<void> {
 export async function changeQuota(given: ParsedArguments): Promise<void> {
   const change: QuotaChange = {};
   for (const kind of QUOTA_KINDS) {
-    const option = QUOTAS[kind].flag;
+    const option = QUOTA_DEFINITIONS[kind].flag;
     const text = getString(given, option);
     if (text !== undefined) change[kind] = text === 'default' ? null : numberIn(option, text);
   }
@@ -79,7 +79,9 @@ function usersText(users: readonly UserUsage[]): string {
   const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isQuotaShown(kind, user)));
   const columns: Column[] = [
     ['user', ({ name }) => name],
-    ...kinds.map((kind): Column => [QUOTAS[kind].column, (user) => usedText(user[kind])]),
+    ...kinds.map(
+      (kind): Column => [QUOTA_DEFINITIONS[kind].column, (user) => usedText(user[kind])],
+    ),
   ];
   if (users.some(({ weight = 1, priority = 0 }) => weight !== 1 || priority !== 0))
     columns.push(

@@ -7,19 +7,23 @@ import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { type KernelListener, RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../../live/client/replay/clock.ts';
-import type { LiveRunWriter } from '../../../live/client/replay/live-run.ts';
-import { checkFits, planTensors, playedSessions } from '../../../live/client/replay/plan.ts';
+import {
+  assertSessionsFitHost,
+  buildReplaySessions,
+  planTensorSizes,
+} from '../../../live/client/replay/plan.ts';
 import { ReplayProgress } from '../../../live/client/replay/progress.ts';
+import type { ReplayResultsWriter } from '../../../live/client/replay/replay-results.ts';
 import { ProgressReporter } from '../../../live/client/replay/reporter.ts';
-import { type PlayedSession, playSession } from '../../../live/client/replay/session-player.ts';
-import { findSystem, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
+import { playSession, type ReplaySession } from '../../../live/client/replay/session-player.ts';
+import { findGatewayAddress, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import type {
-  CellCounts,
-  PlayerReport,
-  WorkloadComparison,
+  CellOutcomeCounts,
+  ReplayProgressReport,
+  SimulationComparison,
 } from '../../../live/protocol/api/workload-types.ts';
-import { sample } from '../../../traces/native/sample.ts';
 import type { Trace } from '../../../traces/native/trace.ts';
+import { sample } from '../../../traces/native/trace-transforms.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
 import {
@@ -32,8 +36,8 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { startProgressBar } from '../../text/progress.ts';
-import { loadWithProgress, printImportNotes } from '../../trace/actions.ts';
-import { importOptionsFromFlags, windowOptionsFromFlags } from '../../trace/flags.ts';
+import { loadTraceWithProgress, printImportNotes } from '../../trace/actions.ts';
+import { importOptionsFromFlags, samplingOptionsFromFlags } from '../../trace/flags.ts';
 import { compareWithSimulation, simulateGpuUsage } from './simulated-usage.ts';
 
 /**
@@ -45,7 +49,7 @@ const REPLY_TIMEOUT_MS = 600_000;
 /** The state of a trace replay that is running against a live system. */
 interface Played {
   readonly trace: Trace;
-  readonly sessions: readonly PlayedSession[];
+  readonly sessions: readonly ReplaySession[];
   readonly client: AdminClient;
   readonly clock: WorkloadClock;
   readonly progress: ReplayProgress;
@@ -61,7 +65,10 @@ interface Played {
  * `nbos replay`: plays a trace against a running system, then writes reports. The gateway lists the
  * replay as a workload, which can be paused, resumed, stopped and sped up.
  */
-export async function replayTrace(given: ParsedArguments, writeRun: LiveRunWriter): Promise<void> {
+export async function replayTrace(
+  given: ParsedArguments,
+  writeRun: ReplayResultsWriter,
+): Promise<void> {
   const out = requireString(given, 'out');
   refuseFinished(out, isFlagSet(given, 'replace'));
   const client = adminClientFromFlags(given);
@@ -71,9 +78,9 @@ export async function replayTrace(given: ParsedArguments, writeRun: LiveRunWrite
   const max = getNumber(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
   const sizesMb = status.hosts.flatMap(({ gpuMemory = [] }) => gpuMemory.map((gpu) => gpu.totalMb));
   const modelGb = getNumber(given, 'model-gb');
-  const memory = planTensors(trace, max, Math.max(0, ...sizesMb), modelGb && 1000 * modelGb);
-  const sessions = playedSessions(trace, max, memory.tensorsMb);
-  checkFits(sessions, gpusPerHost);
+  const memory = planTensorSizes(trace, max, Math.max(0, ...sizesMb), modelGb && 1000 * modelGb);
+  const sessions = buildReplaySessions(trace, max, memory.tensorsMb);
+  assertSessionsFitHost(sessions, gpusPerHost);
   const clock = new WorkloadClock(speedOf(given));
   const progress = new ReplayProgress(sessions, trace.endMs, clock);
   const warnings = new Set<string>();
@@ -100,7 +107,7 @@ export async function replayTrace(given: ParsedArguments, writeRun: LiveRunWrite
     warnings,
   };
   const orders = await reporter.register();
-  let outcome: PlayerReport['outcome'];
+  let outcome: ReplayProgressReport['outcome'];
   try {
     if (sessions.length === trace.sessions.count && orders.system !== undefined)
       progress.simulated = await simulateGpuUsage(
@@ -127,8 +134,8 @@ export async function replayTrace(given: ParsedArguments, writeRun: LiveRunWrite
 async function playAndWrite(
   given: ParsedArguments,
   played: Played,
-  writeRun: LiveRunWriter,
-): Promise<WorkloadComparison | undefined> {
+  writeRun: ReplayResultsWriter,
+): Promise<SimulationComparison | undefined> {
   const { trace, sessions, client, clock, stop } = played;
   const out = requireString(given, 'out');
   const began = Date.now();
@@ -140,7 +147,7 @@ async function playAndWrite(
     import: importOptionsFromFlags(given),
   };
   const speeds = { speed: speedOf(given), rates: clock.changes };
-  const write = async (folder: string): ReturnType<LiveRunWriter> =>
+  const write = async (folder: string): ReturnType<ReplayResultsWriter> =>
     writeRun({
       folder,
       replace: isFlagSet(given, 'replace'),
@@ -223,7 +230,7 @@ export function adminClientFromFlags(given: ParsedArguments): AdminClient {
     url === undefined
       ? process.env
       : { ...process.env, NBOS_URL: normalizeGatewayUrl(url, '--gateway') };
-  return new AdminClient(findSystem(env));
+  return new AdminClient(findGatewayAddress(env));
 }
 
 async function loadedTrace(given: ParsedArguments, gpus: number): Promise<Trace> {
@@ -234,9 +241,9 @@ async function loadedTrace(given: ParsedArguments, gpus: number): Promise<Trace>
   const isFitted = ['drop', 'clip', 'spread'].includes(getString(given, 'oversize') ?? '');
   const hosts = !isFitted ? {} : { hostTypes: [hostOf(gpus)] };
   const request = { ...importOptionsFromFlags(given), ...hosts };
-  const { trace, notes } = await loadWithProgress(given, path, request);
+  const { trace, notes } = await loadTraceWithProgress(given, path, request);
   printImportNotes(given, notes);
-  const window = windowOptionsFromFlags(given, 1);
+  const window = samplingOptionsFromFlags(given, 1);
   const isCut = window.windowMs !== undefined || window.peakGpus !== undefined;
   return isCut ? sample(trace, window) : trace;
 }
@@ -248,7 +255,7 @@ function hostOf(gpus: number): HostType {
   return { ...unlimited, name: '', gpus, gpuType: '', speed: 1, pricePerHour: 0 };
 }
 
-async function play(given: ParsedArguments, played: Played): Promise<CellCounts> {
+async function play(given: ParsedArguments, played: Played): Promise<CellOutcomeCounts> {
   const { client, clock, progress, reporter, stop } = played;
   const { cells } = progress;
   const bar = startProgressBar('replaying', { unit: 'cells', quiet: isFlagSet(given, 'quiet') });
@@ -266,7 +273,7 @@ async function play(given: ParsedArguments, played: Played): Promise<CellCounts>
     signal,
     clock,
     replyTimeoutMs: REPLY_TIMEOUT_MS,
-    open: async (session: PlayedSession, listener: KernelListener) => {
+    open: async (session: ReplaySession, listener: KernelListener) => {
       const path = `replay/${reporter.name}/${session.id}.ipynb`;
       const env = {
         KERNEL_GPUS: String(session.gpus),
@@ -282,7 +289,7 @@ async function play(given: ParsedArguments, played: Played): Promise<CellCounts>
       }
     },
     onState: progress.change.bind(progress),
-    onCell: (outcome: keyof CellCounts, session: PlayedSession) => {
+    onCell: (outcome: keyof CellOutcomeCounts, session: ReplaySession) => {
       progress.cellEnded(session, outcome);
       bar.update(cells.ok + cells.error + cells.lost, cells.total);
     },

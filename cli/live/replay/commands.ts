@@ -1,4 +1,4 @@
-import type { LiveRunWriter } from '../../../live/client/replay/live-run.ts';
+import type { ReplayResultsWriter } from '../../../live/client/replay/replay-results.ts';
 import {
   addCommand,
   booleanOption,
@@ -8,10 +8,10 @@ import {
   numberOption,
   stringOption,
 } from '../../arguments.ts';
-import { TRACE_FLAGS, WINDOW_FLAGS } from '../../trace/flags.ts';
+import { TRACE_FLAGS, TRACE_SAMPLING_FLAGS } from '../../trace/flags.ts';
 
 /** Adds `nbos replay`, which plays a trace against a running gateway or controls such a replay. */
-export function addReplayCommand(program: CommandParser, writeRun: LiveRunWriter): void {
+export function addReplayCommand(program: CommandParser, writeRun: ReplayResultsWriter): void {
   addCommand(
     program,
     'replay [change] [name]',
@@ -33,7 +33,7 @@ export function addReplayCommand(program: CommandParser, writeRun: LiveRunWriter
       compare: booleanOption(
         'at the end, compare the run with the simulator, as nbos fidelity does',
       ),
-      ...WINDOW_FLAGS,
+      ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },
     async (given) =>

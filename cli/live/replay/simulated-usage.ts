@@ -8,14 +8,14 @@ import {
   fidelitySummaryText,
   measureFidelity,
 } from '../../../experiments/fidelity/fidelity.ts';
-import { withFittingReplicas } from '../../../experiments/fidelity/recorded-site.ts';
+import { capReplicasToFittingHosts } from '../../../experiments/fidelity/recorded-site.ts';
 import { GpuUsageSeries } from '../../../live/client/replay/gpus-in-use.ts';
 import { ASSUMED_CUDA_CONTEXT_MB } from '../../../live/client/replay/plan.ts';
 import type { HostStatus } from '../../../live/protocol/api/admin-types.ts';
 import {
   CHART_COLUMNS,
   type PlayerOrders,
-  type WorkloadComparison,
+  type SimulationComparison,
 } from '../../../live/protocol/api/workload-types.ts';
 import { SimulationEngine } from '../../../sim/engine.ts';
 import { buildRunConfig, resolvePolicy } from '../../../sim/policy-file.ts';
@@ -40,7 +40,10 @@ export async function simulateGpuUsage(
 ): Promise<number[]> {
   const { policy } = await resolvePolicy(system.policy);
   const given = system.config as PartialConfig;
-  const site = withFittingReplicas(siteOf(buildRunConfig(policy, given), system.hosts), original);
+  const site = capReplicasToFittingHosts(
+    siteOf(buildRunConfig(policy, given), system.hosts),
+    original,
+  );
   const config = buildRunConfig(policy, given, site, { loop: 'closed', untilMs: 0 });
   // Set the trace's CPU and memory needs to 0, because the live replay requests only GPUs too.
   const shapes = original.shapes.map(({ gpuMillis }) => resourceVector(0, 0, gpuMillis, 0));
@@ -100,7 +103,7 @@ function siteOf(config: Config, all: readonly HostStatus[]): PartialConfig {
 export async function compareWithSimulation(
   folder: string,
   warnings: readonly string[],
-): Promise<WorkloadComparison> {
+): Promise<SimulationComparison> {
   const fidelity = await measureFidelity(folder, {
     seeds: SEEDS,
     signal: interruptController.signal,

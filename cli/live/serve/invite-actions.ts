@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import { HTTP_LIMITS, isLoopback, SHARED_FOLDER } from '../../../live/gateway/index.ts';
 import { SITE_FILE, UNIT_FILE } from '../../../live/launch/install/layout.ts';
-import { peerPort } from '../../../live/launch/local-hosts.ts';
+import { defaultPeerPort } from '../../../live/launch/local-hosts.ts';
 import {
   certificatePinOf,
   encodeInvitation,
@@ -15,9 +15,9 @@ import { InvitationList } from '../../../live/protocol/keys/invitation-list.ts';
 import { loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
 import { parseAddress } from '../../../live/protocol/wire/addresses.ts';
 import {
-  type ClusterFile,
   gatewayDataFolder,
   requireClusterFile,
+  type StoredClusterSettings,
 } from '../../../live/site/cluster-file.ts';
 import { readSiteFile } from '../../../live/site/site-file.ts';
 import { TEMPORARY_FOLDER } from '../../../live/stores/file-store.ts';
@@ -106,16 +106,16 @@ export async function runInviteCommand(given: ParsedArguments): Promise<void> {
   printResult(given, command, { invitation, endsAt: until, id });
 }
 
-function peerPortText({ site, invitePort }: ClusterFile): string {
+function peerPortText({ site, invitePort }: StoredClusterSettings): string {
   const named = parseAddress(readSiteFile(site!.path).hosts.listen ?? '')?.port;
-  const port = named || (invitePort && peerPort(invitePort));
+  const port = named || (invitePort && defaultPeerPort(invitePort));
   return port ? ` on TCP port ${port}` : ', on any TCP port unless agents.listen names one';
 }
 
 /** The directories that all hosts mount, each with an entry that an empty mount point lacks. */
 function sharedFolders(
   data: string,
-  { workspace, store }: ClusterFile,
+  { workspace, store }: StoredClusterSettings,
 ): { folder: string; sample: string }[] {
   const folder = store === '' ? join(data, 'store') : /^file:(.*)/.exec(store)?.[1];
   return [

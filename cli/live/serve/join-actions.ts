@@ -7,23 +7,23 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type Agent,
+  type AgentLogReader,
+  createReplicaOpener,
   disableFailedOptions,
-  type GpuAccess,
+  type GpuAccessControl,
   HostAccountChecker,
   HostSetupService,
-  type LogReader,
   type PeerListenAddress,
   type RuntimeFactory,
   readAgentState,
-  replicaOpener,
   startAgent,
 } from '../../../live/agent/index.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
-import { installedHostData } from '../../../live/launch/install/layout.ts';
+import { installedHostDataFolder } from '../../../live/launch/install/layout.ts';
 import { openLog, openLogReader } from '../../../live/launch/log.ts';
 import { createProcessFactory } from '../../../live/launch/run-agent.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
-import { reconcileLimits } from '../../../live/options.ts';
+import { checkLimitConsistency } from '../../../live/options.ts';
 import { type HostKeys, readHostKeys } from '../../../live/protocol/keys/host-keys.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import {
@@ -36,8 +36,8 @@ import {
 import { AcceptedPeers } from '../../../live/protocol/wire/known-hosts.ts';
 import { dataFolder } from '../../../live/site/cluster-file.ts';
 import {
-  checkWorkspace,
   createContainerFactory,
+  logIfWorkspaceUnwritable,
   resolveDockerSettings,
 } from '../../../live/site/docker-options.ts';
 import {
@@ -47,17 +47,17 @@ import {
 } from '../../../live/site/gpu-options.ts';
 import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
 import { resolveHostId } from '../../../live/site/host-id.ts';
-import { HostLimits } from '../../../live/site/host-limits.ts';
-import { checkKernelEnv, parseKernelEnvFlag } from '../../../live/site/kernel-env.ts';
+import { JoinedHostLimits } from '../../../live/site/host-limits.ts';
+import { logMissingKernelEnv, parseKernelEnvFlag } from '../../../live/site/kernel-env.ts';
 import { privateFolders, rejectPrivateFolderOverlap } from '../../../live/site/private-folders.ts';
-import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
-import type { Settings } from '../../../live/site/settings.ts';
 import {
   openKernelStore,
   parseAddressOption,
   parseStoreUrl,
   readGivenOptions,
-} from '../../../live/site/system-options.ts';
+} from '../../../live/site/resolve-cluster-settings.ts';
+import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
+import type { Settings } from '../../../live/site/settings.ts';
 import { portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
 import { unwritableError } from '../../../util/files/output.ts';
@@ -78,9 +78,9 @@ interface Joining {
   gateways: HostPort[];
   reach: PeerListenAddress;
   workspace: string;
-  hostLimits: HostLimits;
+  hostLimits: JoinedHostLimits;
   log: Logger;
-  logReader: LogReader | undefined;
+  logReader: AgentLogReader | undefined;
 }
 
 /** `nbos agent --join`: one host of a system whose gateway is elsewhere, until Ctrl-C. */
@@ -99,7 +99,10 @@ export async function runJoiningAgent(
   const docker = resolveDockerSettings(given, undefined);
   rejectPrivateFolderOverlap(data, { workspace, docker, store: given.store });
   const { options: stored } = await readAgentState(resolve(data, 'hosts', id));
-  const hostLimits = new HostLimits(reconcileLimits(readGivenOptions(given).limits), stored);
+  const hostLimits = new JoinedHostLimits(
+    checkLimitConsistency(readGivenOptions(given).limits),
+    stored,
+  );
   const limits = hostLimits.atStart;
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
@@ -140,7 +143,7 @@ async function startJoined(
   const [endpoint = '', ...others] = gateways.map(endpointOf);
   const store = parseStoreUrl(given.store) ?? 'none';
   const limits = hostLimits.atStart;
-  const accounts = new HostAccountChecker(id, installedHostData() === data);
+  const accounts = new HostAccountChecker(id, installedHostDataFolder() === data);
   return startAgent({
     host: id,
     folder: join(data, 'hosts', id),
@@ -172,7 +175,7 @@ async function startJoined(
     onRefused: (why) => wait.refused(why),
     ...gpus,
     limits: await disableFailedOptions(limits, data, log),
-    openReplica: (parts, fresh) => replicaOpener(hostLimits.current)(parts, fresh),
+    openReplica: (parts, fresh) => createReplicaOpener(hostLimits.current)(parts, fresh),
     store: openKernelStore(store, new StoreCipher(Buffer.from(keys.seal, 'hex')), limits),
     storeUrl: store === 'none' ? store : portableStoreUrl(store),
   });
@@ -200,16 +203,16 @@ function workspaceOf(given: string | undefined): string {
 async function runtimesOf(
   given: Settings,
   place: Joining,
-  gpus: GpuAccess | undefined,
+  gpus: GpuAccessControl | undefined,
 ): Promise<RuntimeFactory> {
   const { id, data, keys, reach, workspace, log } = place;
   const docker = resolveDockerSettings(given, undefined);
   const limits = place.hostLimits.atStart;
   const kernelEnv = parseKernelEnvFlag(given) ?? [];
-  checkKernelEnv(kernelEnv, log);
+  logMissingKernelEnv(kernelEnv, log);
   const grants = resolveGrantSettings(given);
   if (docker !== undefined) {
-    if (grants.accounts === undefined) checkWorkspace(docker, workspace, log);
+    if (grants.accounts === undefined) logIfWorkspaceUnwritable(docker, workspace, log);
     return createContainerFactory({
       docker,
       workspace,

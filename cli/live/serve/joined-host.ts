@@ -8,10 +8,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { askToJoin, refreshTlsPin } from '../../../live/client/ask-to-join.ts';
 import { HOST_KEYS_FORMAT, type HostKeys } from '../../../live/protocol/keys/host-keys.ts';
 import {
+  decodeInvitation,
   INVITATION_SCHEMA,
   type Invitation,
   keyRevokedError,
-  readInvitation,
 } from '../../../live/protocol/keys/invitation.ts';
 import { loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
 import { dataFolder } from '../../../live/site/cluster-file.ts';
@@ -55,7 +55,7 @@ export async function joiningAgentArguments(
   text = process.env['NBOS_INVITATION'],
 ): Promise<ParsedArguments | undefined> {
   delete process.env['NBOS_INVITATION'];
-  const invitation = text ? readInvitation(text) : undefined;
+  const invitation = text ? decodeInvitation(text) : undefined;
   const folder = folderOf(given);
   const before = invitation === undefined ? joinedBefore(given) : readJoined(folder);
   if (invitation === undefined && before === undefined) return undefined;

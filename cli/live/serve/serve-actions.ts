@@ -5,9 +5,9 @@ import { openLog } from '../../../live/launch/log.ts';
 import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import { dataFolder, requireClusterFile } from '../../../live/site/cluster-file.ts';
-import type { PolicyLoader } from '../../../live/site/system-options.ts';
+import type { PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { isFlagSet, type ParsedArguments, requireString } from '../../arguments.ts';
-import { gatewayCommandOf, hostSettings } from '../setting-flags.ts';
+import { gatewayCommandFromFlags, resolveHostSettings } from '../setting-flags.ts';
 import { joiningAgentArguments } from './joined-host.ts';
 
 /** Settings of `nbos agent` that only a host with --join uses. */
@@ -22,7 +22,7 @@ export async function serveGateway(given: ParsedArguments, load: PolicyLoader): 
   raiseSessionPriority();
   const { runGateway } = await import('../../../live/launch/run-gateway.ts');
   const gateway = await Promise.race([
-    runGateway(gatewayCommandOf(given), load),
+    runGateway(gatewayCommandFromFlags(given), load),
     waitForInterrupt(),
   ]);
   // Ctrl-C came before the gateway had started, for example while it waited as the standby of a
@@ -42,7 +42,7 @@ export async function serveAgent(typed: ParsedArguments): Promise<void> {
   exitWithParent();
   raiseSessionPriority();
   const joined = await joiningAgentArguments(typed);
-  const given = hostSettings(joined ?? typed);
+  const given = resolveHostSettings(joined ?? typed);
   if (given.join !== undefined) {
     const { runJoiningAgent } = await import('./join-actions.ts');
     await runJoiningAgent(
@@ -66,8 +66,8 @@ export async function serveAgent(typed: ParsedArguments): Promise<void> {
       `It has ${cluster.hosts.map((each) => each.id).join(', ')}.`,
     );
   const log = openLog(data, id, cluster.limits);
-  const { runAgent } = await import('../../../live/launch/run-agent.ts');
-  const agent = await runAgent({ data, cluster, host, log });
+  const { startLocalAgent } = await import('../../../live/launch/run-agent.ts');
+  const agent = await startLocalAgent({ data, cluster, host, log });
   process.stdout.write(`ready ${id}\n`);
   await waitForInterrupt();
   await agent.handOver();

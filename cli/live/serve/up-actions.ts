@@ -2,40 +2,47 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { Agent } from '../../../live/agent/index.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
-import { findSystem, type GatewayAddress } from '../../../live/client/running-systems.ts';
-import { localAgentCommand } from '../../../live/launch/agent-command.ts';
+import { findGatewayAddress, type GatewayAddress } from '../../../live/client/running-systems.ts';
+import { localAgentCommand } from '../../../live/launch/agent-command-text.ts';
 import {
   exitWithParent,
-  type SplitChildProcess,
+  type NbosChildProcess,
   startChild,
 } from '../../../live/launch/children.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
 import { mustDropPrivileges } from '../../../live/launch/drop-privileges.ts';
 import { SITE_FILE } from '../../../live/launch/install/layout.ts';
-import { disabledGpuFeatureLines, localGpuSettings } from '../../../live/launch/local-gpus.ts';
 import { localHosts } from '../../../live/launch/local-hosts.ts';
 import { openLog } from '../../../live/launch/log.ts';
 import { startPeriodicDoctor } from '../../../live/launch/periodic-doctor.ts';
 import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
+import {
+  disabledGpuFeatureLines,
+  settingsFromDetectedGpus,
+} from '../../../live/launch/single-host-gpu-setup.ts';
 import { startupMessage } from '../../../live/launch/startup-message.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import type { HostStatus } from '../../../live/protocol/api/admin-types.ts';
 import { InProcessTransport } from '../../../live/protocol/wire/in-process-transport.ts';
 import {
-  type ClusterFile,
   dataFolder,
   prepareClusterRollback,
   readClusterFile,
   requireClusterFile,
+  type StoredClusterSettings,
 } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
 import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
+import { loadLiveConfig, type PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { gatewayRunsKernels } from '../../../live/site/site-file.ts';
 import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';
-import { loadLiveConfig, type PolicyLoader } from '../../../live/site/system-options.ts';
 import { interruptController } from '../../../util/async/interrupt.ts';
 import { getString, isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
-import { gatewayCommandOf, settingsFromFlags, settingsToArguments } from '../setting-flags.ts';
+import {
+  gatewayCommandFromFlags,
+  settingsFromFlags,
+  settingsToArguments,
+} from '../setting-flags.ts';
 
 /** Timeout for a process to start, and for hosts to connect. */
 const START_MS = 60_000;
@@ -80,7 +87,7 @@ export async function serveGatewayAndHosts(
   const given = {
     ...typed,
     ...(python && { python: typed['python'] ?? python }),
-    ...(lendsOwn && (await localGpuSettings(start, warn))),
+    ...(lendsOwn && (await settingsFromDetectedGpus(start, warn))),
   };
   const forget = prepareClusterRollback(data);
   let isReady = false;
@@ -133,7 +140,7 @@ async function serveTogether(
   // need the gateway's code itself.
   const { runGateway } = await import('../../../live/launch/run-gateway.ts');
   const nearby = new InProcessTransport();
-  const gateway = await runGateway(gatewayCommandOf(given), load, nearby);
+  const gateway = await runGateway(gatewayCommandFromFlags(given), load, nearby);
   const { data, cluster } = gateway;
   let agents: Agent[];
   try {
@@ -155,7 +162,7 @@ async function serveSplit(
   ready: NotifyReady,
 ): Promise<void> {
   const data = dataFolder(getString(given, 'data'));
-  const children: SplitChildProcess[] = [];
+  const children: NbosChildProcess[] = [];
   let agents: Agent[] = [];
   let handOverMs = 0;
   try {
@@ -173,7 +180,7 @@ async function serveSplit(
       );
       children.push(...started.map((each) => each.child));
     } else agents = await agentsHere(data, cluster);
-    const { token } = findSystem({ ...process.env, NBOS_URL: url });
+    const { token } = findGatewayAddress({ ...process.env, NBOS_URL: url });
     const { config } = await loadLiveConfig(cluster, load);
     const { replicas } = config;
     await ready({ url, token }, startupMessage({ url, token, cluster, replicas, data }));
@@ -192,9 +199,9 @@ async function serveSplit(
  * because ending this process would also end the cells of its hosts.
  */
 async function keepRestarting(
-  first: SplitChildProcess,
+  first: NbosChildProcess,
   words: readonly string[],
-): Promise<SplitChildProcess> {
+): Promise<NbosChildProcess> {
   const { signal } = interruptController;
   const interrupted = waitForInterrupt();
   for (let [child, delayMs] = [first, RESTART_MS]; ; ) {
@@ -212,14 +219,14 @@ async function keepRestarting(
 /** Starts the agents of all hosts in this process. */
 async function agentsHere(
   data: string,
-  cluster: ClusterFile,
+  cluster: StoredClusterSettings,
   nearby?: InProcessTransport,
 ): Promise<Agent[]> {
-  const { runAgent } = await import('../../../live/launch/run-agent.ts');
+  const { startLocalAgent } = await import('../../../live/launch/run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
     localHosts(data, cluster).map(({ host, joinable }) =>
-      runAgent({ data, cluster, host, joinable, log: log.child({ host: host.id }), nearby }),
+      startLocalAgent({ data, cluster, host, joinable, log: log.child({ host: host.id }), nearby }),
     ),
   );
 }
@@ -233,7 +240,7 @@ function notifyReady(given: ParsedArguments, url: string, text: string): void {
 /** Reports a child's exit and the command that restarts it. */
 function notifyExit(
   given: ParsedArguments,
-  { name, pid, ended }: SplitChildProcess,
+  { name, pid, ended }: NbosChildProcess,
   data: string,
 ): void {
   const host = /^host (.*)$/.exec(name)?.[1];

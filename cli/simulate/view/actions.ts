@@ -14,9 +14,9 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { loadSimulatedWhatIfBasis } from '../recorded-workload.ts';
-import { writeRecordedJournal, writeSimulatedJournal } from './journal-parts.ts';
 import { describeViewedRun } from './run-description.ts';
 import { serveView } from './serve.ts';
+import { writeRecordedJournal, writeSimulatedJournal } from './write-journal.ts';
 
 /** `nbos view`: serves the dashboard for a finished run until Ctrl-C. */
 export async function viewRun(given: ParsedArguments): Promise<void> {

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { parse } from 'csv-parse/sync';
-import type { ViewedRun } from '../../../core/record/history.ts';
+import type { ViewedRunInfo } from '../../../core/record/recorded-run-history.ts';
 import { isSameWork } from '../../../sim/record/completed-work.ts';
 import { measureNamed } from '../../../sim/record/measures.ts';
 import type { RunSummary } from '../../../sim/record/summary.ts';
@@ -13,7 +13,7 @@ const SETTING = ['part', 'trace_label', 'cluster', 'options', 'seed'];
  * Returns the title to show for a run. For a run of a comparison or experiment, also returns the
  * GPU-hours that its policy saved against the baseline policy.
  */
-export function describeViewedRun(folder: string): ViewedRun {
+export function describeViewedRun(folder: string): ViewedRunInfo {
   const rows = resultsAbove(folder);
   const own = rows.find((row) => String(row['run']) === basename(resolve(folder)));
   if (own === undefined) {

@@ -4,18 +4,18 @@ import { createAdaptorServer, type HttpBindings } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { NbosError } from '../../../core/errors.ts';
-import type { ViewedRun } from '../../../core/record/history.ts';
+import type { ViewedRunInfo } from '../../../core/record/recorded-run-history.ts';
 import {
   type ApiContext,
-  type ApiEnvironment,
   dashboardRoutes,
+  type HonoRequestTypes,
   HTTP_LIMITS,
   isHostHeaderAllowed,
   JournalChunkReader,
   JournalStreams,
   listen,
 } from '../../../live/gateway/index.ts';
-import { pageQuery } from '../../../live/protocol/api/page-address.ts';
+import { dashboardQueryString } from '../../../live/protocol/api/dashboard-query.ts';
 import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
 
 const NO_ACCESS = {
@@ -37,18 +37,21 @@ export interface ViewServer {
 export async function serveView(
   folder: string,
   port: number,
-  run: ViewedRun,
+  run: ViewedRunInfo,
   basis: () => Promise<WhatIfBasis>,
 ): Promise<ViewServer> {
   const token = randomBytes(24).toString('hex');
-  const app = new Hono<ApiEnvironment & { Bindings: HttpBindings }>();
+  const app = new Hono<HonoRequestTypes & { Bindings: HttpBindings }>();
   const cookie = `nbos-view-${token.slice(0, 8)}`;
   app.use(async (context, next) => {
     if (!isHostHeaderAllowed(context.req.header('host') ?? ''))
       return context.text('wrong host', 403);
     if (context.req.query('token') === token) {
       setCookie(context, cookie, token, { httpOnly: true, sameSite: 'Lax', path: '/' });
-      return context.redirect(`./${pageQuery(new URL(context.req.url).searchParams)}`, 303);
+      return context.redirect(
+        `./${dashboardQueryString(new URL(context.req.url).searchParams)}`,
+        303,
+      );
     }
     if (getCookie(context, cookie) !== token)
       return context.req.path === '/'

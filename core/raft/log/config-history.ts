@@ -13,7 +13,7 @@ interface Since {
  * committed or not, and reverts to the previous one if that entry is truncated (thesis, section
  * 4.1).
  */
-export class ConfigHistory {
+export class MembershipHistory {
   #since: Since[] = [{ index: 0, config: NO_CONFIGURATION }];
 
   get latest(): Configuration {

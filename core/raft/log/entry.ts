@@ -84,7 +84,7 @@ export function entriesWithinBytes(
 }
 
 /** Rejects data written by a newer build: misreading it would be worse than not starting. */
-export function assertReadable(v: number, what: string): void {
+export function assertLogFormatSupported(v: number, what: string): void {
   if (v <= LOG_FORMAT) return;
   throw new NbosError(
     'format-version',

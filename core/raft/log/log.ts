@@ -1,6 +1,11 @@
 import { assert } from '../../errors.ts';
-import { ConfigHistory } from './config-history.ts';
-import { assertReadable, entriesWithinBytes, type RaftEntry, type RaftSnapshot } from './entry.ts';
+import { MembershipHistory } from './config-history.ts';
+import {
+  assertLogFormatSupported,
+  entriesWithinBytes,
+  type RaftEntry,
+  type RaftSnapshot,
+} from './entry.ts';
 import type { RaftStorage } from './storage.ts';
 import { UnstableLog } from './unstable.ts';
 
@@ -17,7 +22,7 @@ export interface LogPosition {
 export class RaftLog {
   readonly #storage: RaftStorage;
   readonly #unstable: UnstableLog;
-  readonly configs = new ConfigHistory();
+  readonly configs = new MembershipHistory();
   committed: number;
   /** index of the last committed entry that was given to the application to apply */
   handed: number;
@@ -30,7 +35,7 @@ export class RaftLog {
     this.#storage = storage;
     this.#unstable = new UnstableLog(storage.lastIndex() + 1);
     const snapshot = storage.snapshot();
-    assertReadable(snapshot.v, 'the snapshot');
+    assertLogFormatSupported(snapshot.v, 'the snapshot');
     assert(applied >= snapshot.index, 'the state machine is at least as new as the snapshot');
     this.committed = Math.max(committed, snapshot.index, applied);
     assert(this.committed <= storage.lastIndex(), 'the log holds all that it committed');
@@ -44,7 +49,7 @@ export class RaftLog {
     let next = from;
     while (next <= this.#storage.lastIndex()) {
       const entries = this.#storage.entries(next, this.#storage.lastIndex() + 1, 1_048_576);
-      for (const entry of entries) assertReadable(entry.v, `log entry ${entry.index}`);
+      for (const entry of entries) assertLogFormatSupported(entry.v, `log entry ${entry.index}`);
       this.configs.add(entries);
       next += entries.length;
     }

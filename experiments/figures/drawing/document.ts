@@ -23,10 +23,10 @@ export interface Axes {
   readonly height: number;
   readonly options: Plot.PlotOptions;
   /** the last point of each plotted line whose label is drawn to the right of the chart */
-  readonly ends?: readonly SeriesEnd[];
+  readonly ends?: readonly SeriesEndLabel[];
 }
 
-export interface SeriesEnd {
+export interface SeriesEndLabel {
   readonly label: string;
   readonly style: SeriesStyle;
   /** (x, y) is the last point of the series, in data units rather than px */
@@ -89,8 +89,8 @@ export function withFootnote(svg: string, note: string): string {
 function wrapSvg({ title, words }: PanelLayout, height: number, body: string): string {
   const paper = `<rect width="${PANEL_WIDTH}" height="${height}" fill="${BACKGROUND_COLOR}"/>`;
   return `<svg xmlns="http://www.w3.org/2000/svg" width="${PANEL_WIDTH}" height="${height}" viewBox="0 0 ${PANEL_WIDTH} ${height}" font-family="${FONT}" font-size="12" fill="${TEXT_COLOR}" role="img">
-<title>${escapeText(title)}</title>
-<desc>${escapeText(words)}</desc>
+<title>${escapeMarkup(title)}</title>
+<desc>${escapeMarkup(words)}</desc>
 <style>${darkModeCss(`fill="${TEXT_COLOR}"${paper}${body}`)}</style>
 ${paper}
 ${body}
@@ -145,7 +145,12 @@ export function labelMarginPx(labels: readonly string[]): number {
 }
 
 /** Draws each series' label beside the end of its line, and moves overlapping labels apart. */
-function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom: number): string {
+function nameEnds(
+  ends: readonly SeriesEndLabel[],
+  right: number,
+  top: number,
+  bottom: number,
+): string {
   const sorted = [...ends].sort((a, b) => a.y - b.y);
   const names = sorted.map(({ label }) => wrapLabel(label));
   // Minimum distance between the centres of two adjacent labels.
@@ -201,10 +206,10 @@ export function legendLineSample({ color, dash }: SeriesStyle, x: number, y: num
 
 function text(x: number, y: number, value: string, attributes = ''): string {
   const given = attributes === '' ? '' : ` ${attributes}`;
-  return `<text x="${x}" y="${y.toFixed(1).replace('.0', '')}"${given}>${escapeText(value)}</text>`;
+  return `<text x="${x}" y="${y.toFixed(1).replace('.0', '')}"${given}>${escapeMarkup(value)}</text>`;
 }
 
-export function escapeText(value: string): string {
+export function escapeMarkup(value: string): string {
   return value
     .replaceAll('&', '&amp;')
     .replaceAll('<', '&lt;')

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { drawPanel, gridLines, labelMarginPx, type Point, seriesLine } from './document.ts';
-import { formatThreeDigits, tickNumber } from './numbers.ts';
+import { formatThreeDigits, formatTickNumber } from './numbers.ts';
 import type { SeriesStyle } from './series-styles.ts';
 
 /** One line of a line chart: its label, style and points. */
@@ -16,7 +16,7 @@ export interface Series {
   }[];
 }
 
-export interface LinesLayout {
+export interface LineChartLayout {
   readonly title: string;
   /** text drawn above the chart, to tell the panels of one figure apart */
   readonly heading?: string;
@@ -27,7 +27,7 @@ export interface LinesLayout {
 }
 
 /** Draws a line chart as SVG, with each series labelled at the right end of its line. */
-export function linesPanel(layout: LinesLayout): string {
+export function drawLineChart(layout: LineChartLayout): string {
   const series = layout.series.filter(({ points }) => points.length > 0);
   const ends = series.map(({ label, style, points }) => ({
     label: style.name ?? label,
@@ -49,7 +49,7 @@ export function linesPanel(layout: LinesLayout): string {
           marginTop: 26,
           marginBottom: 40,
           x: layout.x,
-          y: { nice: true, ticks: 5, tickFormat: tickNumber, ...layout.y },
+          y: { nice: true, ticks: 5, tickFormat: formatTickNumber, ...layout.y },
           marks: [
             ...gridLines('y'),
             Plot.ruleY([0]),
@@ -61,7 +61,10 @@ export function linesPanel(layout: LinesLayout): string {
   });
 }
 
-function marksOf({ style, points, measured }: Series, curve: LinesLayout['curve']): Plot.Markish[] {
+function marksOf(
+  { style, points, measured }: Series,
+  curve: LineChartLayout['curve'],
+): Plot.Markish[] {
   const line = seriesLine(points, style, curve);
   if (measured === undefined) return [line];
   const band = { x: 'x', y1: 'low', y2: 'high', fill: style.color, fillOpacity: 0.15 };

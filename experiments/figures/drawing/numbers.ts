@@ -11,7 +11,7 @@ export function formatThreeDigits(value: number): string {
 }
 
 /** As `formatThreeDigits`, but with 'k' from 1,000 on, so that the ticks of one axis look alike. */
-export function tickNumber(value: number): string {
+export function formatTickNumber(value: number): string {
   const size = Math.abs(value);
   return size >= 1e3 && size < 1e5
     ? `${trim((value / 1e3).toPrecision(3))}k`

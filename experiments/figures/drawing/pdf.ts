@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
-import { writeWholeFile } from '../../../util/files/output.ts';
+import { writeFileAtomicallySync } from '../../../util/files/output.ts';
 
 export interface PdfOptions {
   /** page width in points; the figure fills the page */
@@ -51,7 +51,7 @@ export async function writePdfs(folder: string, options: PdfOptions): Promise<st
     const path = join(figures, name.replace(/svg$/, 'pdf'));
     const svg = readFileSync(join(figures, name), 'utf8');
     checkLetters(svg, name, glyphs);
-    writeWholeFile(path, await pdfOf(svg, options));
+    writeFileAtomicallySync(path, await pdfOf(svg, options));
     paths.push(path);
   }
   return paths;

@@ -3,20 +3,24 @@ import pLimit from 'p-limit';
 import pMap from 'p-map';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { SLOW_BYTES_PER_MS } from '../../protocol/limits.ts';
+import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import type { Blob } from '../../protocol/log/entries.ts';
 import type { PeerMessage } from '../../protocol/wire/messages.ts';
 import { storeCorruptError } from '../../stores/store-errors.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
+import {
+  downloadBlobFromStore,
+  type ExternalBlobSource,
+  tryDownloadBlobFromStore,
+} from './download-from-store.ts';
 import { BLOB_HASH_PATTERN, BlobFiles } from './files.ts';
-import { type BlobSource, fetchBlob, tryFetchBlob } from './from-store.ts';
 import { hardLinkBlobs } from './hard-links.ts';
 import { LowDiskQuorumPolicy } from './low-disk-quorum.ts';
-import { BlobOffers } from './offers.ts';
+import { BlobOfferClient } from './offers.ts';
 import { BlobReceiver } from './receiver.ts';
-import { BlobSender, CHUNK_BYTES, hostUnreachableError, type SendToPeer } from './sender.ts';
-import { spareDiskBytes } from './spare-disk.ts';
+import { BLOB_CHUNK_BYTES, BlobSender, hostUnreachableError, type SendToPeer } from './sender.ts';
+import { maxSaveBytesIn } from './spare-disk.ts';
 
 /** The agent's limits, plus the settings that only blob transfers use. */
 export interface BlobLimits extends AgentLimits {
@@ -52,16 +56,16 @@ export type BlobMessage = Extract<
  * Stores this host's blobs (files of kernel state, named by their hash), replicates them to other
  * hosts, and fetches missing ones.
  */
-export class PeerBlobs implements HostBlobStore {
+export class ReplicatedBlobStore implements HostBlobStore {
   readonly #host: string;
   readonly #files: BlobFiles;
   readonly #carry: SendToPeer;
   readonly #log: Logger;
   readonly #limits: BlobLimits;
-  readonly #store: BlobSource | undefined;
+  readonly #store: ExternalBlobSource | undefined;
   readonly #sender: BlobSender;
   readonly #receiver: BlobReceiver;
-  readonly #offers: BlobOffers;
+  readonly #offers: BlobOfferClient;
   /** Hosts that could not hard-link our files, with the time at which to try again. */
   readonly #far = new Map<string, number>();
   /** The spare disk space of other hosts, from their last answer to an offer. */
@@ -76,13 +80,13 @@ export class PeerBlobs implements HostBlobStore {
     carry: SendToPeer,
     log: Logger,
     limits: Partial<BlobLimits> = {},
-    store?: BlobSource,
+    store?: ExternalBlobSource,
     onFull?: (kernel: string, bytes: number) => void,
   ) {
     this.#store = store;
     this.#host = host;
     this.#carry = carry;
-    this.#offers = new BlobOffers(carry);
+    this.#offers = new BlobOfferClient(carry);
     this.#log = log;
     this.#limits = { ...AGENT_LIMITS, link: true, ...limits };
     this.#files = new BlobFiles(root, this.#limits.blobKeepMs);
@@ -150,8 +154,8 @@ export class PeerBlobs implements HostBlobStore {
 
   hasRoomFor(kernel: string, blobs: readonly Blob[]): boolean {
     const files = filesOf(blobs);
-    if (bytesOf(files) <= CHUNK_BYTES) return true;
-    const spareBytes = spareDiskBytes(this.directory(kernel)) ?? Infinity;
+    if (bytesOf(files) <= BLOB_CHUNK_BYTES) return true;
+    const spareBytes = maxSaveBytesIn(this.directory(kernel)) ?? Infinity;
     if (bytesOf(files) <= spareBytes) return true;
     const missing = files.filter(({ hash }) => !existsSync(this.#files.path(kernel, hash)));
     return bytesOf(missing) <= spareBytes;
@@ -201,7 +205,7 @@ export class PeerBlobs implements HostBlobStore {
     const store = this.#store;
     const bring = async (blob: { hash: string; bytes: number }): Promise<void> => {
       if ((await this.#files.sizeOnDisk(kernel, blob.hash)) === blob.bytes) return;
-      if (store === undefined || !(await fetchBlob(this.#files, store, kernel, blob)))
+      if (store === undefined || !(await downloadBlobFromStore(this.#files, store, kernel, blob)))
         throw storeCorruptError(store?.name ?? 'no store', `blobs/${blob.hash}`, 'it is not there');
     };
     await pMap(filesOf(blobs), bring, { concurrency: this.#limits.storeReadsAtOnce });
@@ -267,7 +271,7 @@ export class PeerBlobs implements HostBlobStore {
         const missing = await this.#missingThere(host, kernel, round);
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
-        const maxBytes = Math.max(CHUNK_BYTES, this.#spareBytes.get(host) ?? Infinity);
+        const maxBytes = Math.max(BLOB_CHUNK_BYTES, this.#spareBytes.get(host) ?? Infinity);
         if (bytesOf(open) > maxBytes && !(await need.includes(host))) return undefined;
         let isAway = false;
         await pLimit(this.#limits.blobsAtOnce).map(open, async ({ hash, bytes }) => {
@@ -306,7 +310,7 @@ export class PeerBlobs implements HostBlobStore {
     files: readonly { hash: string; bytes: number }[],
   ): Promise<Set<string>> {
     const near = this.#isNear(host);
-    if (!near && files.length === 1 && files[0]!.bytes <= CHUNK_BYTES)
+    if (!near && files.length === 1 && files[0]!.bytes <= BLOB_CHUNK_BYTES)
       return new Set([files[0]!.hash]);
     if (!near || files.length <= MAX_LINKED_AT_ONCE) return this.#offer(host, kernel, files, near);
     const missing = await this.#offer(host, kernel, files, false);
@@ -373,7 +377,7 @@ export class PeerBlobs implements HostBlobStore {
       } catch (error) {
         this.#log.warn({ err: error, kernel }, 'blobs could not be linked in');
       }
-    const spareBytes = missing.length > 0 ? spareDiskBytes(this.directory(kernel)) : undefined;
+    const spareBytes = missing.length > 0 ? maxSaveBytesIn(this.directory(kernel)) : undefined;
     this.#carry(from, { t: 'wanted-blobs', id, missing, far, spareBytes });
     for (const hash of hashes)
       if (!missing.includes(hash)) this.#fetches.get(`${kernel}/${hash}`)?.settle('stored');
@@ -416,7 +420,10 @@ export class PeerBlobs implements HostBlobStore {
             `the kernel's variables do not fit on ${this.#host} until somebody frees disk space there`,
           );
       }
-      if (await tryFetchBlob(this.#files, this.#store, kernel, { hash, bytes }, this.#log)) return;
+      if (
+        await tryDownloadBlobFromStore(this.#files, this.#store, kernel, { hash, bytes }, this.#log)
+      )
+        return;
       if (performance.now() + RETRY_MS > until) break;
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }

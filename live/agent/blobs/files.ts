@@ -14,8 +14,11 @@ import { join } from 'node:path';
 import pMap from 'p-map';
 import { NbosError } from '../../../core/errors.ts';
 import { syncFolder } from '../../../util/files/atomic-write.ts';
-import { appenderWithPeriodicSync, diskSyncQueue } from '../../../util/files/disk-queue.ts';
-import { withDiskReserve } from '../../../util/files/disk-reserve.ts';
+import { retryWithDiskBallast } from '../../../util/files/disk-ballast.ts';
+import {
+  appenderWithPeriodicSync,
+  largeFileSyncLimiter,
+} from '../../../util/files/large-file-sync.ts';
 import { cacheBlobHash } from './hash-cache.ts';
 
 /** In-memory metadata of a blob file. */
@@ -95,7 +98,7 @@ export class BlobFiles {
   /** Creates the kernel's directory. Incoming blobs are accepted from now until `remove`. */
   async prepare(kernel: string): Promise<void> {
     const folder = this.directory(kernel);
-    await withDiskReserve(folder, () => mkdir(folder, { recursive: true, mode: 0o700 }));
+    await retryWithDiskBallast(folder, () => mkdir(folder, { recursive: true, mode: 0o700 }));
   }
 
   /** Whether the blob exists. If so, also protects it from garbage collection for a while. */
@@ -123,7 +126,7 @@ export class BlobFiles {
    * has the wrong size, and `disk-full` or `file-unwritable` if the disk fails.
    */
   async settle(kernel: string, blobs: readonly { hash: string; bytes: number }[]): Promise<void> {
-    if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
+    if (this.#full) throw toDiskWriteError('no space left (injected)', this.directory(kernel));
     let synced = false;
     const settleOne = async ({ hash, bytes }: (typeof blobs)[number]): Promise<void> => {
       const known = await this.#find(kernel, hash);
@@ -137,9 +140,9 @@ export class BlobFiles {
       if (known.durable) return;
       const file = await open(this.path(kernel, hash), 'r+');
       try {
-        await diskSyncQueue(() => file.datasync());
+        await largeFileSyncLimiter(() => file.datasync());
       } catch (error) {
-        throw diskError((error as Error).message, this.path(kernel, hash));
+        throw toDiskWriteError((error as Error).message, this.path(kernel, hash));
       } finally {
         await file.close();
       }
@@ -152,7 +155,7 @@ export class BlobFiles {
 
   /** Creates the temporary file for an incoming blob. `keep` renames it. */
   async createPart(kernel: string, hash: string): Promise<IncomingBlobFile> {
-    if (this.#full) throw diskError('no space left (injected)', this.directory(kernel));
+    if (this.#full) throw toDiskWriteError('no space left (injected)', this.directory(kernel));
     const path = `${this.path(kernel, hash)}.${process.pid}-${++this.#parts}.part`;
     // Fails if the directory is missing, which means that the kernel is not on this host.
     const file = await open(path, 'wx', 0o600);
@@ -162,8 +165,8 @@ export class BlobFiles {
   /** Syncs, closes and renames a complete temporary file. The caller must have checked its hash. */
   async keep(kernel: string, hash: string, part: IncomingBlobFile, bytes: number): Promise<void> {
     try {
-      if (this.#full) throw diskError('no space left (injected)', part.path);
-      await diskSyncQueue(() => part.file.datasync());
+      if (this.#full) throw toDiskWriteError('no space left (injected)', part.path);
+      await largeFileSyncLimiter(() => part.file.datasync());
       cacheBlobHash(await part.file.stat(), hash);
       await part.file.close();
       await this.#removing.get(`${kernel}/${hash}`);
@@ -171,7 +174,9 @@ export class BlobFiles {
       await syncFolder(this.directory(kernel));
     } catch (error) {
       await this.discard(part);
-      throw error instanceof NbosError ? error : diskError((error as Error).message, part.path);
+      throw error instanceof NbosError
+        ? error
+        : toDiskWriteError((error as Error).message, part.path);
     }
     this.#received(kernel, hash, bytes);
   }
@@ -318,7 +323,7 @@ export class BlobFiles {
 }
 
 /** Converts a file system error to `disk-full` or `file-unwritable`. */
-export function diskError(reason: string, path: string): NbosError {
+export function toDiskWriteError(reason: string, path: string): NbosError {
   const full = /no space|ENOSPC|EDQUOT/i.test(reason);
   return new NbosError(
     full ? 'disk-full' : 'file-unwritable',

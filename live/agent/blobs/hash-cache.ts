@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import pMap from 'p-map';
-import { FileHash, sha256Hex } from '../../../util/files/hash-threads.ts';
+import { sha256Hex, ThreadedFileHasher } from '../../../util/files/hash-threads.ts';
 
 /** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;
@@ -91,6 +91,6 @@ function keyOf({ dev, ino, size, mtimeMs }: Stats): string {
 }
 
 async function contentHash(path: string, size: number): Promise<string> {
-  if (size > AT_ONCE_BYTES) return new FileHash(path).finish(size);
+  if (size > AT_ONCE_BYTES) return new ThreadedFileHasher(path).finish(size);
   return sha256Hex(await readFile(path));
 }

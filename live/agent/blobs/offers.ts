@@ -11,7 +11,7 @@ export interface MissingBlobsReply {
 }
 
 /** Asks other hosts which blobs they lack. */
-export class BlobOffers {
+export class BlobOfferClient {
   readonly #carry: SendToPeer;
   readonly #open = new PendingRequests<string, MissingBlobsReply>();
   #made = 0;

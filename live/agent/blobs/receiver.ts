@@ -1,8 +1,8 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import type { Logger } from 'pino';
-import { FileHash, sha256Hex } from '../../../util/files/hash-threads.ts';
+import { sha256Hex, ThreadedFileHasher } from '../../../util/files/hash-threads.ts';
 import { BlobFiles, type IncomingBlobFile } from './files.ts';
-import { CHUNK_BYTES, type SendToPeer } from './sender.ts';
+import { BLOB_CHUNK_BYTES, type SendToPeer } from './sender.ts';
 
 const MAX_BLOB_BYTES = 2 ** 38;
 /** Most chunks queued for writing per blob. The sender's window is well below this. */
@@ -21,7 +21,7 @@ interface Arrival {
   failed: boolean;
   lastAt: number;
   part: IncomingBlobFile | undefined;
-  hashing: FileHash | undefined;
+  hashing: ThreadedFileHasher | undefined;
   /** chunks are written one after the other */
   readonly queue: LimitFunction;
 }
@@ -65,7 +65,7 @@ export class BlobReceiver {
     chunk: Uint8Array | undefined,
   ): void {
     const key = `${from} ${kernel}/${hash}`;
-    const expected = Math.min(CHUNK_BYTES, total - offset);
+    const expected = Math.min(BLOB_CHUNK_BYTES, total - offset);
     if (!BlobFiles.fits(kernel, hash) || !(total >= 0 && total <= MAX_BLOB_BYTES)) return;
     let arrival = this.#arrivals.get(key);
     if (offset === 0) {
@@ -100,13 +100,13 @@ export class BlobReceiver {
     if (arrival.failed) return;
     const { from, kernel, hash, total } = arrival;
     try {
-      if (total <= CHUNK_BYTES && (await this.#already(key, arrival))) return;
+      if (total <= BLOB_CHUNK_BYTES && (await this.#already(key, arrival))) return;
       arrival.part ??= await this.#files.createPart(kernel, hash);
       await arrival.part.write(chunk);
       arrival.waiting--;
       const end = offset + chunk.byteLength;
-      if (total > CHUNK_BYTES) {
-        arrival.hashing ??= new FileHash(arrival.part.path);
+      if (total > BLOB_CHUNK_BYTES) {
+        arrival.hashing ??= new ThreadedFileHasher(arrival.part.path);
         arrival.hashing.advance(end);
         this.#carry(from, { t: 'blob-ack', kernel, hash, offset });
       }

@@ -5,9 +5,9 @@ import type { PeerMessage } from '../../protocol/wire/messages.ts';
 import type { BlobFiles } from './files.ts';
 
 /** Size of the chunks in which a blob is sent to another host. */
-export const CHUNK_BYTES = 2 ** 20;
+export const BLOB_CHUNK_BYTES = 2 ** 20;
 /** Most unacknowledged bytes per host. This bounds the memory that transfers use. */
-const WINDOW_BYTES = 8 * CHUNK_BYTES;
+const WINDOW_BYTES = 8 * BLOB_CHUNK_BYTES;
 /** Concurrent transfers per host, so that the receiver's disk syncs overlap. */
 const MAX_AT_ONCE = 16;
 
@@ -146,8 +146,8 @@ export class BlobSender {
     let file: FileHandle | undefined;
     try {
       file = await open(this.#files.path(kernel, hash), 'r');
-      for (let offset = 0; offset < total; offset += CHUNK_BYTES) {
-        const bytes = Math.min(CHUNK_BYTES, total - offset);
+      for (let offset = 0; offset < total; offset += BLOB_CHUNK_BYTES) {
+        const bytes = Math.min(BLOB_CHUNK_BYTES, total - offset);
         while (lane.under > 0 && lane.under + bytes > WINDOW_BYTES)
           await new Promise<void>((resolve) => lane.room.push(resolve));
         if (transfer.failed !== undefined) return;

@@ -3,7 +3,7 @@ import { type StatsFs, statfsSync } from 'node:fs';
 // How much disk a save may take. The Python helper's room.py has the same rule.
 
 /** The disk space that saved variables always leave to the logs. */
-export const LOG_RESERVE_BYTES = 8 * 2 ** 20;
+export const MIN_FREE_BYTES_FOR_LOGS = 8 * 2 ** 20;
 /** Saving leaves users this share of the disk, up to a limit. */
 const USERS_DISK_SHARE = 1 / 3;
 const MAX_USERS_DISK_BYTES = 10 * 2 ** 30;
@@ -11,15 +11,17 @@ const MAX_USERS_DISK_BYTES = 10 * 2 ** 30;
 const SMALL_SAVE_SHARE = 1 / 20;
 
 /** The bytes that one save may write to the directory's disk; undefined if it reports no size. */
-export function spareDiskBytes(folder: string): number | undefined {
+export function maxSaveBytesIn(folder: string): number | undefined {
   const disk = diskOf(folder);
-  return disk?.blocks ? spareBytesOf(disk) : undefined;
+  return disk?.blocks ? maxSaveBytesOfDisk(disk) : undefined;
 }
 
-export function spareBytesOf(disk: Pick<StatsFs, 'blocks' | 'bavail' | 'bsize'>): number {
+export function maxSaveBytesOfDisk(disk: Pick<StatsFs, 'blocks' | 'bavail' | 'bsize'>): number {
   const free = disk.bavail * disk.bsize;
   const forUsers = Math.min(disk.blocks * disk.bsize * USERS_DISK_SHARE, MAX_USERS_DISK_BYTES);
-  return Math.floor(Math.max(0, free - forUsers, (free - LOG_RESERVE_BYTES) * SMALL_SAVE_SHARE));
+  return Math.floor(
+    Math.max(0, free - forUsers, (free - MIN_FREE_BYTES_FOR_LOGS) * SMALL_SAVE_SHARE),
+  );
 }
 
 function diskOf(folder: string): StatsFs | undefined {

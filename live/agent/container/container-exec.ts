@@ -41,11 +41,11 @@ line = sys.stdin.readline()
 if line: os.execvp(json.loads(line)[0], json.loads(line))`;
 
 /**
- * Starts a process that waits in a container for the command that `runViaLauncher` gives it. A
+ * Starts a process that waits in a container for the command that `runViaWaitingExec` gives it. A
  * stopping engine takes no new requests, but keeps this process's streams open until the container
  * ends.
  */
-export async function startLauncher(
+export async function startWaitingExec(
   engine: ContainerEngineClient,
   id: string,
   python: string,
@@ -65,7 +65,7 @@ export async function startLauncher(
 }
 
 /** Runs a command through a launcher, and returns its stdout; '' if the launcher has gone. */
-export async function runViaLauncher(
+export async function runViaWaitingExec(
   launcher: PortBridge,
   argv: readonly string[],
   limitMs: number,

@@ -1,8 +1,8 @@
 import type Docker from 'dockerode';
 import {
   diagnoseExit,
+  type ExceededMemoryLimit,
   LAST_OUTPUT_SEPARATOR,
-  type MemoryLimit,
 } from '../../protocol/exit-diagnosis.ts';
 import type { OomKillDetector } from '../kernel/tree/oom-watch.ts';
 import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
@@ -41,7 +41,8 @@ export async function describeContainerExit(
     .catch(() => '');
   // The engine also reports an OOM kill when the whole host ran out of memory.
   const found = outOfMemory ? oom?.limitHit() : undefined;
-  const limit: MemoryLimit = found?.of === 'host' ? found : { of: 'container', mb: memoryMb };
+  const limit: ExceededMemoryLimit =
+    found?.of === 'host' ? found : { of: 'container', mb: memoryMb };
   const how = diagnoseExit({ code, outOfMemory: outOfMemory && limit, words }).cause;
   return { exit: words === '' ? how : how + LAST_OUTPUT_SEPARATOR + words, outOfMemory };
 }

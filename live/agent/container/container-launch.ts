@@ -1,17 +1,17 @@
 import { delimiter, dirname, join, sep } from 'node:path';
 import type { KernelRights } from '../../protocol/grants/grant.ts';
 import {
-  containerVariables,
+  buildKernelEnvVars,
   datasetVariables,
+  filterEnvForContainer,
   jupyterDataFolder,
-  kernelEnvironment,
   pythonUserBase,
 } from '../kernel/environment/environment.ts';
+import { readEtcEnvironment, withEtcEnvironment } from '../kernel/environment/etc-environment.ts';
 import { ipythonHistoryArgs } from '../kernel/environment/launch.ts';
-import { machineVariables, withMachineVariables } from '../kernel/environment/machine-variables.ts';
 import type { LaunchCommand, LaunchOptions } from '../kernel/launcher.ts';
 import { userDirectoriesOf } from '../kernel/user-folders.ts';
-import { TMPFS_HOME } from './container-request.ts';
+import { TMPFS_HOME } from './container-create-options.ts';
 import { datasetMountPoint } from './dataset-mounts.ts';
 import { CONTAINER_ENGINE_LIMITS } from './limits.ts';
 import { statPaths } from './path-probe.ts';
@@ -53,8 +53,8 @@ export async function buildContainerLaunch(
   const programs = packages === '' ? [searched] : [searched, join(pythonUserBase(packages), 'bin')];
   const ownBin = reached[0] && argv[0]!.startsWith(reached[0] + sep) ? dirname(argv[0]!) : '';
   if (ownBin !== '') programs.unshift(ownBin);
-  const machine = account === undefined ? {} : await machineVariables();
-  const outer = containerVariables(withMachineVariables(all, named, machine), named, reached);
+  const machine = account === undefined ? {} : await readEtcEnvironment();
+  const outer = filterEnvForContainer(withEtcEnvironment(all, named, machine), named, reached);
   const env = {
     HOME: await homeOf(host, reached[0]!, rights, mountCheckMs),
     USER: account?.name ?? USER,
@@ -64,7 +64,7 @@ export async function buildContainerLaunch(
     ...(!account && reached[0] && { JUPYTER_DATA_DIR: jupyterDataFolder(reached[0]) }),
     PIP_BREAK_SYSTEM_PACKAGES: '1',
     PIP_NO_CACHE_DIR: '1',
-    ...kernelEnvironment({ outer, named, kernel, packages, hashSeed }),
+    ...buildKernelEnvVars({ outer, named, kernel, packages, hashSeed }),
   };
   const home = reached[0] || TMPFS_HOME;
   const isInside =

@@ -3,29 +3,29 @@ import { finishesWithin } from '../../../util/async/with-timeout.ts';
 import { describeExit } from '../../protocol/exit-diagnosis.ts';
 import type {
   ProcessLogger,
-  ProcessOptions,
   StartedProcess,
-  StateFolders,
+  StartProcessOptions,
+  StateExchangeFolders,
 } from '../kernel/launcher.ts';
-import { startTime } from '../kernel/local/os-process.ts';
+import { readProcessStartTime } from '../kernel/local/os-process.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import { descendantsOf } from '../kernel/tree/descendants.ts';
 import { OomKillDetector } from '../kernel/tree/oom-watch.ts';
-import type { ProcessAddress } from '../kernel/tree/process-tree.ts';
+import type { KernelProcessLocator } from '../kernel/tree/process-tree.ts';
 import { readProcFile } from '../kernel/tree/server-processes.ts';
 import type { AgentLivenessSocket } from './agent-liveness-socket.ts';
+import { CONTAINER_CPU_SHARES } from './container-create-options.ts';
 import {
   runInContainer,
-  runViaLauncher,
+  runViaWaitingExec,
   spawnPipedInContainer,
-  startLauncher,
+  startWaitingExec,
 } from './container-exec.ts';
 import { CONTAINER_REMOVED_TEXT, describeContainerExit } from './container-exit.ts';
-import { ContainerOutput } from './container-output.ts';
-import { CONTAINER_CPU_SHARES } from './container-request.ts';
+import { ContainerOutputLogger } from './container-output-logger.ts';
+import { type ContainerStateFolder, chownToAgent } from './container-state-folder.ts';
 import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
 import { removeContainer, removeContainerLater } from './removal.ts';
-import { chownToAgent, type SharedStateFolder } from './state-share.ts';
 
 const RETRY_MS = 500;
 
@@ -39,9 +39,9 @@ export interface ContainerProcessDependencies {
   memoryMb: number;
   /** Directory of the kernel's sockets. */
   sockets: string;
-  share: SharedStateFolder;
+  share: ContainerStateFolder;
   lifeline?: AgentLivenessSocket;
-  onExit: ProcessOptions['onExit'];
+  onExit: StartProcessOptions['onExit'];
   log: ProcessLogger;
 }
 
@@ -55,7 +55,7 @@ export class ContainerProcess implements StartedProcess {
   readonly #container: Docker.Container;
   readonly #startedAt: Promise<string>;
   readonly #gone: Promise<void>;
-  readonly #output: ContainerOutput;
+  readonly #output: ContainerOutputLogger;
   readonly #oom: OomKillDetector | undefined;
   #running = true;
   /** How the agent ended the container, or '' if it has not. */
@@ -82,10 +82,10 @@ export class ContainerProcess implements StartedProcess {
     this.pid = parts.pid;
     this.#niced = parts.niced;
     this.#container = parts.engine.docker.getContainer(parts.id);
-    this.#startedAt = startTime(parts.pid);
+    this.#startedAt = readProcessStartTime(parts.pid);
     this.#oom = this.#isVisible ? new OomKillDetector(parts.pid) : undefined;
     this.#gone = this.#watch();
-    this.#output = new ContainerOutput(parts);
+    this.#output = new ContainerOutputLogger(parts);
     // Docker unpauses a container to stop it. Setting `#killedBy` keeps the agent from pausing the
     // container again.
     this.stopRequested = parts.lifeline?.stopRequested.then(() => {
@@ -101,7 +101,7 @@ export class ContainerProcess implements StartedProcess {
     return this.#parts.lifeline?.path;
   }
 
-  get address(): ProcessAddress {
+  get address(): KernelProcessLocator {
     return { engine: this.#parts.engine.place, container: this.#parts.id };
   }
 
@@ -139,7 +139,7 @@ export class ContainerProcess implements StartedProcess {
   async prepareBeside(python: string): Promise<void> {
     const { engine, id, log } = this.#parts;
     try {
-      this.#launcher ??= await startLauncher(engine, id, python);
+      this.#launcher ??= await startWaitingExec(engine, id, python);
     } catch (error) {
       log.warn(
         { container: id, error: (error as Error).message },
@@ -153,7 +153,7 @@ export class ContainerProcess implements StartedProcess {
     this.#launcher = undefined;
     const giveUpAt = performance.now() + limitMs;
     // The launcher runs as soon as the pause ends, whether the agent or a stopping engine ends it.
-    const output = launcher === undefined ? '' : await runViaLauncher(launcher, argv, limitMs);
+    const output = launcher === undefined ? '' : await runViaWaitingExec(launcher, argv, limitMs);
     if (output !== '' || performance.now() >= giveUpAt) return output;
     // The engine may not have carried out the last `resume` yet.
     await this.#settling;
@@ -236,7 +236,7 @@ export class ContainerProcess implements StartedProcess {
     return '';
   }
 
-  async folders(blobs: string): Promise<StateFolders> {
+  async folders(blobs: string): Promise<StateExchangeFolders> {
     return this.#parts.share.folders(blobs);
   }
 
@@ -338,7 +338,7 @@ export class ContainerProcess implements StartedProcess {
   /** Whether the container's first process is alive. False if the agent cannot see that process. */
   async #lives(): Promise<boolean> {
     const before = await this.#startedAt;
-    return before !== '' && (await startTime(this.pid)) === before;
+    return before !== '' && (await readProcessStartTime(this.pid)) === before;
   }
 
   /** Waits for the container to end. Losing the engine does not by itself count as the end. */

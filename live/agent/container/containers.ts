@@ -3,8 +3,8 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import pLimit from 'p-limit';
-import type { HostEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
-import type { ContainerGpuSetup, GpuAccess } from '../gpu/access.ts';
+import type { HostPrewarmEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
+import type { ContainerGpuSetup, GpuAccessControl } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
 import { extraVariableNamesFor } from '../kernel/environment/environment.ts';
@@ -15,21 +15,27 @@ import type {
   LaunchCommand,
   LaunchOptions,
   ProcessLogger,
-  ProcessOptions,
+  StartProcessOptions,
 } from '../kernel/launcher.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import { removeTree } from '../kernel/remove-tree.ts';
 import { type AgentLivenessSocket, openLivenessSocket } from './agent-liveness-socket.ts';
-import { buildContainerLaunch } from './container-launch.ts';
-import { ContainerProcess } from './container-process.ts';
+import { CONTAINER_LABELS } from './container-constants.ts';
 import {
   bindMountOf,
   type ContainerLimits,
-  type ContainerRequest,
-  type ContainerSettings,
+  type ContainerSpec,
   containerCreateOptions,
+  type SharedContainerSettings,
   TMPFS_HOME,
-} from './container-request.ts';
+} from './container-create-options.ts';
+import { buildContainerLaunch } from './container-launch.ts';
+import { ContainerProcess } from './container-process.ts';
+import {
+  ContainerStateFolder,
+  type ContainerUserIds,
+  chownToContainerUser,
+} from './container-state-folder.ts';
 import { datasetMountsOf, rewordDatasetError } from './dataset-mounts.ts';
 import { withDefaultLimits } from './default-limits.ts';
 import {
@@ -38,17 +44,15 @@ import {
   createEngineClient,
   engineErrorStatus,
 } from './engine.ts';
-import { inspectOrPullImage } from './image.ts';
+import { inspectOrPullImage } from './image-pull.ts';
 import type { EngineLimits } from './limits.ts';
-import { CONTAINER_LABELS } from './names.ts';
 import { allowsContainerTraffic, ensureIsolatedNetwork } from './network.ts';
 import { removeContainer, removeContainerLater } from './removal.ts';
-import { type ContainerUserIds, chownToContainerUser, SharedStateFolder } from './state-share.ts';
 import {
   chooseContainerUser,
   maskingMountsOf,
   parseContainerUser,
-  type SharedWorkspace,
+  type WorkspaceMountSettings,
   workspaceMountOf,
 } from './workspace-mount.ts';
 
@@ -58,8 +62,8 @@ const REMOVED_AT_ONCE = 4;
 /** How long after a timed-out request the engine may still create the container. */
 const LATE_MS = 60_000;
 
-/** A host's settings for running kernels in containers; the input of `containerFactory`. */
-export interface ContainerHost extends SharedWorkspace {
+/** A host's settings for running kernels in containers; the input of `createContainerKernelFactory`. */
+export interface ContainerFactoryOptions extends WorkspaceMountSettings {
   /**
    * Address of the container engine: unix:///PATH or tcp://HOST:PORT. '' means DOCKER_HOST, or the
    * default Docker socket if that is unset.
@@ -81,7 +85,7 @@ export interface ContainerHost extends SharedWorkspace {
   waits?: Partial<KernelLimits & EngineLimits>;
   /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
   quotaBytes: number;
-  gpus: GpuAccess | undefined;
+  gpus: GpuAccessControl | undefined;
   /**
    * The host's data directory. Containers exchange saved variables with the agent below it, so that
    * the files can be hard-linked to the host's blobs. Defaults to the directory of the sockets.
@@ -96,7 +100,9 @@ export interface ContainerHost extends SharedWorkspace {
  * Creates the factory for kernels in containers: checks the engine, and pulls the image if needed.
  * Rejects `engine-absent`, `engine-denied`, `engine-failed`, `image-missing`, `usage`.
  */
-export async function containerFactory(host: ContainerHost): Promise<KernelFactory> {
+export async function createContainerKernelFactory(
+  host: ContainerFactoryOptions,
+): Promise<KernelFactory> {
   const engine = createEngineClient(host.engine, process.env, host.waits);
   const info = await engine.ask('its description', (docker) => docker.info());
   assertEngineUsable(engine, info);
@@ -130,9 +136,9 @@ function searchedIn({ Config }: Docker.ImageInspectInfo): string {
  * cannot become anyway.
  */
 async function passwdMountOf(
-  { rights, env }: ProcessOptions,
-  share: SharedStateFolder,
-): Promise<ContainerRequest['mounts']> {
+  { rights, env }: StartProcessOptions,
+  share: ContainerStateFolder,
+): Promise<ContainerSpec['mounts']> {
   if (rights?.account === undefined) return [];
   const { name, uid, gid } = rights.account;
   const fields = [name, 'x', uid, gid, '', env['HOME'] ?? TMPFS_HOME, '/bin/sh'];
@@ -144,8 +150,8 @@ async function passwdMountOf(
 interface PlaceParts {
   openNetwork: string | undefined;
   engine: ContainerEngineClient;
-  host: ContainerHost;
-  settings: Omit<ContainerSettings, 'gpus'>;
+  host: ContainerFactoryOptions;
+  settings: Omit<SharedContainerSettings, 'gpus'>;
   /** Names of the GPUs that the engine knows through the Container Device Interface (CDI). */
   cdi: ReadonlySet<string>;
   owner: ContainerUserIds;
@@ -178,7 +184,7 @@ class ContainerPlace implements KernelLauncher {
     return true;
   }
 
-  async prepare({ image }: HostEnvironment): Promise<void> {
+  async prepare({ image }: HostPrewarmEnvironment): Promise<void> {
     const { engine, host } = this.#parts;
     if (image !== undefined) await inspectOrPullImage(engine, image, host.log);
   }
@@ -207,7 +213,7 @@ class ContainerPlace implements KernelLauncher {
     return true;
   }
 
-  async start(options: ProcessOptions): Promise<ContainerProcess> {
+  async start(options: StartProcessOptions): Promise<ContainerProcess> {
     if (this.#isClosed) throw kernelDiedError('its agent ends');
     const onExit = (exit: string, isOutOfMemory?: boolean): void => {
       this.#started.delete(started);
@@ -224,14 +230,17 @@ class ContainerPlace implements KernelLauncher {
     await Promise.allSettled([...this.#started].map(async (started) => (await started).kill()));
   }
 
-  async #start(options: ProcessOptions): Promise<ContainerProcess> {
+  async #start(options: StartProcessOptions): Promise<ContainerProcess> {
     const { engine, host } = this.#parts;
     const { directory, niced, onExit, rights = {} } = options;
     const owner = rights.account ?? (await this.#ownerFor(options));
     const settings = this.#settingsFor(rights, owner);
     const folder = kernelWritableFolder(directory);
     const id = randomBytes(6).toString('hex');
-    const share = await SharedStateFolder.make(join(this.#shares(dirname(directory)), id), owner);
+    const share = await ContainerStateFolder.make(
+      join(this.#shares(dirname(directory)), id),
+      owner,
+    );
     let lifeline: AgentLivenessSocket | undefined;
     try {
       lifeline = await openLivenessSocket(folder);
@@ -260,7 +269,10 @@ class ContainerPlace implements KernelLauncher {
     }
   }
 
-  async #ownerFor({ reached: [home = ''], rights }: ProcessOptions): Promise<ContainerUserIds> {
+  async #ownerFor({
+    reached: [home = ''],
+    rights,
+  }: StartProcessOptions): Promise<ContainerUserIds> {
     const { engine, host, owner } = this.#parts;
     const mayChoose = host.user === '' && process.getuid?.() === 0;
     if (!mayChoose || host.workspaceMount !== '' || home === '') return owner;
@@ -314,10 +326,10 @@ class ContainerPlace implements KernelLauncher {
   }
 
   async #request(
-    options: ProcessOptions,
+    options: StartProcessOptions,
     id: string,
-    share: SharedStateFolder,
-  ): Promise<ContainerRequest> {
+    share: ContainerStateFolder,
+  ): Promise<ContainerSpec> {
     const { system, host } = this.#parts.settings;
     const { mountCheckMs } = this.#parts.engine.limits;
     const { argv, env, cwd, reached, directory, niced, pooled } = options;
@@ -344,8 +356,8 @@ class ContainerPlace implements KernelLauncher {
 
   async #startContainer(
     settings: PlaceParts['settings'],
-    request: ContainerRequest,
-    { lacksHelper }: ProcessOptions,
+    request: ContainerSpec,
+    { lacksHelper }: StartProcessOptions,
   ): Promise<{ id: string; pid: number }> {
     const { engine, host, cdi } = this.#parts;
     const { image } = settings;

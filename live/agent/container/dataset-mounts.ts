@@ -1,9 +1,9 @@
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { Dataset } from '../../protocol/grants/grant.ts';
-import type { ContainerRequest } from './container-request.ts';
+import type { ContainerSpec } from './container-create-options.ts';
 import { folderContains, type ResolvedPath, resolveSymlinks } from './resolved-path.ts';
-import type { SharedWorkspace } from './workspace-mount.ts';
+import type { WorkspaceMountSettings } from './workspace-mount.ts';
 
 const ROOT = '/datasets';
 
@@ -20,9 +20,9 @@ export function datasetMountPoint({ name }: Dataset): string {
  */
 export async function datasetMountsOf(
   datasets: readonly Dataset[],
-  { workspace, hidden = [] }: Pick<SharedWorkspace, 'workspace' | 'hidden'>,
+  { workspace, hidden = [] }: Pick<WorkspaceMountSettings, 'workspace' | 'hidden'>,
   ms: number,
-): Promise<ContainerRequest['mounts']> {
+): Promise<ContainerSpec['mounts']> {
   if (datasets.length === 0) return [];
   // Fall back to the unresolved path if its file system does not answer. The store is one of the
   // hidden folders, and its outage must not keep kernels from starting.
@@ -53,7 +53,7 @@ export async function datasetMountsOf(
 }
 
 /** Rewords the engine's error about a missing data set. Returns other errors unchanged. */
-export function rewordDatasetError(error: unknown, mounts: ContainerRequest['mounts']): unknown {
+export function rewordDatasetError(error: unknown, mounts: ContainerSpec['mounts']): unknown {
   const path = /source path does not exist: (.+)$/.exec(String(error))?.[1];
   const mount = mounts.find(({ Source, Target }) => Source === path && dirname(Target) === ROOT);
   if (mount === undefined) return error;

@@ -1,4 +1,4 @@
-import type { ContainerLimits } from './container-request.ts';
+import type { ContainerLimits } from './container-create-options.ts';
 
 /** Default memory limit of one kernel's container, as a fraction of the machine's memory. */
 const MEMORY_SHARE = 1 / 2;

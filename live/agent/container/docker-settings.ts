@@ -1,4 +1,4 @@
-import { DEFAULT_IMAGE } from './names.ts';
+import { DEFAULT_IMAGE } from './container-constants.ts';
 
 /**
  * How hosts run kernels in containers. 0 and '' select the agent's defaults; for CPUs and memory,

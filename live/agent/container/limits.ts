@@ -1,4 +1,4 @@
-import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limit-definitions.ts';
 
 const ENGINE = {
   pullStallMs: [60_000, 'time after which a stalled image pull fails'],
@@ -25,4 +25,4 @@ const ENGINE = {
 /** Limits of a host's work with its container engine, with their defaults. */
 export const CONTAINER_ENGINE_LIMITS = limitDefaultsOf(ENGINE);
 export type EngineLimits = typeof CONTAINER_ENGINE_LIMITS;
-export const ENGINE_OPTIONS = limitsToOptions('host', ENGINE);
+export const ENGINE_LIMIT_OPTIONS = limitsToOptions('host', ENGINE);

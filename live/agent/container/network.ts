@@ -1,5 +1,8 @@
 import type { NetworkInspectInfo } from 'dockerode';
-import { DEFAULT_DOCKER_NETWORK, INTER_CONTAINER_OPTION } from '../../protocol/grants/network.ts';
+import {
+  DEFAULT_DOCKER_NETWORK,
+  INTER_CONTAINER_OPTION,
+} from '../../protocol/grants/docker-network-isolation.ts';
 import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
 
 const MTU_OPTION = 'com.docker.network.driver.mtu';

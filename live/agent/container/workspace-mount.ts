@@ -1,16 +1,16 @@
 import { createHash } from 'node:crypto';
 import { dirname, sep } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { bindMountOf, type ContainerRequest } from './container-request.ts';
+import { bindMountOf, type ContainerSpec } from './container-create-options.ts';
+import type { ContainerUserIds } from './container-state-folder.ts';
 import { CONTAINER_ENGINE_LIMITS } from './limits.ts';
 import { statPaths } from './path-probe.ts';
 import { folderContains, resolveSymlinks } from './resolved-path.ts';
-import type { ContainerUserIds } from './state-share.ts';
 
-type Mounts = ContainerRequest['mounts'];
+type Mounts = ContainerSpec['mounts'];
 
 /** How a host's containers get the workspace. */
-export interface SharedWorkspace {
+export interface WorkspaceMountSettings {
   /** The directory that all replicas share, or ''. Has the same path in the container. */
   workspace: string;
   /** '' when `workspace` is a folder of this machine; else nfs:HOST:/PATH or volume:NAME */
@@ -30,7 +30,7 @@ const FIRST_USER: ContainerUserIds = { uid: 1000, gid: 1000 };
  * `ms`.
  */
 export async function workspaceMountOf(
-  host: SharedWorkspace,
+  host: WorkspaceMountSettings,
   reached: readonly string[] = [host.workspace],
   ms = CONTAINER_ENGINE_LIMITS.mountCheckMs,
   hasAccount = false,
@@ -107,7 +107,7 @@ function volumeOf(name: string, target: string, driver?: object): Mounts[number]
 
 /** tmpfs mounts that mask the `hidden` directories in the workspace, such as the host's keys. */
 export function maskingMountsOf(
-  { workspace, workspaceMount, hidden = [] }: SharedWorkspace,
+  { workspace, workspaceMount, hidden = [] }: WorkspaceMountSettings,
   reached: readonly string[] = [workspace],
 ): Mounts {
   if (workspace === '' || workspaceMount !== '') return [];

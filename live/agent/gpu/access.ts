@@ -1,5 +1,5 @@
 import type { UnfitGpu } from '../../protocol/wire/unfit-gpu.ts';
-import type { GpuReading } from './ledger/gpu-meter.ts';
+import type { GpuMemoryReading } from './ledger/gpu-meter.ts';
 
 /** A health problem of a GPU. */
 export type GpuHealthProblem = Pick<UnfitGpu, 'cause' | 'reason'>;
@@ -26,7 +26,7 @@ export interface ContainerGpuSetup {
  * running container, so every container gets all devices, and permission to open them changes with
  * each cell.
  */
-export interface GpuAccess {
+export interface GpuAccessControl {
   readonly count: number;
   /** memory of each device, MB; 0 where it is not known */
   readonly memoryMb: readonly number[];
@@ -68,7 +68,7 @@ export interface GpuAccess {
    */
   leftMb?(device: number, containers: readonly GpuConsumer[]): Promise<number | undefined>;
   /** Reads the memory of all GPUs. Empty if they are not NVIDIA's. Rejects `gpu-unusable`. */
-  read?(containers: readonly GpuConsumer[]): Promise<readonly GpuReading[]>;
+  read?(containers: readonly GpuConsumer[]): Promise<readonly GpuMemoryReading[]>;
   /** Those of the containers that have computed on a GPU within the last second. */
   working?(containers: readonly GpuConsumer[]): Promise<GpuConsumer[]>;
   /** MB that processes other than kernels held on a device at the last `check`. */

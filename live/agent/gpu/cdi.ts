@@ -2,7 +2,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 
 /** An engine's Container Device Interface (CDI) information. Absent before Docker 25. */
-export interface EngineCdi {
+export interface EngineCdiInfo {
   /** Directories of CDI specifications. Empty while CDI is off, the default before Docker 28.2. */
   readonly CDISpecDirs?: readonly string[] | null | undefined;
   /** The CDI devices that the engine has found. Reported by Docker 28.2 and later. */
@@ -12,7 +12,7 @@ export interface EngineCdi {
 const KIND = 'nvidia.com/gpu';
 
 /** The NVIDIA devices that the engine knows by CDI: UUIDs, indexes and `all`. */
-export async function cdiDevices(engine: EngineCdi): Promise<ReadonlySet<string>> {
+export async function cdiDevices(engine: EngineCdiInfo): Promise<ReadonlySet<string>> {
   const folders = engine.CDISpecDirs ?? [];
   const discovered = (engine.DiscoveredDevices ?? []).map(({ ID }) => ID.split('='));
   if (folders.length > 0 && discovered.length > 0)

@@ -1,9 +1,9 @@
-import type { VisibleGpuNumbers } from '../kernel/cuda.ts';
-import type { GpuAccess } from './access.ts';
+import type { VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
+import type { GpuAccessControl } from './access.ts';
 
 /** Maps device ids to CUDA's numbers, which count only accessible GPUs, in bus order. */
 export function toCudaDeviceNumbers(
-  access: GpuAccess | undefined,
+  access: GpuAccessControl | undefined,
   moves: boolean,
   ids: readonly number[],
 ): VisibleGpuNumbers {
@@ -20,7 +20,7 @@ export function toCudaDeviceNumbers(
  * permutation of all visible GPUs, so unused GPUs are paired too.
  */
 export function migrationUuidPairs(
-  access: GpuAccess | undefined,
+  access: GpuAccessControl | undefined,
   moves: boolean,
   from: readonly number[],
   to: readonly number[],

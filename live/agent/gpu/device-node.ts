@@ -18,7 +18,7 @@ export function majorMinorOf({ rdev }: Pick<BigIntStats, 'rdev'>): string {
 }
 
 /** The device at `path`. @throws NbosError gpu-device-invalid */
-export async function deviceNode(path: string): Promise<DeviceNode> {
+export async function statDeviceNode(path: string): Promise<DeviceNode> {
   // Require a path below /dev: a container's other file systems do not allow opening devices.
   if (!path.startsWith('/dev/') || normalize(path) !== path || path.includes(':'))
     throw invalid(path, 'it must be a path below /dev, without colons');
@@ -39,10 +39,10 @@ export async function deviceNode(path: string): Promise<DeviceNode> {
  * Looks up the character devices that stand in for GPUs.
  * @throws NbosError gpu-device-invalid, also if a device is given twice
  */
-export async function deviceNodes(paths: readonly string[]): Promise<DeviceNode[]> {
+export async function statDeviceNodes(paths: readonly string[]): Promise<DeviceNode[]> {
   const nodes: DeviceNode[] = [];
   for (const path of paths) {
-    const node = await deviceNode(path);
+    const node = await statDeviceNode(path);
     const same = nodes.find(({ number }) => number === node.number);
     if (same !== undefined)
       throw invalid(path, `it is device ${node.number}, which ${same.path} is as well`);

@@ -1,13 +1,13 @@
 import { runInBackground } from '../../../util/async/background.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccess, GpuConsumer } from './access.ts';
-import type { FreedMemoryWaiter } from './freed-memory.ts';
+import type { GpuAccessControl, GpuConsumer } from './access.ts';
+import type { FreedMemoryWaiter } from './freed-memory-waiter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 
 /** Knows each kernel's process, and allows or denies it the host's GPU devices. */
 export class DevicePermissions {
   readonly #gpus: HostGpuLedger;
-  readonly #access: GpuAccess | undefined;
+  readonly #access: GpuAccessControl | undefined;
   readonly #freed: FreedMemoryWaiter;
   readonly #log: Logger;
   /** By kernel id: the shared GPU that stays open between cells, while the process is on it. */
@@ -19,7 +19,7 @@ export class DevicePermissions {
 
   constructor(
     gpus: HostGpuLedger,
-    access: GpuAccess | undefined,
+    access: GpuAccessControl | undefined,
     freed: FreedMemoryWaiter,
     log: Logger,
   ) {

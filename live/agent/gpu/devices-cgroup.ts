@@ -16,14 +16,14 @@ export const LINUX_MOUNT_POINTS: LinuxMountPoints = { proc: '/proc', cgroups: '/
 const OF_A_CONTAINER = /\/(docker-)?[0-9a-f]{64}(\.scope)?$/;
 
 /** The directory of a container's cgroup, or why there is no usable one. */
-export type FoundCgroup = { readonly folder: string } | { readonly reason: string };
+export type CgroupLookupResult = { readonly folder: string } | { readonly reason: string };
 
 export function cgroupVersion({ cgroups }: LinuxMountPoints): 1 | 2 {
   return existsSync(join(cgroups, 'cgroup.controllers')) ? 2 : 1;
 }
 
 /** Prepares this machine for denying these devices. Returns why that cannot be done, or ''. */
-export function prepareDeviceAccess(nodes: readonly DeviceNode[], files: LinuxMountPoints): string {
+export function prepareDeviceDenial(nodes: readonly DeviceNode[], files: LinuxMountPoints): string {
   const isV1 = cgroupVersion(files) === 1;
   const file = isV1
     ? join(files.cgroups, 'devices', 'devices.deny')
@@ -41,7 +41,7 @@ export function prepareDeviceAccess(nodes: readonly DeviceNode[], files: LinuxMo
  * The cgroup that decides on the devices of a container's first process. Only a container's own
  * cgroup is returned: a device denied in another would be denied to the host itself.
  */
-export function devicesCgroup(pid: number, files = LINUX_MOUNT_POINTS): FoundCgroup {
+export function findDevicesCgroup(pid: number, files = LINUX_MOUNT_POINTS): CgroupLookupResult {
   const controller = cgroupVersion(files) === 1 ? 'devices' : '';
   const path = pathIn(readText(join(files.proc, String(pid), 'cgroup')), controller);
   if (path === undefined) return { reason: `process ${pid} is in no devices cgroup` };
@@ -56,7 +56,7 @@ export function devicesCgroup(pid: number, files = LINUX_MOUNT_POINTS): FoundCgr
 /**
  * Pids of all processes in the container of process `pid`; undefined if `pid` is in no container.
  */
-export async function containerProcesses(
+export async function listContainerPids(
   pid: number,
   files = LINUX_MOUNT_POINTS,
 ): Promise<number[] | undefined> {

@@ -1,7 +1,12 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
-import { type DeviceNode, deviceNode, deviceNodes } from './device-node.ts';
-import { detectNvidiaGpus, NVIDIA_PATHS, type NvidiaPaths, type UnusableGpu } from './nvidia.ts';
+import { type DeviceNode, statDeviceNode, statDeviceNodes } from './device-node.ts';
+import {
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
+  detectNvidiaGpus,
+  type NvidiaQueryOptions,
+  type UnusableGpu,
+} from './nvidia.ts';
 
 /** One GPU of a host. Its device id is its index in `GpuInventory.gpus`. */
 export interface DiscoveredGpu {
@@ -41,7 +46,7 @@ const MAX_GPUS = 31;
  */
 export async function findGpus(
   selection: GpuSelection,
-  places = NVIDIA_PATHS,
+  places = DEFAULT_NVIDIA_QUERY_OPTIONS,
 ): Promise<GpuInventory> {
   const { devices, count } = selection;
   if (devices.length > 0 && count !== undefined && count !== devices.length)
@@ -49,7 +54,7 @@ export async function findGpus(
   const instance = devices.find((name) => name.startsWith('MIG-'));
   if (instance !== undefined) throw invalid(`--gpu-device ${instance}: MIG is not supported`);
   if (devices.some((name) => name.startsWith('/') || !/^(nvidia$|GPU-)/.test(name))) {
-    const nodes = await deviceNodes(devices);
+    const nodes = await statDeviceNodes(devices);
     const gpus = nodes.map((node) => ({ ...pretend(node.path), node }));
     return checked({ kind: 'pretend', gpus });
   }
@@ -61,14 +66,14 @@ export async function findGpus(
   return devices.length === 0 || devices.includes('nvidia') ? found : chosen(found, devices);
 }
 
-async function nvidiaInventory(places: NvidiaPaths): Promise<GpuInventory> {
+async function nvidiaInventory(places: NvidiaQueryOptions): Promise<GpuInventory> {
   const { gpus: found, leftOut } = await detectNvidiaGpus(places);
   // WSL2 has one device file for all GPUs, /dev/dxg.
   const hasNodes = found.every(({ path }) => existsSync(path));
   const gpus = await Promise.all(
     found.map(async ({ path, ...gpu }) => ({
       ...gpu,
-      node: hasNodes ? await deviceNode(path) : undefined,
+      node: hasNodes ? await statDeviceNode(path) : undefined,
     })),
   );
   return checked({ kind: gpus.length > 0 ? 'nvidia' : 'none', gpus, leftOut });
@@ -95,7 +100,7 @@ function pretend(name: string): DiscoveredGpu {
 }
 
 /** Total GPU memory for cells, after reserving one context per device. 0 if unknown. */
-export function cellMemoryMb({ gpus }: GpuInventory, contextMb: number): number {
+export function usableGpuMemoryMb({ gpus }: GpuInventory, contextMb: number): number {
   return gpus.reduce((sum, { memoryMb }) => sum + Math.max(0, memoryMb - contextMb), 0);
 }
 

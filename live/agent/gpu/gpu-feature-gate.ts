@@ -5,7 +5,7 @@ import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuConsumer } from './access.ts';
-import type { GpuMeter } from './ledger/gpu-meter.ts';
+import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 
 /** The features that a host tests before using them: parking, and the stand-in for libcuda.so.1. */
@@ -23,7 +23,7 @@ export type TrialVerdict =
  * Tests whether parking and waiting for memory work with a host's driver, and stores the results.
  * No method rejects.
  */
-export interface ParkingTrials {
+export interface GpuFeatureTester {
   /** The model of each GPU. */
   readonly models: readonly string[];
   /** The process of the trial that is under way, if any. */
@@ -43,11 +43,11 @@ export interface ParkingTrials {
 
 interface ProofParts {
   readonly gpus: HostGpuLedger;
-  readonly meter: GpuMeter;
+  readonly meter: GpuMemoryMeter;
   readonly limits: AgentLimits;
   readonly log: Logger;
   /** Absent for GPUs without NVIDIA's driver, where there is nothing to prove. */
-  readonly trials: ParkingTrials | undefined;
+  readonly trials: GpuFeatureTester | undefined;
   /** Reads the driver, and sends the host's status to the gateway. */
   refresh(): Promise<void>;
 }

@@ -1,9 +1,9 @@
 import type { Logger } from 'pino';
 import type { UnfitGpu } from '../../protocol/wire/unfit-gpu.ts';
-import type { GpuAccess, GpuHealthProblem } from './access.ts';
-import type { DeviceGuard } from './device-guard.ts';
+import type { GpuAccessControl, GpuHealthProblem } from './access.ts';
+import type { GpuAccessGuard } from './gpu-access-guard.ts';
 
-export interface HealthLimits {
+export interface GpuHealthCheckLimits {
   readonly gpuCheckMs: number;
   readonly gpuChecks: number;
   readonly gpuForeignMb: number;
@@ -29,19 +29,19 @@ interface Judgement {
  * excluded at once. Any other change, including recovery, needs several consecutive checks: a
  * foreign program may be about to end, and a driver that fails to answer once may only be busy.
  */
-export class GpuHealth {
-  readonly #guard: DeviceGuard;
-  readonly #access: GpuAccess | undefined;
-  readonly #limits: HealthLimits;
+export class GpuHealthMonitor {
+  readonly #guard: GpuAccessGuard;
+  readonly #access: GpuAccessControl | undefined;
+  readonly #limits: GpuHealthCheckLimits;
   readonly #log: Logger;
   readonly #gpus: Judgement[];
   #polledAt = Number.NEGATIVE_INFINITY;
   #isPolling = false;
 
   constructor(
-    guard: DeviceGuard,
-    access: GpuAccess | undefined,
-    limits: HealthLimits,
+    guard: GpuAccessGuard,
+    access: GpuAccessControl | undefined,
+    limits: GpuHealthCheckLimits,
     log: Logger,
   ) {
     this.#guard = guard;

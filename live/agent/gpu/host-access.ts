@@ -6,25 +6,30 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { processTreePids } from '../kernel/tree/start-tree.ts';
-import type { ContainerGpuSetup, GpuAccess, GpuConsumer, GpuHealthProblem } from './access.ts';
+import type {
+  ContainerGpuSetup,
+  GpuAccessControl,
+  GpuConsumer,
+  GpuHealthProblem,
+} from './access.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
   cgroupVersion,
-  containerProcesses,
-  devicesCgroup,
+  findDevicesCgroup,
   LINUX_MOUNT_POINTS,
   type LinuxMountPoints,
-  prepareDeviceAccess,
+  listContainerPids,
+  prepareDeviceDenial,
   setDeviceAccess,
 } from './devices-cgroup.ts';
 import type { DiscoveredGpu, GpuInventory } from './discovery.ts';
 import { describeExternalProcess } from './ledger/external-processes.ts';
-import type { ForeignGpuProcess, GpuReading } from './ledger/gpu-meter.ts';
+import type { ForeignGpuProcess, GpuMemoryReading } from './ledger/gpu-meter.ts';
 import {
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
   gpuUuidsByPid,
-  NVIDIA_PATHS,
-  type NvidiaPaths,
+  type NvidiaQueryOptions,
   nvidiaDriverVersion,
   queryNumericGpuField,
   queryNvidiaSmi,
@@ -32,7 +37,7 @@ import {
   splitSmiFields,
   splitSmiLines,
 } from './nvidia.ts';
-import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealth } from './nvidia-health.ts';
+import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealthChecker } from './nvidia-health.ts';
 import { driverUsesLocalPids } from './nvidia-pids.ts';
 import { findOpenDevices, processTreesOf } from './open-devices.ts';
 
@@ -55,14 +60,14 @@ export interface HostGpuAccessOptions {
    */
   contained?: boolean;
   files?: LinuxMountPoints;
-  nvidia?: NvidiaPaths;
+  nvidia?: NvidiaQueryOptions;
 }
 
 /**
- * GpuAccess for this machine. A container's cgroup blocks opening a device without a lease, if the
+ * GpuAccessControl for this machine. A container's cgroup blocks opening a device without a lease, if the
  * agent can see and modify the host's cgroups. Otherwise such use is only detected afterwards.
  */
-export class HostGpuAccess implements GpuAccess {
+export class HostGpuAccess implements GpuAccessControl {
   readonly count: number;
   readonly memoryMb: readonly number[];
   readonly isContained: boolean;
@@ -71,8 +76,8 @@ export class HostGpuAccess implements GpuAccess {
   readonly #nodes: readonly DeviceNode[];
   readonly #log: Logger;
   readonly #files: LinuxMountPoints;
-  readonly #nvidia: NvidiaPaths;
-  #health: NvidiaHealth | undefined;
+  readonly #nvidia: NvidiaQueryOptions;
+  #health: NvidiaHealthChecker | undefined;
   /**
    * Each container's cgroup directory, by the pid of its first process. It is cached because the
    * pid may belong to another process by the time a lease ends.
@@ -90,7 +95,11 @@ export class HostGpuAccess implements GpuAccess {
   #proven = false;
 
   constructor(inventory: GpuInventory, log: Logger, setting: HostGpuAccessOptions = {}) {
-    const { contained = true, files = LINUX_MOUNT_POINTS, nvidia = NVIDIA_PATHS } = setting;
+    const {
+      contained = true,
+      files = LINUX_MOUNT_POINTS,
+      nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS,
+    } = setting;
     this.#inventory = inventory;
     this.#nodes = inventory.gpus.flatMap(({ node }) => node ?? []);
     this.count = inventory.gpus.length;
@@ -104,11 +113,11 @@ export class HostGpuAccess implements GpuAccess {
       this.#reason = inventory.kind === 'nvidia' ? NO_NODES : 'no device is behind its GPUs';
     else
       this.#reason = contained
-        ? prepareDeviceAccess(this.#nodes, files) || undefined
+        ? prepareDeviceDenial(this.#nodes, files) || undefined
         : 'kernels are plain processes';
   }
 
-  get enforced(): GpuAccess['enforced'] {
+  get enforced(): GpuAccessControl['enforced'] {
     return this.#reason === undefined ? `cgroup-v${cgroupVersion(this.#files)}` : 'none';
   }
 
@@ -232,7 +241,7 @@ export class HostGpuAccess implements GpuAccess {
     return programs.reduce((sum, each) => sum + (pids.includes(each.pid) ? each.memoryMb : 0), 0);
   }
 
-  async read(containers: readonly GpuConsumer[]): Promise<GpuReading[]> {
+  async read(containers: readonly GpuConsumer[]): Promise<GpuMemoryReading[]> {
     if (this.#inventory.kind !== 'nvidia') return [];
     const ask = async (query: string): Promise<string[][]> =>
       splitSmiLines((await queryNvidiaSmi(this.#nvidia, query)) ?? '').map(splitSmiFields);
@@ -326,7 +335,7 @@ export class HostGpuAccess implements GpuAccess {
     const { kind, gpus } = this.#inventory;
     if (kind !== 'nvidia') return gpus.map(() => 'nothing');
     const uuids = gpus.map(({ uuid }) => uuid);
-    this.#health ??= new NvidiaHealth(gpus, this.#nvidia);
+    this.#health ??= new NvidiaHealthChecker(gpus, this.#nvidia);
     const health = await this.#health.poll();
     this.#foreignPrograms = await this.#foreign(ours).catch(() => []);
     return uuids.map((uuid, id) =>
@@ -361,7 +370,7 @@ export class HostGpuAccess implements GpuAccess {
 
   async #processesOf(containers: readonly GpuConsumer[]): Promise<number[][]> {
     const all = containers.map(
-      ({ pid }) => processTreePids(pid) ?? containerProcesses(pid, this.#files),
+      ({ pid }) => processTreePids(pid) ?? listContainerPids(pid, this.#files),
     );
     const found = await Promise.all(all);
     const bare = containers.filter((_, index) => found[index] === undefined).map(({ pid }) => pid);
@@ -375,7 +384,7 @@ export class HostGpuAccess implements GpuAccess {
     nodes: readonly DeviceNode[],
   ): Promise<void> {
     if (this.#reason !== undefined) return;
-    const cgroup = devicesCgroup(container.pid, this.#files);
+    const cgroup = findDevicesCgroup(container.pid, this.#files);
     if ('reason' in cgroup) {
       // Cgroup changes have worked on this host, so a missing cgroup means the process is exiting.
       if (this.#proven) throw gone(container);

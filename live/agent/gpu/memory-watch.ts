@@ -1,13 +1,13 @@
 import { runInBackground } from '../../../util/async/background.ts';
-import type { GpuReport } from '../../protocol/wire/gpu-memory.ts';
-import { spareMb } from '../../protocol/wire/memory-reserve.ts';
+import type { HostGpuMemoryReport } from '../../protocol/wire/gpu-memory.ts';
+import { spareMb } from '../../protocol/wire/host-ram-reserve.ts';
 import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccess } from './access.ts';
+import type { GpuAccessControl } from './access.ts';
 import type { DevicePermissions } from './device-permissions.ts';
-import type { ParkingTrials } from './gpu-feature-gate.ts';
-import type { GpuMeter } from './ledger/gpu-meter.ts';
+import type { GpuFeatureTester } from './gpu-feature-gate.ts';
+import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 import { enforceMemoryReserve } from './ledger/memory-reserve.ts';
 import type { SharedGpuArbiter } from './ledger/shared-gpus.ts';
@@ -21,10 +21,10 @@ const EMPTY_HOST_FACTOR = 10;
 export interface GpuMemoryMonitorDependencies {
   readonly gpus: HostGpuLedger;
   readonly shared: SharedGpuArbiter;
-  readonly meter: GpuMeter;
+  readonly meter: GpuMemoryMeter;
   readonly permissions: DevicePermissions;
-  readonly access: GpuAccess | undefined;
-  readonly trials: ParkingTrials | undefined;
+  readonly access: GpuAccessControl | undefined;
+  readonly trials: GpuFeatureTester | undefined;
   readonly limits: AgentLimits;
   readonly log: Logger;
 }
@@ -62,7 +62,7 @@ export class GpuMemoryMonitor {
   }
 
   /** Returns the GPUs' memory for a heartbeat, and starts a reading when one is due. */
-  report(host: HostMemoryReport | undefined): { gpuReport?: GpuReport } {
+  report(host: HostMemoryReport | undefined): { gpuReport?: HostGpuMemoryReport } {
     if (this.#parts.access?.read === undefined) return {};
     if (performance.now() - this.#readAt >= this.#intervalMs)
       runInBackground(this.#parts.log, 'the memory of the GPUs was not read', this.read());

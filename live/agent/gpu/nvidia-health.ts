@@ -1,7 +1,7 @@
 import type { GpuHealthProblem } from './access.ts';
 import {
   gpuUnusableError,
-  type NvidiaPaths,
+  type NvidiaQueryOptions,
   queryNvidiaSmi,
   splitSmiFields,
   splitSmiLines,
@@ -45,10 +45,10 @@ interface Gpu {
 }
 
 /** Diagnoses NVIDIA GPUs from nvidia-smi and the Xid errors in the Linux log. */
-export class NvidiaHealth {
+export class NvidiaHealthChecker {
   readonly #gpus: readonly Gpu[];
   readonly #uuids: readonly string[];
-  readonly #places: NvidiaPaths;
+  readonly #places: NvidiaQueryOptions;
   readonly #log: XidLogReader;
   /** PCI address by UUID, remembered because a lost GPU no longer reports it. */
   readonly #buses = new Map<string, string>();
@@ -60,7 +60,7 @@ export class NvidiaHealth {
   readonly #lost = new Set<string>();
   #advice = 0;
 
-  constructor(gpus: readonly Gpu[], places: NvidiaPaths) {
+  constructor(gpus: readonly Gpu[], places: NvidiaQueryOptions) {
     this.#gpus = gpus;
     this.#uuids = gpus.map(({ uuid }) => uuid);
     this.#places = places;
@@ -190,7 +190,7 @@ export interface NvidiaGpuProcess {
 }
 
 /** The processes whose GPU memory use the driver reports. */
-export async function listGpuProcesses(places: NvidiaPaths): Promise<NvidiaGpuProcess[]> {
+export async function listGpuProcesses(places: NvidiaQueryOptions): Promise<NvidiaGpuProcess[]> {
   const fields = '--query-compute-apps=pid,gpu_uuid,used_gpu_memory,process_name';
   return splitSmiLines((await queryNvidiaSmi(places, fields)) ?? '').flatMap((line) => {
     const [pid, uuid = '', memory, ...name] = line.split(',').map((field) => field.trim());

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { gpuUuidsByPid, type NvidiaPaths } from './nvidia.ts';
+import { gpuUuidsByPid, type NvidiaQueryOptions } from './nvidia.ts';
 
 /** From this version on, the driver always reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;
@@ -19,7 +19,7 @@ if not (cuda.cuInit(0) or cuda.cuDevicePrimaryCtxRetain(ctypes.byref(context), 0
 /** Whether the driver lists processes by their pids in this namespace. Without proof, false. */
 export async function driverUsesLocalPids(
   gpus: readonly { index: number }[],
-  places: NvidiaPaths,
+  places: NvidiaQueryOptions,
 ): Promise<boolean> {
   const text = await readFile(join(places.cards, '../version'), 'utf8').catch(() => '');
   if (!(Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE)) return true;
@@ -31,7 +31,7 @@ export async function driverUsesLocalPids(
 }
 
 /** Undefined if the probe could not start CUDA, as on a full GPU. */
-async function listsProbe(gpu: number, places: NvidiaPaths): Promise<boolean | undefined> {
+async function listsProbe(gpu: number, places: NvidiaQueryOptions): Promise<boolean | undefined> {
   const others = await gpuUuidsByPid(places);
   const probe = spawn(places.python ?? 'python3', ['-I', '-S', '-c', PROBE], {
     cwd: '/',

@@ -19,7 +19,7 @@ export interface NvidiaGpu {
 }
 
 /** How to query the driver. Tests substitute their own program and paths. */
-export interface NvidiaPaths {
+export interface NvidiaQueryOptions {
   readonly program: string;
   /** Timeout of one nvidia-smi query. A failed GPU can block the driver for a long time. */
   readonly limitMs: number;
@@ -39,7 +39,7 @@ export function findNvidiaSmi(path = process.env['PATH'] ?? '', exists = existsS
   return exists(WSL_PROGRAM) && !isOnPath() ? WSL_PROGRAM : 'nvidia-smi';
 }
 
-export const NVIDIA_PATHS: NvidiaPaths = {
+export const DEFAULT_NVIDIA_QUERY_OPTIONS: NvidiaQueryOptions = {
   program: findNvidiaSmi(),
   // Without persistence mode each query initializes the driver, which can take 25 s.
   limitMs: 60_000,
@@ -76,7 +76,9 @@ export interface DetectedGpus {
  * The NVIDIA GPUs of this host; none if there is no driver.
  * @throws NbosError gpu-unusable if the driver does not answer
  */
-export async function detectNvidiaGpus(places = NVIDIA_PATHS): Promise<DetectedGpus> {
+export async function detectNvidiaGpus(
+  places = DEFAULT_NVIDIA_QUERY_OPTIONS,
+): Promise<DetectedGpus> {
   const fields = '--query-gpu=index,uuid,pci.bus_id,memory.total,name';
   const { text = '', lost } = await askAroundLost(places, fields);
   const all = await Promise.all(splitSmiLines(text).map((line) => gpuOf(places, line)));
@@ -92,11 +94,11 @@ export async function detectNvidiaGpus(places = NVIDIA_PATHS): Promise<DetectedG
   return { gpus: gpus.sort((a, b) => a.index - b.index), leftOut };
 }
 
-export async function nvidiaGpus(places = NVIDIA_PATHS): Promise<NvidiaGpu[]> {
+export async function nvidiaGpus(places = DEFAULT_NVIDIA_QUERY_OPTIONS): Promise<NvidiaGpu[]> {
   return (await detectNvidiaGpus(places)).gpus;
 }
 
-async function gpuOf(places: NvidiaPaths, line: string): Promise<NvidiaGpu> {
+async function gpuOf(places: NvidiaQueryOptions, line: string): Promise<NvidiaGpu> {
   const [index = '', uuid = '', bus = '', memory, ...name] = splitSmiFields(line);
   if (line.includes('(nvgpu)'))
     throw new NbosError(
@@ -111,7 +113,7 @@ async function gpuOf(places: NvidiaPaths, line: string): Promise<NvidiaGpu> {
 }
 
 /** UUIDs of the GPUs in Multi-Instance GPU (MIG) mode, which a process cannot use as a whole. */
-async function dividedGpus(places: NvidiaPaths): Promise<string[]> {
+async function dividedGpus(places: NvidiaQueryOptions): Promise<string[]> {
   const answer = await queryNvidiaSmi(places, '--query-gpu=uuid,mig.mode.current').catch(
     (error) => {
       // Drivers before version 450 have no Multi-Instance GPU (MIG) mode, and reject this field.
@@ -123,7 +125,9 @@ async function dividedGpus(places: NvidiaPaths): Promise<string[]> {
 }
 
 /** UUIDs of the GPUs that each process uses, by the pid that the driver reports. */
-export async function gpuUuidsByPid(places = NVIDIA_PATHS): Promise<Map<number, string[]>> {
+export async function gpuUuidsByPid(
+  places = DEFAULT_NVIDIA_QUERY_OPTIONS,
+): Promise<Map<number, string[]>> {
   const answer = await queryNvidiaSmi(places, '--query-compute-apps=pid,gpu_uuid');
   const users = new Map<number, string[]>();
   for (const line of splitSmiLines(answer ?? '')) {
@@ -135,7 +139,7 @@ export async function gpuUuidsByPid(places = NVIDIA_PATHS): Promise<Map<number, 
 }
 
 /** The pids that have used a GPU's cores in a sample of one second. */
-export async function sampleComputingPids(places: NvidiaPaths): Promise<number[]> {
+export async function sampleComputingPids(places: NvidiaQueryOptions): Promise<number[]> {
   const answer = await runQuery(places, ['pmon', '-c', '1', '-s', 'u']);
   const rows = splitSmiLines(answer ?? '').map((line) => line.trim().split(/\s+/));
   return rows.flatMap(([, pid, , percent]) => (Number(percent) > 0 ? [Number(pid)] : []));
@@ -144,7 +148,7 @@ export async function sampleComputingPids(places: NvidiaPaths): Promise<number[]
 /** Queries a numeric field of each GPU, by UUID. Omits GPUs that report no number. */
 export async function queryNumericGpuField(
   field: string,
-  places = NVIDIA_PATHS,
+  places = DEFAULT_NVIDIA_QUERY_OPTIONS,
 ): Promise<Map<string, number>> {
   const answer = await queryNvidiaSmi(places, `--query-gpu=uuid,${field}`);
   const pairs = splitSmiLines(answer ?? '').map((line) =>
@@ -155,7 +159,7 @@ export async function queryNumericGpuField(
 }
 
 /** Finds the N in a GPU's /dev/nvidiaN, which can differ from the GPU's index in nvidia-smi. */
-async function minorOf({ cards }: NvidiaPaths, bus: string, index: string): Promise<string> {
+async function minorOf({ cards }: NvidiaQueryOptions, bus: string, index: string): Promise<string> {
   const folder = bus.toLowerCase().replace(/^0000(?=[0-9a-f]{4}:)/, '');
   if (!/^[0-9a-f:.]+$/.test(folder)) return index;
   return /^Device Minor:\s*(\d+)\s*$/m.exec(await informationOf(cards, folder))?.[1] ?? index;
@@ -170,7 +174,7 @@ function informationOf(gpus: string, bus: string): Promise<string> {
  * missing, which means that the host has no driver. Rejects `gpu-unusable`.
  */
 export async function queryNvidiaSmi(
-  places: NvidiaPaths,
+  places: NvidiaQueryOptions,
   fields: string,
 ): Promise<string | undefined> {
   return (await askAroundLost(places, fields)).text;
@@ -178,7 +182,7 @@ export async function queryNvidiaSmi(
 
 /** One lost GPU fails every query as a whole, so the GPUs are then asked one by one. */
 async function askAroundLost(
-  places: NvidiaPaths,
+  places: NvidiaQueryOptions,
   fields: string,
 ): Promise<{ text: string | undefined; lost: string[] }> {
   try {
@@ -195,13 +199,16 @@ async function askAroundLost(
 }
 
 /** The UUID, or else the PCI address, of each GPU that the driver has detected. */
-async function gpuNames({ cards }: NvidiaPaths): Promise<string[]> {
+async function gpuNames({ cards }: NvidiaQueryOptions): Promise<string[]> {
   const nameOf = async (bus: string): Promise<string> =>
     /^GPU UUID:\s*(GPU-[\w-]+)\s*$/m.exec(await informationOf(cards, bus))?.[1] ?? bus;
   return Promise.all((await readdir(cards).catch(() => [])).map(nameOf));
 }
 
-function runQuery(places: NvidiaPaths, words: readonly string[]): Promise<string | undefined> {
+function runQuery(
+  places: NvidiaQueryOptions,
+  words: readonly string[],
+): Promise<string | undefined> {
   const { program, limitMs } = places;
   const options = {
     timeout: limitMs,
@@ -232,7 +239,7 @@ export function splitSmiLines(text: string): string[] {
 
 export const DRIVER_MESSAGE_PREFIX = 'the NVIDIA driver of this host: ';
 
-export function gpuUnusableError({ program }: NvidiaPaths, reason: string): NbosError {
+export function gpuUnusableError({ program }: NvidiaQueryOptions, reason: string): NbosError {
   return new NbosError(
     'gpu-unusable',
     `${DRIVER_MESSAGE_PREFIX}${program}: ${reason}`,
@@ -244,7 +251,7 @@ export function gpuUnusableError({ program }: NvidiaPaths, reason: string): Nbos
  * The driver's full version, such as 580.65.06.
  * @throws NbosError gpu-unusable
  */
-export async function nvidiaDriverVersion(places = NVIDIA_PATHS): Promise<string> {
+export async function nvidiaDriverVersion(places = DEFAULT_NVIDIA_QUERY_OPTIONS): Promise<string> {
   const answer = (await queryNvidiaSmi(places, '--query-gpu=driver_version')) ?? '';
   const version = /^\d[\d.]*/m.exec(answer)?.[0];
   if (version !== undefined) return version;
@@ -252,6 +259,6 @@ export async function nvidiaDriverVersion(places = NVIDIA_PATHS): Promise<string
 }
 
 /** The first driver that can park a process. */
-export function minParkingDriver(arch = process.arch): number {
+export function minParkingDriverVersion(arch = process.arch): number {
   return arch === 'arm64' ? 595 : 575;
 }

@@ -1,4 +1,4 @@
-import type { LeaseViolation } from './kernel-devices.ts';
+import type { LeaseViolation } from './kernel-gpu-handle.ts';
 import type { GpuMemoryMonitor, GpuMemoryMonitorDependencies } from './memory-watch.ts';
 
 /**

@@ -4,22 +4,26 @@ import { chmod, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
-import { forkSiblingModule } from '../../protocol/grants/as-account.ts';
+import { forkSiblingModule } from '../../protocol/grants/child-as-account.ts';
 import { type UnixAccount, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
-import { chownToAgent, chownToContainerUser, SharedStateFolder } from '../container/state-share.ts';
+import {
+  ContainerStateFolder,
+  chownToAgent,
+  chownToContainerUser,
+} from '../container/container-state-folder.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
 import {
   inheritedEnvironment,
   type PackageEnvironment,
 } from '../kernel/environment/environment.ts';
+import { readEtcEnvironment, withEtcEnvironment } from '../kernel/environment/etc-environment.ts';
 import { buildKernelLaunch, type HostLaunchSettings } from '../kernel/environment/launch.ts';
-import { machineVariables, withMachineVariables } from '../kernel/environment/machine-variables.ts';
-import type { ensurePackageEnvironment } from '../kernel/environment/packages.ts';
-import type { KernelLauncher, ProcessOptions } from '../kernel/launcher.ts';
+import type { ensurePackageEnvironment } from '../kernel/environment/package-environment.ts';
+import type { KernelLauncher, StartProcessOptions } from '../kernel/launcher.ts';
 import { createLocalLauncher } from '../kernel/local/local-launcher.ts';
-import { LocalKernelProcess, type ProcessFiles } from '../kernel/local/os-process.ts';
+import { LocalKernelProcess, type ProcessExchangeFiles } from '../kernel/local/os-process.ts';
 import type { UserCgroups } from '../kernel/users/user-cgroups.ts';
-import type { MakePackagesRequest } from './make-packages.ts';
+import type { CreatePackageEnvRequest } from './make-packages.ts';
 
 const SETPRIV = ['/usr/bin/setpriv', '/bin/setpriv'];
 const BASH = '/bin/bash';
@@ -71,8 +75,8 @@ export function createAccountLauncher(
     launch: async (options) => {
       const account = options.rights?.account;
       if (account === undefined) return plain.launch(options);
-      const machine = await machineVariables();
-      const all = withMachineVariables(host.outer, host.named ?? [], machine);
+      const machine = await readEtcEnvironment();
+      const all = withEtcEnvironment(host.outer, host.named ?? [], machine);
       const named = [...(host.named ?? []), ...Object.keys(machine)];
       const outer = variablesOf(account, { ...host, outer: all, named });
       // Start Python in /, because it imports from its working directory, which other users may be
@@ -105,7 +109,7 @@ function variablesOf(account: UnixAccount, { outer, workspace, named = [] }: Hos
 async function makePackages({
   account,
   args,
-}: MakePackagesRequest): Promise<PackageEnvironment | undefined> {
+}: CreatePackageEnvRequest): Promise<PackageEnvironment | undefined> {
   const [program, user, outer] = args;
   const child = forkSiblingModule(import.meta.url, 'make-packages', [
     'ignore',
@@ -127,15 +131,15 @@ async function makePackages({
   throw new NbosError('file-unwritable', `packages of ${account.name}: ${failure}`);
 }
 
-async function startAs(account: UnixAccount, options: ProcessOptions, data: string) {
+async function startAs(account: UnixAccount, options: StartProcessOptions, data: string) {
   const command = commandOf(account, options);
   const sockets = kernelWritableFolder(options.directory);
   for (const name of await readdir(sockets))
     await chownToContainerUser(join(sockets, name), account);
   await chownToContainerUser(sockets, account);
   const home = join(data, 'spool', randomBytes(6).toString('hex'));
-  const share = await SharedStateFolder.make(home, account, STATE);
-  const files: ProcessFiles = {
+  const share = await ContainerStateFolder.make(home, account, STATE);
+  const files: ProcessExchangeFiles = {
     inherited: [sockets, home],
     asItsUser: (argv) => commandOf(account, { ...options, argv, cwd: '/' }).argv,
     answers: () => chownToAgent(sockets),
@@ -159,7 +163,10 @@ async function startAs(account: UnixAccount, options: ProcessOptions, data: stri
  * set a child's supplementary groups. `setpriv` starts as root, so the kernel's environment must
  * not affect it: variables are passed as NBOS_n, and a shell of the account renames them.
  */
-function commandOf({ uid, gid, groups }: UnixAccount, { argv, env, cwd, reached }: ProcessOptions) {
+function commandOf(
+  { uid, gid, groups }: UnixAccount,
+  { argv, env, cwd, reached }: StartProcessOptions,
+) {
   const names = Object.keys(env);
   const odd = names.find((name) => !VARIABLE_NAME_PATTERN.test(name));
   if (odd !== undefined)

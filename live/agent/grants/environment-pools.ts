@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import type { HostEnvironment } from '../../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment } from '../../protocol/grants/grant.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { PrewarmedProcess, RuntimeFactory } from '../kernel/runtime.ts';
 import { DEFAULT_KERNEL_USER, type KernelUser, kernelUserOf } from '../kernel/user-folders.ts';
@@ -8,7 +8,7 @@ import { DEFAULT_KERNEL_USER, type KernelUser, kernelUserOf } from '../kernel/us
 const AGAIN_MS = 60_000;
 
 interface Pool {
-  environment: HostEnvironment;
+  environment: HostPrewarmEnvironment;
   ready: PrewarmedProcess[];
   /** The environment's last user on this host, who is the most likely to use it next. */
   user: KernelUser;
@@ -21,7 +21,7 @@ export interface EnvironmentPoolsDependencies {
   runtimes: RuntimeFactory;
   /** Starts a prewarmed process. */
   start(
-    environment: HostEnvironment,
+    environment: HostPrewarmEnvironment,
     user: KernelUser,
     onDeath: () => void,
   ): Promise<PrewarmedProcess>;
@@ -32,7 +32,7 @@ export interface EnvironmentPoolsDependencies {
  * Pulls the images of the site's environments, and keeps prewarmed processes for each. The
  * scheduler does not count these processes: it manages only the default kernelspec's pool.
  */
-export class EnvironmentPools {
+export class EnvironmentPrewarmPools {
   readonly #parts: EnvironmentPoolsDependencies;
   /** The pool of prewarmed processes of each environment, by kernelspec name. */
   #pools = new Map<string, Pool>();
@@ -45,9 +45,9 @@ export class EnvironmentPools {
    * Replaces the list of environments. Resolves once the prewarmed processes of removed or changed
    * environments have ended.
    */
-  async set(all: readonly HostEnvironment[]): Promise<void> {
+  async set(all: readonly HostPrewarmEnvironment[]): Promise<void> {
     const before = this.#pools;
-    const poolOf = (environment: HostEnvironment): Pool => {
+    const poolOf = (environment: HostPrewarmEnvironment): Pool => {
       const known = before.get(environment.spec);
       if (known && JSON.stringify(known.environment) === JSON.stringify(environment)) return known;
       const unused = { isPrepared: false, isFilling: false, failedAt: Number.NEGATIVE_INFINITY };
@@ -59,7 +59,7 @@ export class EnvironmentPools {
     await Promise.all(gone.flatMap(({ ready }) => ready.splice(0)).map((each) => each.stop()));
   }
 
-  variablesOf(spec: string): HostEnvironment['env'] {
+  variablesOf(spec: string): HostPrewarmEnvironment['env'] {
     return this.#pools.get(spec)?.environment.env ?? {};
   }
 

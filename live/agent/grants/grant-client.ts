@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
-import type { GrantRequest, KernelGrant } from '../../protocol/grants/grant.ts';
+import type { GrantRequest, KernelRightsAndSecrets } from '../../protocol/grants/grant.ts';
 import type { AgentNotification, GatewayNotification } from '../../protocol/wire/messages.ts';
 
 /** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
@@ -8,14 +8,14 @@ const AGAIN_MS = 1_000;
 
 /** A host's own check of a grant. */
 interface HostCheck {
-  admit(grant: KernelGrant): Promise<KernelGrant>;
+  admit(grant: KernelRightsAndSecrets): Promise<KernelRightsAndSecrets>;
 }
 
 interface Question {
   wish: GrantRequest;
   /** Whether to repeat the request after the gateway has refused it. */
   persists: boolean;
-  settle(answer: KernelGrant | Error): void;
+  settle(answer: KernelRightsAndSecrets | Error): void;
 }
 
 /**
@@ -51,11 +51,11 @@ export class GrantClient {
    * user. For a prewarmed or temporary process, a refusal rejects `kernel-failed`. Rejects
    * `kernel-died` once `stop` is aborted, and `account-refused` if this host refuses the account.
    */
-  of(wish: GrantRequest, stop: AbortSignal, isTemporary = false): Promise<KernelGrant> {
+  of(wish: GrantRequest, stop: AbortSignal, isTemporary = false): Promise<KernelRightsAndSecrets> {
     return new Promise((resolve, reject) => {
       const id = ++this.#ids;
       const stopped = (): void => settle(new NbosError('kernel-died', 'the start was cancelled'));
-      const settle = (answer: KernelGrant | Error): void => {
+      const settle = (answer: KernelRightsAndSecrets | Error): void => {
         this.#open.delete(id);
         stop.removeEventListener('abort', stopped);
         if (answer instanceof Error) reject(answer);

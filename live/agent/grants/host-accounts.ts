@@ -6,7 +6,7 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import type { UnixAccount } from '../../protocol/grants/grant.ts';
 import type { AccountMismatch } from '../../protocol/grants/host-setup.ts';
-import { localGroupNames, passwdEntry } from '../../protocol/grants/user-directory.ts';
+import { localGroupNames, passwdEntry } from '../../protocol/grants/unix-user-lookup.ts';
 
 const MAX_TROUBLES = 20;
 const CREATE_MS = 30_000;

@@ -1,6 +1,9 @@
 import { execFile } from 'node:child_process';
-import type { HostEnvironment, KernelGrant } from '../../protocol/grants/grant.ts';
-import type { HostSetup, PythonSetup } from '../../protocol/grants/host-setup.ts';
+import type {
+  HostPrewarmEnvironment,
+  KernelRightsAndSecrets,
+} from '../../protocol/grants/grant.ts';
+import type { HostSetupReport, PythonSetup } from '../../protocol/grants/host-setup.ts';
 import { inheritedEnvironment } from '../kernel/environment/environment.ts';
 import type { HostAccountChecker } from './host-accounts.ts';
 
@@ -19,7 +22,7 @@ for folder in filter(os.path.isdir, sys.path):
 export class HostSetupService {
   readonly #python: string;
   readonly #accounts: HostAccountChecker | undefined;
-  environments: readonly HostEnvironment[] = [];
+  environments: readonly HostPrewarmEnvironment[] = [];
 
   /** `accounts` is left out on the gateway's machine, which the accounts come from. */
   constructor(python: string, accounts?: HostAccountChecker) {
@@ -28,12 +31,12 @@ export class HostSetupService {
   }
 
   /** @throws NbosError account-refused */
-  async admit(grant: KernelGrant): Promise<KernelGrant> {
+  async admit(grant: KernelRightsAndSecrets): Promise<KernelRightsAndSecrets> {
     const account = grant.account && (await this.#accounts?.admit(grant.account));
     return account === undefined ? grant : { ...grant, account };
   }
 
-  async describe(): Promise<HostSetup> {
+  async describe(): Promise<HostSetupReport> {
     const own = this.environments.filter(({ image }) => image === undefined);
     const pythons = await Promise.all([
       listPackages('', this.#python),

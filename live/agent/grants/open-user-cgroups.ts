@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import { memoryLimitMb } from '../gpu/memory-limit.ts';
+import { hostRamLimitMb } from '../gpu/host-ram-limit.ts';
 import { openCgroupControllers } from '../kernel/users/cgroup-controllers.ts';
 import { UserCgroups } from '../kernel/users/user-cgroups.ts';
 
@@ -10,7 +10,7 @@ import { UserCgroups } from '../kernel/users/user-cgroups.ts';
 export function openUserCgroups(env: NodeJS.ProcessEnv, log: Logger): UserCgroups | undefined {
   if (env['NBOS_CGROUPS'] !== 'delegated') return undefined;
   try {
-    return new UserCgroups(openCgroupControllers(), memoryLimitMb, (user, err) =>
+    return new UserCgroups(openCgroupControllers(), hostRamLimitMb, (user, err) =>
       log.warn({ user, err }, "a user's limit of memory or CPUs was not set"),
     );
   } catch (error) {

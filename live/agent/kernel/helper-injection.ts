@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { userRuntimePath } from '../../../util/files/user-runtime.ts';
+import { userRuntimePath } from '../../../util/files/user-runtime-folder.ts';
 import { HELPER_LOADER_FILE, helperFolder } from '../../helper/helper-folder.ts';
 
 /** The Python helper, packaged for injection into a kernel. */
@@ -19,7 +19,7 @@ const PACKAGE = 'nbos_helper';
 let program: Promise<HelperProgram> | undefined;
 
 /** Reads the helper's sources once, for all kernels. */
-export function helperProgram(): Promise<HelperProgram> {
+export function loadHelperProgram(): Promise<HelperProgram> {
   program ??= readProgram(helperFolder());
   return program;
 }
@@ -27,9 +27,9 @@ export function helperProgram(): Promise<HelperProgram> {
 const sources = new Map<string, string>();
 
 /** The source of a helper module that also runs as a program of its own. */
-export async function helperSource(module: string): Promise<string> {
+export async function readHelperModuleSource(module: string): Promise<string> {
   if (!sources.has(module))
-    sources.set(module, JSON.parse((await helperProgram()).archive)[`${PACKAGE}.${module}`]);
+    sources.set(module, JSON.parse((await loadHelperProgram()).archive)[`${PACKAGE}.${module}`]);
   return sources.get(module)!;
 }
 
@@ -70,7 +70,7 @@ export async function helperCacheFolder(base = userRuntimePath()): Promise<strin
       const { uid, mode } = await lstat(folder);
       if (uid !== process.getuid?.() || (mode & 0o777) !== 0o700) return '';
     }
-    const { digest } = await helperProgram();
+    const { digest } = await loadHelperProgram();
     for (const name of await readdir(cache)) {
       const path = join(cache, name);
       if (!name.startsWith(digest) && (await lstat(path)).mtimeMs < Date.now() - STALE_MS)

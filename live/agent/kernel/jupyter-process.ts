@@ -4,17 +4,17 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { PendingRequests } from '../../../util/async/pending-requests.ts';
 import { assertUnprivilegedAccount, type KernelRights } from '../../protocol/grants/grant.ts';
-import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
 import { buildMessage, encodeUtf8, newHeader } from '../../protocol/jupyter/headers.ts';
-import { isInboxFull } from '../../protocol/jupyter/inbox.ts';
+import { isInboxFull } from '../../protocol/jupyter/inbox-limits.ts';
+import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { isLargeJson, stringifyInChunks } from '../../protocol/log/chunked-json.ts';
 import { type KernelChannel, ZmqKernelClient } from './connection/client.ts';
 import { hardLinkSockets, writeConnectionFile } from './connection/connection-file.ts';
 import { replaceIfOversized } from './connection/oversized-messages.ts';
 import { type RelayedEndpoints, startSizeLimitRelay } from './connection/size-limit-relay.ts';
-import { cpuWaitMs } from './cpu-share.ts';
-import { helperInjectionCode, helperProgram } from './helper-injection.ts';
+import { cpuWaitMs } from './cpu-priority.ts';
+import { helperInjectionCode, loadHelperProgram } from './helper-injection.ts';
 import type { KernelLauncher, LaunchCommand, ProcessLogger, StartedProcess } from './launcher.ts';
 import type { KernelLimits } from './limits.ts';
 import { PackageChangeDetector } from './package-changes.ts';
@@ -300,7 +300,7 @@ export class JupyterProcess {
    */
   async #inject(process: StartedProcess): Promise<void> {
     const { log } = this.#options;
-    const program = await helperProgram();
+    const program = await loadHelperProgram();
     const file = await process.give('helper.json', program.archive);
     const { answerMs, coreWaitMs } = this.#options.limits;
     const code = helperInjectionCode(program, file.inside, await process.cache());

@@ -1,14 +1,14 @@
-import type { HostEnvironment } from '../../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment } from '../../protocol/grants/grant.ts';
 import { JupyterProcess, type JupyterProcessOptions, kernelDiedError } from './jupyter-process.ts';
 import { KERNEL_LIMITS } from './limits.ts';
-import { ProcessRuntime, type RuntimeHost } from './process-runtime.ts';
+import { ProcessRuntime, type SharedRuntimeSettings } from './process-runtime.ts';
 import type {
   PrewarmedProcess,
   PrewarmOptions,
   RuntimeFactory,
   RuntimeOptions,
 } from './runtime.ts';
-import { StartQueue } from './start-queue.ts';
+import { StandbyStartQueue } from './start-queue.ts';
 import { kernelUserOf } from './user-folders.ts';
 
 /** A package installation counts as finished after this long without a change. */
@@ -16,12 +16,12 @@ const INSTALLED_MS = 3_000;
 
 /** Creates kernel runtimes and prewarmed processes, either as plain processes or in containers. */
 export class KernelFactory implements RuntimeFactory {
-  readonly #host: RuntimeHost;
-  readonly #startQueue: StartQueue;
+  readonly #host: SharedRuntimeSettings;
+  readonly #startQueue: StandbyStartQueue;
 
-  constructor(host: RuntimeHost) {
+  constructor(host: SharedRuntimeSettings) {
     this.#host = host;
-    this.#startQueue = new StartQueue({ ...KERNEL_LIMITS, ...host.limits });
+    this.#startQueue = new StandbyStartQueue({ ...KERNEL_LIMITS, ...host.limits });
   }
 
   get openNetwork(): string | undefined {
@@ -68,7 +68,7 @@ export class KernelFactory implements RuntimeFactory {
     return pooled;
   }
 
-  async prepare(environment: HostEnvironment): Promise<void> {
+  async prepare(environment: HostPrewarmEnvironment): Promise<void> {
     await this.#host.place.prepare?.(environment);
   }
 

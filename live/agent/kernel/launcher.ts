@@ -1,6 +1,6 @@
-import type { HostEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
 import type { PortBridge, StateUpdate } from './runtime.ts';
-import type { ProcessAddress, TreeTrackingHandle } from './tree/process-tree.ts';
+import type { KernelProcessLocator, TreeTrackingHandle } from './tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroup } from './users/user-cgroup.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';
@@ -12,7 +12,7 @@ export interface ProcessLogger {
 }
 
 /** Everything that `KernelLauncher.start` needs to start one kernel process. */
-export interface ProcessOptions extends LaunchCommand {
+export interface StartProcessOptions extends LaunchCommand {
   /** Private (0700) directory for the connection file, sockets and pid file. */
   directory: string;
   niced: boolean;
@@ -31,7 +31,7 @@ export interface KernelLauncher {
   /** Builds a kernel's command, environment and working directory. */
   launch(options: LaunchOptions): Promise<LaunchCommand>;
   /** Starts the process. Its connection file must exist. Rejects `kernel-failed`. */
-  start(options: ProcessOptions): Promise<StartedProcess>;
+  start(options: StartProcessOptions): Promise<StartedProcess>;
   /** Whether a process that starts at low priority can get the normal one later. */
   canPrioritize(): Promise<boolean>;
   /** Whether prewarmed processes are paused until they are assigned. */
@@ -43,7 +43,7 @@ export interface KernelLauncher {
   /** The socket directory's path for a kernel with these rights, if it differs from the agent's. */
   socketsOf?(rights: KernelRights): string | undefined;
   /** Fetches what kernels of this environment need in order to start, such as a container image. */
-  prepare?(environment: HostEnvironment): Promise<void>;
+  prepare?(environment: HostPrewarmEnvironment): Promise<void>;
   /** The cgroups of users, if this host has them. */
   readonly userGroups?: UserCgroups | undefined;
   /** Hint for the error when a kernel does not start. */
@@ -100,7 +100,7 @@ export interface StartedProcess {
    * The cgroup or subreaper by which the kernel finds its background jobs. Empty if it has neither.
    */
   readonly anchor?: TreeTrackingHandle;
-  readonly address: ProcessAddress;
+  readonly address: KernelProcessLocator;
   /** The socket by which the process ends with its agent, if nothing outside it sees to that. */
   readonly lifeline?: string | undefined;
   /** Resolves when Docker has begun to stop the container. The process then waits for `kill`. */
@@ -153,11 +153,11 @@ export interface StartedProcess {
   /** Directory in which the process may cache the Python helper's bytecode, or '' for no cache. */
   cache(): Promise<string>;
   /** The directories for exchanging state. `blobs` is this kernel's blob directory on the host. */
-  folders(blobs: string): Promise<StateFolders>;
+  folders(blobs: string): Promise<StateExchangeFolders>;
 }
 
 /** Where a process and its agent exchange state that is too large for a message. */
-export interface StateFolders {
+export interface StateExchangeFolders {
   /** Root directory of this process's exchange of state with the agent. It contains `spool`. */
   readonly home: string;
   /** Directory in which the process writes its reports of changed variables, and new blobs. */

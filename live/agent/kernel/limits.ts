@@ -1,5 +1,5 @@
-import { INBOX_LIMITS } from '../../protocol/jupyter/inbox.ts';
-import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
+import { INBOX_LIMITS } from '../../protocol/jupyter/inbox-limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limit-definitions.ts';
 
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
@@ -57,4 +57,4 @@ export type OutputBufferLimits = typeof OUTPUT_BUFFER_LIMITS;
 export const KERNEL_LIMITS = { ...limitDefaultsOf(PROCESS), ...INBOX_LIMITS };
 export type KernelLimits = typeof KERNEL_LIMITS;
 
-export const KERNEL_OPTIONS = limitsToOptions('kernel', { ...PROCESS, ...OUTPUTS });
+export const KERNEL_LIMIT_OPTIONS = limitsToOptions('kernel', { ...PROCESS, ...OUTPUTS });

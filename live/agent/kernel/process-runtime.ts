@@ -7,27 +7,25 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
-import { setStallAwareTimeout } from '../../../util/async/timeout.ts';
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
-import type { KernelGrant, KernelRights } from '../../protocol/grants/grant.ts';
-import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { setStallAwareTimeout } from '../../../util/async/stall-aware-timeout.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
+import type { KernelRights, KernelRightsAndSecrets } from '../../protocol/grants/grant.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
-import { inboxFullResponse } from '../../protocol/jupyter/inbox.ts';
+import { inboxFullResponse } from '../../protocol/jupyter/inbox-limits.ts';
+import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
 import { mergeDeltas } from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
 import { type HelperProcessFacts, parseProcessFacts } from '../../protocol/wire/process-facts.ts';
 import { CellStartMarker } from './cell-start-marker.ts';
-import { runGpuCheckpointer } from './checkpointer.ts';
-import { asksToExit, buildCellRequest } from './connection/cell-request.ts';
+import { prepareExecuteRequest, replyRequestsExit } from './connection/cell-request.ts';
 import type { KernelChannel } from './connection/client.ts';
-import { Subshells, withoutSubshellId } from './connection/subshells.ts';
+import { SubshellTracker, withoutSubshellId } from './connection/subshells.ts';
 import { isWidgetQuery } from './connection/widget-queries.ts';
-import { type CudaControl, HelperCudaControl } from './cuda.ts';
-import { visibleGpusCode } from './environment/visible-gpus-code.ts';
-import { helperSource } from './helper-injection.ts';
+import { setVisibleGpusSnippet } from './environment/visible-gpus-code.ts';
+import { readHelperModuleSource } from './helper-injection.ts';
 import {
   JupyterProcess,
   type JupyterProcessOwner,
@@ -39,22 +37,24 @@ import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { pollLoadedModules } from './loaded-modules.ts';
 import { GpuMemoryRequestSocket } from './memory-requests/channel.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
+import { HelperGpuClient, type ProcessGpuClient } from './process-gpu-client.ts';
 import { removeTree } from './remove-tree.ts';
+import { runGpuCheckpointer } from './run-gpu-checkpointer.ts';
 import type {
   ApplyResult,
   CellResult,
   CellRunRequest,
-  CompareOutcome,
+  CopyComparisonStatus,
   IdleSaveWindow,
-  ImportRequest,
   KernelRuntime,
   LoadProgress,
   PortBridge,
+  PreloadImports,
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
 import { StallGuard } from './stall-guard.ts';
-import type { StartQueue } from './start-queue.ts';
+import type { StandbyStartQueue } from './start-queue.ts';
 import { type ParsedChangeReport, splitOffChangeReport } from './state/change-reports.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { UnsavedVariableWarnings } from './state/unsaved-warnings.ts';
@@ -62,7 +62,7 @@ import { hasRunnableThread } from './tree/descendants.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
-export interface RuntimeHost {
+export interface SharedRuntimeSettings {
   readonly place: KernelLauncher;
   readonly python?: string;
   /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
@@ -82,7 +82,7 @@ const MAX_PRELOAD_MS = 120_000;
 /** Most times that recording is repeated after disk space was freed for it. */
 const MAX_RETRIES = 5;
 
-type Secrets = NonNullable<KernelGrant['secrets']>;
+type Secrets = NonNullable<KernelRightsAndSecrets['secrets']>;
 
 interface Running {
   msgId: string;
@@ -100,11 +100,11 @@ export class ProcessRuntime implements KernelRuntime {
   loaded: KernelRuntime['loaded'];
   #options: RuntimeOptions;
   /** The rights and secrets with which the process was started. */
-  #grant: KernelGrant | undefined;
+  #grant: KernelRightsAndSecrets | undefined;
   #preloading: Promise<unknown> = Promise.resolve();
-  readonly #host: RuntimeHost;
+  readonly #host: SharedRuntimeSettings;
   readonly #limits: KernelLimits;
-  readonly #startQueue: StartQueue;
+  readonly #startQueue: StandbyStartQueue;
   /** Aborted to start the process at once, without waiting for a slot in the host's start queue. */
   readonly #hurry = new AbortController();
   readonly #stopped = new AbortController();
@@ -120,8 +120,8 @@ export class ProcessRuntime implements KernelRuntime {
   /** A client's request or a callback may be queued ahead of the next cell in the kernel. */
   #mayBeBusy = false;
   readonly #mark = new CellStartMarker();
-  readonly #subshells = new Subshells();
-  readonly #cuda = new HelperCudaControl({
+  readonly #subshells = new SubshellTracker();
+  readonly #cuda = new HelperGpuClient({
     ask: (channel, type, content, ms = this.#limits.loadMs) =>
       this.#kernel!.ask(channel, type, content, ms),
     checkpoint: (...order) => runGpuCheckpointer(this.#kernel!.process!, ...order),
@@ -160,8 +160,8 @@ export class ProcessRuntime implements KernelRuntime {
    */
   constructor(
     options: RuntimeOptions,
-    host: RuntimeHost,
-    startQueue: StartQueue,
+    host: SharedRuntimeSettings,
+    startQueue: StandbyStartQueue,
     taken?: JupyterProcess,
   ) {
     this.#options = options;
@@ -187,7 +187,7 @@ export class ProcessRuntime implements KernelRuntime {
     return this.#running !== undefined ? 'busy' : this.#state;
   }
 
-  get cards(): CudaControl | undefined {
+  get cards(): ProcessGpuClient | undefined {
     return this.#helper ? this.#cuda : undefined;
   }
 
@@ -211,7 +211,7 @@ export class ProcessRuntime implements KernelRuntime {
     await this.#startQueue.run(this.#hurry.signal, () => this.#start(grant));
   }
 
-  async #start({ secrets = {}, ...rights }: KernelGrant): Promise<void> {
+  async #start({ secrets = {}, ...rights }: KernelRightsAndSecrets): Promise<void> {
     const { meta, niced } = this.#options;
     if (this.#stopping) throw kernelDiedError('it was stopped while it started');
     const kernel = (await this.#takePooled(rights)) ?? (await this.#fresh(rights, secrets));
@@ -242,7 +242,7 @@ export class ProcessRuntime implements KernelRuntime {
     if ((await this.#options.events.stopRequested?.()) ?? true) await process.kill();
   }
 
-  async preload(request: ImportRequest): Promise<boolean> {
+  async preload(request: PreloadImports): Promise<boolean> {
     const kernel = this.#usable('import');
     this.#openRoom?.offerLibrary();
     if (!this.#helper) return false;
@@ -261,7 +261,7 @@ export class ProcessRuntime implements KernelRuntime {
    * Assigns a process that was started in advance to its kernel. If the process is no longer
    * suitable, ends it and resolves false.
    */
-  async #keepsHandedOver(kernel: JupyterProcess, grant: KernelGrant): Promise<boolean> {
+  async #keepsHandedOver(kernel: JupyterProcess, grant: KernelRightsAndSecrets): Promise<boolean> {
     const { blobs, isAhead } = this.#options;
     const assign = async (): Promise<boolean> => {
       if (!isDeepStrictEqual(grant, this.#grant) || (await this.#preloading) === false)
@@ -350,7 +350,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#openRoom = await this.#gpuRoom;
     const content = {
       gpuRoom: this.#openRoom?.path,
-      hostGpus: meta.sessionType === JOB_SESSION ? 0 : this.#options.hostGpus,
+      hostGpus: meta.sessionType === JOB_SESSION_ID ? 0 : this.#options.hostGpus,
       key: meta.stateKey,
       directory: (folders.inside ?? folders).home,
       blobs: (folders.inside ?? folders).shown,
@@ -410,7 +410,7 @@ export class ProcessRuntime implements KernelRuntime {
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
-      const request = buildCellRequest(cell, header, asked, mayAnnounce);
+      const request = prepareExecuteRequest(cell, header, asked, mayAnnounce);
       this.#mayBeBusy = false;
       if (!this.#helper) this.#showGpus(kernel, cell, header);
       kernel.send('shell', request.message);
@@ -425,7 +425,7 @@ export class ProcessRuntime implements KernelRuntime {
       this.#notifyUnsaved(cell, header, picked.delta, picked.helperError);
       const pickedAt = performance.now();
       const captureMs = picked.captureMs + pickedAt - repliedAt;
-      this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
+      this.#exits = this.#options.meta.language === 'python' && replyRequestsExit(reply);
       return { ...picked, reply, runMs: pickedAt - startedAt, captureMs, exits: this.#exits };
     } finally {
       if (stopNotifying) stopNotifying();
@@ -441,9 +441,9 @@ export class ProcessRuntime implements KernelRuntime {
     const notify = (): void => {
       if (devices.every((number, at) => number === at)) return;
       const text = `CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.`;
-      this.#options.events.message('iopub', streamNote('gpu', text, header, 'nbos'));
+      this.#options.events.message('iopub', buildStreamNote('gpu', text, header, 'nbos'));
     };
-    const code = visibleGpusCode(kernel.language, devices);
+    const code = setVisibleGpusSnippet(kernel.language, devices);
     if (code === undefined) notify();
     else
       kernel.runSilently(code).then(
@@ -466,19 +466,19 @@ export class ProcessRuntime implements KernelRuntime {
     if (parseObject(encodeUtf8(request.content))?.['silent']) return;
     const text = this.#unsavedNotes.after(delta, error);
     if (text !== '')
-      this.#options.events.message('iopub', streamNote('variables', text, header, 'nbos'));
+      this.#options.events.message('iopub', buildStreamNote('variables', text, header, 'nbos'));
   }
 
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
   async #checkOutputs(kernel: JupyterProcess, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
     const text = `outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.`;
-    this.#options.events.message('iopub', streamNote('output-lost', text, header, 'nbos'));
+    this.#options.events.message('iopub', buildStreamNote('output-lost', text, header, 'nbos'));
     await kernel.subscribeAgain();
   }
 
   async bridge(port: number): Promise<PortBridge> {
-    const source = await helperSource('process.port_bridge');
+    const source = await readHelperModuleSource('process.port_bridge');
     return this.#kernel!.process!.startBridge(['-I', '-S', '-c', source, String(port)]);
   }
 
@@ -594,12 +594,12 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
-  async compare(copies: string, versions: object): Promise<Record<string, CompareOutcome>> {
+  async compare(copies: string, versions: object): Promise<Record<string, CopyComparisonStatus>> {
     const answer = await this.#askOk(this.#usable('compare state'), 'compare', {
       copies,
       versions,
     });
-    return { ...(answer['outcomes'] as Record<string, CompareOutcome>) };
+    return { ...(answer['outcomes'] as Record<string, CopyComparisonStatus>) };
   }
 
   #askAboutState(kernel: JupyterProcess, what: string, content: object) {
@@ -844,7 +844,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#upkeep?.stop();
     const kernel = this.#kernel ?? this.#taken;
     // Kill a batch job at once: it has had its grace period, and its GPUs go to the next cell now.
-    const isJob = this.#options.meta.sessionType === JOB_SESSION;
+    const isJob = this.#options.meta.sessionType === JOB_SESSION_ID;
     // After `exit()`, let Python flush files and run its exit handlers, as in plain Jupyter.
     if (isJob || (now && !this.#exits)) await kernel?.kill();
     else await kernel?.shutdown();

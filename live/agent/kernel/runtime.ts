@@ -1,11 +1,15 @@
 import type { Writable } from 'node:stream';
-import type { HostEnvironment, KernelGrant, KernelRights } from '../../protocol/grants/grant.ts';
+import type {
+  HostPrewarmEnvironment,
+  KernelRights,
+  KernelRightsAndSecrets,
+} from '../../protocol/grants/grant.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../protocol/log/entries.ts';
 import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
-import type { CudaControl, VisibleGpuNumbers } from './cuda.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
-import type { ProcessAddress } from './tree/process-tree.ts';
+import type { ProcessGpuClient, VisibleGpuNumbers } from './process-gpu-client.ts';
+import type { KernelProcessLocator } from './tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';
 
@@ -37,7 +41,7 @@ export interface KernelRuntime {
   readonly lastCollect?: { readonly cpuMs: number; readonly isQuiet: boolean; gaveWay?: boolean };
   readonly state: 'starting' | 'ready' | 'busy' | 'dead';
   /** The process's GPU operations. Undefined if the Python helper is not loaded in the process. */
-  readonly cards?: CudaControl | undefined;
+  readonly cards?: ProcessGpuClient | undefined;
   /** Measures the memory of the process and its children. Undefined if the agent cannot. */
   memoryMb?(): number | undefined;
   /** Resolves once kernel_info is answered and the helper is loaded. Rejects `kernel-failed`. */
@@ -72,7 +76,7 @@ export interface KernelRuntime {
   compare?(
     copies: string,
     versions: Readonly<Record<string, number>>,
-  ): Promise<Readonly<Record<string, CompareOutcome>>>;
+  ): Promise<Readonly<Record<string, CopyComparisonStatus>>>;
   /** Forwards a client's message. Responses arrive as events. */
   send(channel: 'shell' | 'control' | 'stdin', message: JupyterMessage): void;
   /** Connects to a port that one of the kernel's processes listens on. */
@@ -91,14 +95,14 @@ export interface KernelRuntime {
    * Imports libraries in advance. Resolves false if that failed, or if the process has already
    * imported other libraries.
    */
-  preload?(request: ImportRequest): Promise<boolean>;
+  preload?(request: PreloadImports): Promise<boolean>;
   /**
    * Gives a process that was started in advance to a kernel, which must then call `start`. `start`
    * replaces the process if it has died, or if packages, rights or secrets have changed.
    */
   handOver?(options: RuntimeOptions): void;
   /**
-   * The variables that the process loaded for an undo, before `handOver`; see `SuccessorProcess`.
+   * The variables that the process loaded for an undo, before `handOver`; see `UndoSuccessorProcess`.
    */
   readonly loaded?:
     | { readonly units: readonly StateUnit[]; readonly result: ApplyResult }
@@ -121,7 +125,7 @@ export interface KernelRuntime {
  * Whether a copy of variables was compared with the original. `checked` does not mean equal: the
  * Python helper reports a difference with its next changes, as a reason to keep the process.
  */
-export type CompareOutcome = 'checked' | 'skipped' | 'outdated';
+export type CopyComparisonStatus = 'checked' | 'skipped' | 'outdated';
 
 /**
  * The stdin and stdout of a `port_bridge.py` process, which relays bytes to a kernel's TCP port.
@@ -162,7 +166,7 @@ export interface RuntimeOptions {
    * Fetches the process's account, environment and secrets from the gateway. If absent, the process
    * gets none. Rejects once `stop` is aborted.
    */
-  grant?: ((stop: AbortSignal) => Promise<KernelGrant>) | undefined;
+  grant?: ((stop: AbortSignal) => Promise<KernelRightsAndSecrets>) | undefined;
   /** 0700 directory for connection file, sockets and helper; short enough for sockets */
   directory: string;
   /** The kernel's blob directory on this host. Blobs that the process writes are moved here. */
@@ -186,7 +190,7 @@ export interface RuntimeOptions {
 
 /** A kernel process as the watchdog knows it. */
 export interface WatchedProcess {
-  readonly address: ProcessAddress;
+  readonly address: KernelProcessLocator;
   /** Called when the agent runs again after the watchdog has paused the process. */
   onPaused(): void;
 }
@@ -299,7 +303,7 @@ export interface ApplyResult {
 }
 
 /** The libraries that a process imports in advance, before it knows which state it will load. */
-export interface ImportRequest {
+export interface PreloadImports {
   /** The list of imports, and the settings on which they depend, with inline content. */
   readonly units: readonly StateUnit[];
   /**
@@ -326,7 +330,7 @@ export interface RuntimeFactory {
   /** Starts a prewarmed process and injects the helper. Rejects `kernel-failed`. */
   startPooled(options: PrewarmOptions): Promise<PrewarmedProcess>;
   /** Fetches what kernels of this environment need in order to start, such as a container image. */
-  prepare?(environment: HostEnvironment): Promise<void>;
+  prepare?(environment: HostPrewarmEnvironment): Promise<void>;
   /**
    * Kills the kernel processes that an earlier agent left running, and returns their pids. `root`
    * holds one directory per process.

@@ -5,7 +5,7 @@ import type { KernelLimits } from './limits.ts';
  * Lets the standbys of a host start a few at a time. A host that comes back may have hundreds: if
  * all started at once, all would miss their time limit together, and would be started again.
  */
-export class StartQueue {
+export class StandbyStartQueue {
   readonly #max: number;
   readonly #slotMs: number;
   readonly #waiting = new Set<() => void>();

@@ -2,7 +2,7 @@
  * Fault injection for an agent's links: drops or delays all messages in both directions. Delivered
  * messages keep their order.
  */
-export class LinkFaults {
+export class LinkFaultInjector {
   #cutUntil = 0;
   #slowUntil = 0;
   #delayMs = 0;

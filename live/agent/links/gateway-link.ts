@@ -10,7 +10,7 @@ import type {
   NotificationBatch,
   OutputFlowMark,
 } from '../../protocol/wire/messages.ts';
-import type { LinkFaults } from './faults.ts';
+import type { LinkFaultInjector } from './faults.ts';
 import { OutputWindow } from './output-window.ts';
 
 /** Settings and callbacks of the agent's connection to its gateway. */
@@ -19,7 +19,7 @@ export interface GatewayLinkOptions {
   keys: KeyPair;
   log: Logger;
   nearby?: InProcessTransport | undefined;
-  faults: LinkFaults;
+  faults: LinkFaultInjector;
   /** Most messages that are buffered while the link to the gateway is down. */
   heldNotices: number;
   /** Most bytes of binary frames that are buffered while the link to the gateway is down. */

@@ -11,7 +11,7 @@ import {
   type LeaderVoteAnswer,
   NO_STATE_VERSION,
   type SealedGatewayState,
-} from '../../protocol/wire/leadership.ts';
+} from '../../protocol/wire/gateway-leadership.ts';
 
 type Ask = Extract<LeadershipRequest, { t: 'follow' }>;
 

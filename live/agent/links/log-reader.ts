@@ -1,6 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { open, writeFile } from 'node:fs/promises';
-import { type LogLines, MAX_LOG_BYTES } from '../../protocol/wire/messages.ts';
+import { type LogLines, MAX_LOG_ANSWER_BYTES } from '../../protocol/wire/messages.ts';
 
 const NEWLINE = 0x0a;
 /** A position in the log is "INODE:OFFSET", so that it stays valid when the file is rotated. */
@@ -10,7 +10,7 @@ const POSITION = /^\d+:\d+$/;
  * Reads an agent's log file for the gateway. The position that the gateway has confirmed is kept in
  * FILE.position, so lines from an outage, or from just before a crash, are sent later.
  */
-export class LogReader {
+export class AgentLogReader {
   readonly #path: string;
   #confirmed: string;
   /** the position after the lines of the last answer */
@@ -67,11 +67,11 @@ async function linesOf(path: string, position?: string): Promise<LogLines | unde
     const [inode, offset] = position?.split(':') ?? [String(ino), '0'];
     const from = Number(offset);
     if (inode !== String(ino) || from > size) return undefined;
-    const buffer = Buffer.alloc(Math.min(MAX_LOG_BYTES, Number(size) - from));
+    const buffer = Buffer.alloc(Math.min(MAX_LOG_ANSWER_BYTES, Number(size) - from));
     await file.read(buffer, 0, buffer.length, from);
     const whole = buffer.lastIndexOf(NEWLINE) + 1;
-    if (whole === 0 && buffer.length === MAX_LOG_BYTES)
-      return { text: '', next: `${ino}:${from + MAX_LOG_BYTES}`, hasGap: true };
+    if (whole === 0 && buffer.length === MAX_LOG_ANSWER_BYTES)
+      return { text: '', next: `${ino}:${from + MAX_LOG_ANSWER_BYTES}`, hasGap: true };
     return { text: buffer.toString('utf8', 0, whole), next: `${ino}:${from + whole}` };
   } finally {
     await file.close();

@@ -17,7 +17,7 @@ import type { InProcessTransport } from '../../protocol/wire/in-process-transpor
 import { LinkClient } from '../../protocol/wire/link-client.ts';
 import {
   type DeferredEndpoint,
-  type LinkCounts,
+  type LinkRejectionCounts,
   LinkServer,
 } from '../../protocol/wire/link-server.ts';
 import { peerMessageValidator } from '../../protocol/wire/message-fields.ts';
@@ -30,11 +30,11 @@ import {
 import { decodeRaftGroups, encodeRaftGroups } from '../../protocol/wire/raft-frames.ts';
 import type { BlobMessage } from '../blobs/blobs.ts';
 import { hostUnreachableError } from '../blobs/sender.ts';
-import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';
-import type { LinkFaults } from './faults.ts';
+import type { ForwardedEntriesReply, PeerTransport } from '../interfaces.ts';
+import type { LinkFaultInjector } from './faults.ts';
 
 /** Settings of the connections to other agents, and the handlers of their messages. */
-export interface PeerOptions {
+export interface PeerLinksOptions {
   host: string;
   /** tcp endpoint to listen on */
   endpoint: string;
@@ -43,7 +43,7 @@ export interface PeerOptions {
   allowed: KeyAuthorizer;
   log: Logger;
   nearby?: InProcessTransport | undefined;
-  faults: LinkFaults;
+  faults: LinkFaultInjector;
   /** Interval of the heartbeats that this agent sends to other agents. */
   beatMs: number;
   /** How long to wait for the answer after forwarding log entries to the Raft leader's host. */
@@ -92,9 +92,9 @@ const ON_THIS_MACHINE = /^tcp:\/\/(127\.|\[::1\])/;
  * The links to all other agents. Each agent connects to each peer, and sends only on its own
  * connections.
  */
-export class PeerLinks implements Peers {
+export class PeerLinks implements PeerTransport {
   readonly host: string;
-  readonly #options: PeerOptions;
+  readonly #options: PeerLinksOptions;
   readonly #server: LinkServer;
   readonly #speakers: Map<string, HostIdentityClaim>;
   readonly #peers = new Map<string, Peer>();
@@ -107,7 +107,7 @@ export class PeerLinks implements Peers {
   #flushing = false;
 
   private constructor(
-    options: PeerOptions,
+    options: PeerLinksOptions,
     server: LinkServer,
     speakers: Map<string, HostIdentityClaim>,
   ) {
@@ -119,7 +119,7 @@ export class PeerLinks implements Peers {
   }
 
   /** Starts listening for other agents. Throws `port-taken`. */
-  static async listen(options: PeerOptions): Promise<PeerLinks> {
+  static async listen(options: PeerLinksOptions): Promise<PeerLinks> {
     const speakers = new Map<string, HostIdentityClaim>();
     let links: PeerLinks | undefined;
     const server = await LinkServer.listen({
@@ -152,7 +152,7 @@ export class PeerLinks implements Peers {
     return this.#server.endpoint;
   }
 
-  get counts(): LinkCounts {
+  get counts(): LinkRejectionCounts {
     return this.#server.counts;
   }
 

@@ -13,20 +13,25 @@ import { JSON_CHUNK_CHARS } from '../../protocol/log/chunked-json.ts';
 import type { LogEntry } from '../../protocol/log/entries.ts';
 import { parseEntry, parseLargeEntry } from '../../protocol/log/entry-codec.ts';
 import type { MemberAddress } from '../../protocol/wire/messages.ts';
-import type { ForwardedEntriesReply, StoredUpdate } from '../interfaces.ts';
+import type { ForwardedEntriesReply, RaftLogUpdate } from '../interfaces.ts';
 import {
   addedMemberAddress,
   encodeIdentity,
   encodeSnapshotData,
-  type GroupIdentity,
   type LoadedGroup,
   parseSnapshotData,
-  type SnapshotData,
+  type RaftGroupIdentity,
+  type RaftSnapshotContent,
 } from './identity.ts';
-import { isOnlyMember, MemberChange } from './member-change.ts';
-import type { GroupOptions, GroupStateMachine } from './options.ts';
+import { isOnlyMember, MembershipChanger } from './member-change.ts';
+import type { GroupStateMachine, RaftGroupOptions } from './options.ts';
 import { type ProposalsDependencies, RaftProposalTracker } from './proposals.ts';
-import { compressSnapshot, stoppedError, storedUpdateOf, toMemoryStorage } from './storage.ts';
+import {
+  compressSnapshot,
+  replicaStoppedError,
+  storedUpdateOf,
+  toMemoryStorage,
+} from './storage-conversion.ts';
 
 /**
  * In a new Raft group, the member with the lowest id keeps starting elections for this many ticks,
@@ -44,8 +49,8 @@ const YIELD_AFTER_MS = 4;
 export class RaftGroupMember {
   readonly kernel: string;
   readonly node: RaftNode;
-  readonly #options: GroupOptions;
-  readonly #identity: GroupIdentity;
+  readonly #options: RaftGroupOptions;
+  readonly #identity: RaftGroupIdentity;
   readonly #storage: MemoryStorage;
   readonly #machine: GroupStateMachine;
   readonly #proposals: RaftProposalTracker;
@@ -67,7 +72,7 @@ export class RaftGroupMember {
   #write: Promise<void> = Promise.resolve();
 
   constructor(
-    options: GroupOptions,
+    options: RaftGroupOptions,
     machine: GroupStateMachine,
     { identity, stored }: LoadedGroup,
   ) {
@@ -102,7 +107,7 @@ export class RaftGroupMember {
   }
 
   /** Restores the machine from the snapshot. Campaigns at once in a new or single-member group. */
-  start(data: SnapshotData | undefined): void {
+  start(data: RaftSnapshotContent | undefined): void {
     this.#restore(this.#storage.snapshot(), data);
     if (this.#freshTicks > 0 || isOnlyMember(this.node, this.member)) this.node.campaign();
     this.#pump();
@@ -228,7 +233,7 @@ export class RaftGroupMember {
 
   async changeMembers(add: MemberAddress | undefined, remove: number | undefined): Promise<void> {
     if (add !== undefined) this.#addresses.set(add.member, add.host);
-    await new MemberChange(this.#deps, this.#proposals).run(add, remove);
+    await new MembershipChanger(this.#deps, this.#proposals).run(add, remove);
   }
 
   /** Transfers leadership if this member has it. The transfer lapses if the target is silent. */
@@ -243,13 +248,13 @@ export class RaftGroupMember {
 
   /** Throws `replica-stopped` once nothing can be proposed here any more. */
   checkRunning(): void {
-    if (this.#stopped) throw stoppedError(this.kernel, 'its log takes no entries any more');
+    if (this.#stopped) throw replicaStoppedError(this.kernel, 'its log takes no entries any more');
   }
 
   /** Stops the group and keeps its log. Resolves when no write is pending. */
   async stop(): Promise<void> {
     if (!this.#stopped && !this.#pumping && this.#commitTicks > 0) this.#writeCommit();
-    this.#end(stoppedError(this.kernel, 'it was stopped'));
+    this.#end(replicaStoppedError(this.kernel, 'it was stopped'));
     await this.#write.catch(() => undefined);
   }
 
@@ -271,7 +276,9 @@ export class RaftGroupMember {
   #fail(error: unknown): void {
     if (this.#stopped) return;
     this.#options.log.error({ kernel: this.kernel, err: error }, 'a replica stopped');
-    this.#end(stoppedError(this.kernel, error instanceof Error ? error.message : String(error)));
+    this.#end(
+      replicaStoppedError(this.kernel, error instanceof Error ? error.message : String(error)),
+    );
     this.#machine.onFailed(error);
   }
 
@@ -329,7 +336,7 @@ export class RaftGroupMember {
     return (await this.#compact()) || ready.mustSync;
   }
 
-  #toDisk(update: StoredUpdate): Promise<void> {
+  #toDisk(update: RaftLogUpdate): Promise<void> {
     this.#write = this.#options.store.write(this.kernel, update);
     return this.#write;
   }
@@ -380,7 +387,7 @@ export class RaftGroupMember {
     this.#proposals.onApplied(entry.index, entry.term);
   }
 
-  #restore(snapshot: RaftSnapshot, data: SnapshotData | undefined): void {
+  #restore(snapshot: RaftSnapshot, data: RaftSnapshotContent | undefined): void {
     for (const { member, host } of data?.members ?? []) this.#addresses.set(member, host);
     this.#applied = snapshot.index;
     this.#entriesSinceSnapshot = 0;

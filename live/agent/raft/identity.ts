@@ -9,29 +9,29 @@ import {
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 import { parseInChunks, stringifyInChunks } from '../../protocol/log/chunked-json.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import { isKernelMeta } from '../../protocol/log/entry-shapes.ts';
+import { isKernelMeta } from '../../protocol/log/entry-validation.ts';
 import { isArrayOf, isCount, isObject, isText } from '../../protocol/log/value-checks.ts';
 import type { MemberAddress } from '../../protocol/wire/messages.ts';
-import type { LogStore, StoredGroup } from '../interfaces.ts';
+import type { RaftLogStore, StoredRaftGroup } from '../interfaces.ts';
 
 /** Format version of group identities, snapshot data and membership changes. */
 
 const FORMAT = 1;
 
 /** What a host stores to reopen a kernel's Raft group: its member id, the kernel and the peers. */
-export interface GroupIdentity {
+export interface RaftGroupIdentity {
   readonly member: MemberId;
   readonly meta: KernelMeta;
   /** Hosts of all known members that have not been removed. */
   readonly members: readonly MemberAddress[];
 }
 
-export function encodeIdentity({ member, meta, members }: GroupIdentity): string {
+export function encodeIdentity({ member, meta, members }: RaftGroupIdentity): string {
   return JSON.stringify({ v: FORMAT, member, meta, members });
 }
 
 /** Parses a Raft group's stored identity. Throws `log-corrupt` or `format-version`. */
-export function parseIdentity(kernel: string, text: string): GroupIdentity {
+export function parseIdentity(kernel: string, text: string): RaftGroupIdentity {
   const value = parse(text, `the identity of kernel ${kernel} on this host`);
   const { member, meta, members } = value;
   if (!isCount(member) || member < 1 || !isKernelMeta(meta) || !isArrayOf(members, isAddress))
@@ -40,7 +40,7 @@ export function parseIdentity(kernel: string, text: string): GroupIdentity {
 }
 
 /** A new group's initial state. A joining member starts with an empty configuration. */
-function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
+function freshGroup(identity: RaftGroupIdentity, joins: boolean): StoredRaftGroup {
   const voters = joins ? [] : identity.members.map(({ member }) => member);
   const snapshot: RaftSnapshot = {
     v: LOG_FORMAT,
@@ -53,24 +53,24 @@ function freshGroup(identity: GroupIdentity, joins: boolean): StoredGroup {
   return { identity: encodeIdentity(identity), hardState, snapshot, entries: [] };
 }
 
-/** Identifies a kernel's group in a LogStore. */
+/** Identifies a kernel's group in a RaftLogStore. */
 interface GroupPlace {
   readonly kernel: string;
-  readonly store: LogStore;
+  readonly store: RaftLogStore;
 }
 
-/** A group as loaded from, or created in, this host's LogStore. */
+/** A group as loaded from, or created in, this host's RaftLogStore. */
 export interface LoadedGroup {
-  readonly identity: GroupIdentity;
-  readonly stored: StoredGroup;
+  readonly identity: RaftGroupIdentity;
+  readonly stored: StoredRaftGroup;
   /** the stored snapshot, parsed; undefined for a log that has none yet */
-  readonly snapshot: SnapshotData | undefined;
+  readonly snapshot: RaftSnapshotContent | undefined;
 }
 
 /** Creates a new member's group. Durable when it resolves. */
 export async function createGroup(
   { kernel, store }: GroupPlace,
-  identity: GroupIdentity,
+  identity: RaftGroupIdentity,
   joins: boolean,
 ): Promise<LoadedGroup> {
   const stored = freshGroup(identity, joins);
@@ -87,13 +87,13 @@ export async function loadGroup({ kernel, store }: GroupPlace): Promise<LoadedGr
 }
 
 /** The content of a Raft snapshot: the members' addresses and the kernel's replicated state. */
-export interface SnapshotData {
+export interface RaftSnapshotContent {
   readonly members: readonly MemberAddress[];
   /** The KernelLogStateMachine's state, which is opaque here. */
   readonly state: unknown;
 }
 
-export function encodeSnapshotData({ members, state }: SnapshotData): Promise<string> {
+export function encodeSnapshotData({ members, state }: RaftSnapshotContent): Promise<string> {
   return stringifyInChunks({ v: FORMAT, members, state });
 }
 
@@ -101,7 +101,7 @@ export function encodeSnapshotData({ members, state }: SnapshotData): Promise<st
 export async function parseSnapshotData(
   kernel: string,
   data: Payload,
-): Promise<SnapshotData | undefined> {
+): Promise<RaftSnapshotContent | undefined> {
   if (data.length === 0) return undefined;
   const what = `a snapshot of kernel ${kernel}`;
   const value = await parseInChunks(textOf(data)).catch(() => Promise.reject(corrupt(what)));

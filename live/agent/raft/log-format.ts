@@ -9,14 +9,14 @@ import { encodedPayload } from '../../protocol/wire/raft-frames.ts';
  */
 
 /** The LevelDB keys under which one kernel's Raft log is stored. */
-export interface GroupKeys {
+export interface RaftGroupDbKeys {
   identity: string;
   hardState: string;
   snapshot: string;
   entry(index: number): string;
 }
 
-export function groupKeysOf(kernel: string): GroupKeys {
+export function groupKeysOf(kernel: string): RaftGroupDbKeys {
   return {
     identity: `i/${kernel}`,
     hardState: `h/${kernel}`,

@@ -6,9 +6,9 @@ import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { HardState, RaftEntry } from '../../../core/raft/index.ts';
-import { assertReadable } from '../../../core/raft/log/entry.ts';
-import { isDiskFull, withDiskReserve } from '../../../util/files/disk-reserve.ts';
-import type { LogStore, StoredGroup, StoredUpdate } from '../interfaces.ts';
+import { assertLogFormatSupported } from '../../../core/raft/log/entry.ts';
+import { isDiskFull, retryWithDiskBallast } from '../../../util/files/disk-ballast.ts';
+import type { RaftLogStore, RaftLogUpdate, StoredRaftGroup } from '../interfaces.ts';
 import {
   decodeStoredEntry,
   decodeStoredSnapshot,
@@ -50,7 +50,7 @@ interface Waiting {
  * Stores the logs of all groups of a host in one LevelDB. Writes from one event loop iteration, and
  * those that arrive while the disk is busy, share a batch and a sync.
  */
-export class LevelDbLogStore implements LogStore {
+export class LevelDbLogStore implements RaftLogStore {
   readonly #folder: string;
   readonly #log: Logger;
   /** While it has operations, `#failed` is true, so that no read misses them. */
@@ -98,7 +98,7 @@ export class LevelDbLogStore implements LogStore {
     log: Logger,
     waitsForRoom: WaitsForRoom = () => false,
   ): Promise<LevelDbLogStore> {
-    const db = await withDiskReserve(folder, () => openDatabase(folder));
+    const db = await retryWithDiskBallast(folder, () => openDatabase(folder));
     const overflow = await DiskFullOverflowFile.open(folder).catch(async (error) => {
       await db.close();
       throw error;
@@ -116,12 +116,12 @@ export class LevelDbLogStore implements LogStore {
     return keys.map(kernelIdOfKey);
   }
 
-  async load(kernel: string): Promise<StoredGroup | undefined> {
+  async load(kernel: string): Promise<StoredRaftGroup | undefined> {
     await this.#settled();
     return this.#read(() => this.#load(kernel));
   }
 
-  async #load(kernel: string): Promise<StoredGroup | undefined> {
+  async #load(kernel: string): Promise<StoredRaftGroup | undefined> {
     const keys = groupKeysOf(kernel);
     const [identity, hardState, snapshot] = await this.#db.getMany([
       keys.identity,
@@ -137,7 +137,8 @@ export class LevelDbLogStore implements LogStore {
     for (let at = 1; at < found.length; at++)
       if (found[at]!.index !== found[at - 1]!.index + 1 || found[at]!.term < found[at - 1]!.term)
         throw logCorruptError(where, `entry ${found[at - 1]!.index + 1} is missing`);
-    for (const { v } of base === undefined ? found : [...found, base]) assertReadable(v, where);
+    for (const { v } of base === undefined ? found : [...found, base])
+      assertLogFormatSupported(v, where);
     // Entries covered by the snapshot were kept only for lagging members. Skip them on load.
     const entries = found.filter(({ index }) => index > (base?.index ?? 0));
     const first = (base?.index ?? 0) + 1;
@@ -156,7 +157,7 @@ export class LevelDbLogStore implements LogStore {
     };
   }
 
-  async create(kernel: string, group: StoredGroup): Promise<void> {
+  async create(kernel: string, group: StoredRaftGroup): Promise<void> {
     const before = this.#known.get(kernel);
     if (before !== undefined) this.#dropEntries(kernel, before, before.first);
     const known = { first: (group.snapshot?.index ?? 0) + 1, terms: [], broken: false };
@@ -168,7 +169,7 @@ export class LevelDbLogStore implements LogStore {
     return this.write(kernel, { identity, hardState, entries, ...base, mustSync: true });
   }
 
-  write(kernel: string, update: StoredUpdate): Promise<void> {
+  write(kernel: string, update: RaftLogUpdate): Promise<void> {
     const known = this.#known.get(kernel);
     if (known === undefined || known.broken)
       return Promise.reject(failed(`the log of kernel ${kernel} was closed by a failed write`));
@@ -213,7 +214,7 @@ export class LevelDbLogStore implements LogStore {
     await this.#db.close();
   }
 
-  #queue(kernel: string, known: Known, update: StoredUpdate): void {
+  #queue(kernel: string, known: Known, update: RaftLogUpdate): void {
     const keys = groupKeysOf(kernel);
     const { identity, hardState, snapshot, restored, entries, compactTo } = update;
     const put = (key: string, value: Buffer): void => {
@@ -294,7 +295,9 @@ export class LevelDbLogStore implements LogStore {
   ): Promise<void> {
     for (; ; await sleep(FULL_DISK_RETRY_MS))
       try {
-        return await withDiskReserve(this.#folder, () => this.#writeOrOverflow(operations, sync));
+        return await retryWithDiskBallast(this.#folder, () =>
+          this.#writeOrOverflow(operations, sync),
+        );
       } catch (error) {
         const all = [...waiting, ...this.#waiting];
         const failing = all.filter(({ kernel }) => !this.#waitsForRoom(kernel));
@@ -354,7 +357,7 @@ export class LevelDbLogStore implements LogStore {
 
   /** Keeps the database open while `read` runs, even if another group's write fails meanwhile. */
   async #read<T>(read: () => Promise<T>): Promise<T> {
-    while (this.#failed) await withDiskReserve(this.#folder, () => this.#usable());
+    while (this.#failed) await retryWithDiskBallast(this.#folder, () => this.#usable());
     const reading = read();
     this.#reads.add(reading);
     return reading.finally(() => this.#reads.delete(reading));
@@ -402,7 +405,7 @@ function writeBatch(db: Database, operations: LevelDbOperation[], sync: boolean)
   return batch.write({ sync });
 }
 
-function onlyHardState({ identity, snapshot, entries, compactTo }: StoredUpdate): boolean {
+function onlyHardState({ identity, snapshot, entries, compactTo }: RaftLogUpdate): boolean {
   if (identity !== undefined || snapshot !== undefined || compactTo !== undefined) return false;
   return entries === undefined || entries.length === 0;
 }

@@ -21,7 +21,7 @@ export function isOnlyMember({ config }: RaftNode, member: number): boolean {
 }
 
 /** Changes a group's membership in steps, skipping those that are already done. */
-export class MemberChange {
+export class MembershipChanger {
   readonly #deps: ProposalsDependencies;
   readonly #proposals: RaftProposalTracker;
   readonly #deadline: number;

@@ -1,7 +1,7 @@
-import type { RaftLimits, RoleStatus } from '../../../core/raft/index.ts';
-import { limitDefaultsOf } from '../../protocol/limits.ts';
+import type { RaftLimits, RaftRoleStatus } from '../../../core/raft/index.ts';
+import { limitDefaultsOf } from '../../protocol/limit-definitions.ts';
 import type { LogEntry } from '../../protocol/log/entries.ts';
-import type { LogStore, Peers } from '../interfaces.ts';
+import type { PeerTransport, RaftLogStore } from '../interfaces.ts';
 
 /** The subset of pino's logger that is needed here. */
 export interface Logger {
@@ -34,10 +34,10 @@ const LOG = {
 
 const DEFAULTS = limitDefaultsOf(LOG);
 /** Timeouts and size limits of a kernel's Raft log. */
-export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
+export type RaftGroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
 
 /** The default limits of a kernel's log, overridden by `given`. */
-export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
+export function resolveRaftGroupLimits(given: Partial<typeof DEFAULTS> = {}): RaftGroupLimits {
   const limits = { ...DEFAULTS, ...given };
   const raft = {
     electionTicks: limits.electionTicks,
@@ -51,7 +51,7 @@ export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {
   return { ...limits, raft };
 }
 
-export const GROUP_LIMITS = groupLimits();
+export const RAFT_GROUP_LIMITS = resolveRaftGroupLimits();
 
 /** The state machine that a Group drives. The group's loop makes all calls, in log order. */
 export interface GroupStateMachine {
@@ -60,7 +60,7 @@ export interface GroupStateMachine {
   snapshot(): unknown;
   /** Restores the result of `snapshot` from any member. Undefined means the initial state. */
   restore(state: unknown): void;
-  onRole(status: RoleStatus): void;
+  onRole(status: RaftRoleStatus): void;
   /** Proposals have been pending for `lostQuorumMs` without any commit. */
   onLostQuorum(): void;
   /** The group has stopped for good. */
@@ -68,14 +68,14 @@ export interface GroupStateMachine {
 }
 
 /** Dependencies and limits of one kernel's Raft member on this host. */
-export interface GroupOptions {
+export interface RaftGroupOptions {
   readonly kernel: string;
-  readonly store: LogStore;
-  readonly peers: Peers;
+  readonly store: RaftLogStore;
+  readonly peers: PeerTransport;
   /** Returns a random number in [0, 1), for Raft's election timeouts. */
   readonly random: () => number;
   /** Monotonic clock, in ms. */
   readonly now: () => number;
   readonly log: Logger;
-  readonly limits: GroupLimits;
+  readonly limits: RaftGroupLimits;
 }

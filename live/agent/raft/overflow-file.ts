@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { BallastFile, isDiskFull } from '../../../util/files/disk-reserve.ts';
+import { BallastFile, isDiskFull } from '../../../util/files/disk-ballast.ts';
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 
 export type LevelDbOperation =

@@ -8,17 +8,17 @@ import {
 import { isLargeJson } from '../../protocol/log/chunked-json.ts';
 import type { LogEntry } from '../../protocol/log/entries.ts';
 import { checkEntry, encodeEntry, encodeLargeEntries } from '../../protocol/log/entry-codec.ts';
-import { isEntry } from '../../protocol/log/entry-shapes.ts';
-import type { ForwardedEntriesReply, Peers } from '../interfaces.ts';
-import type { GroupLimits } from './options.ts';
+import { isEntry } from '../../protocol/log/entry-validation.ts';
+import type { ForwardedEntriesReply, PeerTransport } from '../interfaces.ts';
+import type { RaftGroupLimits } from './options.ts';
 
 /** The parts of a Group that Proposals uses. */
 export interface ProposalsDependencies {
   readonly kernel: string;
   readonly node: RaftNode;
-  readonly peers: Peers;
+  readonly peers: PeerTransport;
   readonly now: () => number;
-  readonly limits: GroupLimits;
+  readonly limits: RaftGroupLimits;
   /** host of a member, undefined when not known */
   hostOf(member: number): string | undefined;
   /** Makes the group persist, send and apply whatever the Raft node has pending. */

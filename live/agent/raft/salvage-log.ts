@@ -1,17 +1,17 @@
 import { basename, format, parse } from 'node:path';
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import { fileBlobsOf } from '../../protocol/log/delta.ts';
-import { derivedId } from '../../protocol/log/derived-id.ts';
+import { deterministicKernelId } from '../../protocol/log/derived-id.ts';
 import type { Blob, KernelMeta } from '../../protocol/log/entries.ts';
 import { NO_PINS } from '../../protocol/log/process-pins.ts';
 import type { KernelReport } from '../../protocol/wire/messages.ts';
-import type { LogStore } from '../interfaces.ts';
-import { createSingleMemberGroup, replayLocalLog } from './recover.ts';
+import type { RaftLogStore } from '../interfaces.ts';
+import { createSingleMemberGroup, replayLocalLog } from './recover-from-local-log.ts';
 
 /** The host on which a replaced log becomes a kernel of its own. */
-export interface SalvageHost {
+export interface SalvageDependencies {
   readonly host: string;
-  readonly logs: LogStore;
+  readonly logs: RaftLogStore;
   /** Gives the new kernel `to` these files of the replaced one. */
   share(to: string, files: readonly Blob[]): Promise<void>;
 }
@@ -30,7 +30,7 @@ export function mayBeLastCopy(
 ): boolean {
   const isAlone = members.length === 1 && members[0]!.member === member;
   if (!isAlone && member >= (recovered?.member ?? 0)) return false;
-  return meta.language === 'python' && !meta.visits && meta.sessionType !== JOB_SESSION;
+  return meta.language === 'python' && !meta.visits && meta.sessionType !== JOB_SESSION_ID;
 }
 
 /**
@@ -39,7 +39,7 @@ export function mayBeLastCopy(
  * successor lacks.
  */
 export async function salvageLogAsNewKernel(
-  { host, logs, share }: SalvageHost,
+  { host, logs, share }: SalvageDependencies,
   { kernel, member }: KernelReport,
   { isUnknown, recovered }: ReplacementLogInfo,
 ): Promise<string | undefined> {
@@ -70,7 +70,7 @@ function metaOf(original: KernelMeta, member: number, host: string): KernelMeta 
   const { KERNEL_ID: _id, ...env } = original.env;
   return {
     ...original,
-    kernel: derivedId('copy', original.kernel, member),
+    kernel: deterministicKernelId('copy', original.kernel, member),
     replicas: 1,
     setAsideFrom: original.kernel,
     env,

@@ -2,18 +2,18 @@ import { runInBackground } from '../../../util/async/background.ts';
 import { LAST_OUTPUT_SEPARATOR } from '../../protocol/exit-diagnosis.ts';
 import { isIPythonResultName } from '../../protocol/log/delta.ts';
 import type { CellTimings, StartEntry } from '../../protocol/log/entries.ts';
-import { shortagePins } from '../../protocol/log/losses.ts';
 import {
-  knownLosses,
+  lossesAndCaveats,
   pickPinFields,
   pinReason,
   unsavedCellsText,
 } from '../../protocol/log/process-pins.ts';
-import type { KernelDevices } from '../gpu/kernel-devices.ts';
+import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
+import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
 import type { CellRunRequest } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
-import type { CellGpuParameters } from '../supervisor/runner.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { CellGpuParameters } from '../supervisor/supervisor.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { CollectChangesOptions, StateCommitter } from './state-committer.ts';
 import type { ReplicaStateTable } from './state-table.ts';
@@ -25,7 +25,7 @@ export interface DeferredSavesDependencies {
   readonly table: ReplicaStateTable;
   readonly changes: StateCommitter;
   readonly verifier: SavedStateVerifier;
-  readonly devices: KernelDevices;
+  readonly devices: KernelGpuHandle;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
@@ -63,7 +63,7 @@ export class DeferredSaves {
   get held(): string {
     const { table, verifier } = this.#deps;
     const unreplicated = table.log.unreplicated.filter(({ name }) => !isIPythonResultName(name));
-    return knownLosses({ ...pickPinFields(table.log), unreplicated })[0] ?? verifier.problem;
+    return lossesAndCaveats({ ...pickPinFields(table.log), unreplicated })[0] ?? verifier.problem;
   }
 
   /** Builds the Python helper's parameters for a cell: its GPUs, and when to save its changes. */
@@ -146,7 +146,7 @@ export class DeferredSaves {
     const { slowSaveMs, saveShare, saveIdleMs } = this.#deps.limits;
     if (slowSaveMs === 0 || this.#saveMs <= slowSaveMs || !this.#lags) return true;
     // A user who makes room, or deletes what did not fit, expects saving to resume.
-    if (shortagePins(this.#deps.table.log).length > 0) return true;
+    if (diskOrMemoryPins(this.#deps.table.log).length > 0) return true;
     const isEarned = saveShare * this.#ranMs >= this.#saveMs;
     return isEarned || this.#insistMs > 0 || this.#deps.now() >= this.#lastCellAt + saveIdleMs;
   }

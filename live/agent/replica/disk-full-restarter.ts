@@ -2,9 +2,9 @@ import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
-import type { Replicas } from './replicas.ts';
+import type { HostReplicas } from './host-replicas.ts';
 
-type Stopped = Pick<Replicas, 'stopped' | 'restartStopped'>;
+type Stopped = Pick<HostReplicas, 'stopped' | 'restartStopped'>;
 
 /** Reopens the replicas that a full disk has stopped, once there is space again. */
 export class DiskFullRestarter {

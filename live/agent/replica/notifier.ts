@@ -1,10 +1,10 @@
 import type { AgentNotification } from '../../protocol/wire/messages.ts';
-import type { NotifyGateway, Peers } from '../interfaces.ts';
+import type { NotifyGateway, PeerTransport } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 
 export interface NotifierDependencies {
   readonly group: Pick<RaftGroupMember, 'node' | 'leaderHost'>;
-  readonly peers: Peers;
+  readonly peers: PeerTransport;
   readonly notify: NotifyGateway;
   readonly now: () => number;
 }

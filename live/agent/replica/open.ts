@@ -2,9 +2,9 @@ import { randomInt } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
 import type { NewReplicaOptions, ReplicaOpener } from '../agent-options.ts';
 import type { OutputBufferLimits } from '../kernel/limits.ts';
-import { KernelOutputs } from '../kernel/numbered-outputs.ts';
+import { KernelOutputBuffer } from '../kernel/output-buffer.ts';
 import { createGroup, loadGroup } from '../raft/identity.ts';
-import { type GroupLimits, groupLimits } from '../raft/options.ts';
+import { type RaftGroupLimits, resolveRaftGroupLimits } from '../raft/options.ts';
 import { REPLICA_LIMITS, type ReplicaLimits, type ReplicaOptions } from './options.ts';
 import { KernelReplica } from './replica.ts';
 
@@ -17,14 +17,14 @@ const RANDOM_STEPS = 2 ** 47;
  * Returns the function with which an agent creates or reopens its replicas, using the real clock
  * and random numbers.
  */
-export function replicaOpener(
-  limits: Partial<ReplicaLimits & OutputBufferLimits & GroupLimits> = {},
+export function createReplicaOpener(
+  limits: Partial<ReplicaLimits & OutputBufferLimits & RaftGroupLimits> = {},
 ): ReplicaOpener {
   return async ({ outputs, ...parts }, fresh) => {
     const options: ReplicaOptions = {
       ...parts,
-      limits: { ...REPLICA_LIMITS, group: groupLimits(limits), ...limits },
-      outputs: new KernelOutputs(outputs, 0, limits),
+      limits: { ...REPLICA_LIMITS, group: resolveRaftGroupLimits(limits), ...limits },
+      outputs: new KernelOutputBuffer(outputs, 0, limits),
       random: () => randomInt(RANDOM_STEPS) / RANDOM_STEPS,
       now: () => performance.now(),
     };

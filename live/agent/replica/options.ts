@@ -1,9 +1,13 @@
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { limitDefaultsOf, limitsToOptions, ZERO_ALLOWED_BOUNDS } from '../../protocol/limits.ts';
-import type { ReplicaParts } from '../agent-options.ts';
-import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts';
+import {
+  limitDefaultsOf,
+  limitsToOptions,
+  ZERO_ALLOWED_BOUNDS,
+} from '../../protocol/limit-definitions.ts';
+import type { AgentReplicaDependencies } from '../agent-options.ts';
+import { type Logger, RAFT_GROUP_LIMITS, type RaftGroupLimits } from '../raft/options.ts';
 import { SUPERVISOR_LIMITS, SUPERVISOR_OPTION_SPECS } from '../supervisor/options.ts';
-import type { SupervisorDependencies } from '../supervisor/runner.ts';
+import type { SupervisorDependencies } from '../supervisor/supervisor.ts';
 
 const KERNEL = {
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
@@ -60,9 +64,12 @@ const KERNEL = {
 
 const DEFAULTS = { ...limitDefaultsOf(KERNEL), ...SUPERVISOR_LIMITS };
 /** Timeouts and size limits of a replica, including those of its supervisor and its Raft log. */
-export type ReplicaLimits = typeof DEFAULTS & { readonly group: GroupLimits };
-export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: GROUP_LIMITS };
-export const REPLICA_OPTIONS = limitsToOptions('kernel', { ...SUPERVISOR_OPTION_SPECS, ...KERNEL });
+export type ReplicaLimits = typeof DEFAULTS & { readonly group: RaftGroupLimits };
+export const REPLICA_LIMITS: ReplicaLimits = { ...DEFAULTS, group: RAFT_GROUP_LIMITS };
+export const REPLICA_LIMIT_OPTIONS = limitsToOptions('kernel', {
+  ...SUPERVISOR_OPTION_SPECS,
+  ...KERNEL,
+});
 
 /** A kernel's output message with its sequence number, as sent to the gateway. */
 export interface NumberedKernelOutput {
@@ -73,8 +80,8 @@ export interface NumberedKernelOutput {
   readonly message: JupyterMessage;
 }
 
-/** Numbers and buffers one kernel's outputs; see KernelOutputs. */
-export interface ReplicaOutputs {
+/** Numbers and buffers one kernel's outputs; see KernelOutputBuffer. */
+export interface ReplicaOutputBuffer {
   readonly next: number;
   readonly first: number;
   readonly seen: number;
@@ -88,9 +95,9 @@ export interface ReplicaOutputs {
 }
 
 /** A replica's dependencies: those from its agent, plus its own clock and outputs. */
-export interface ReplicaOptions extends Omit<ReplicaParts, 'log' | 'outputs'> {
+export interface ReplicaOptions extends Omit<AgentReplicaDependencies, 'log' | 'outputs'> {
   readonly log: Logger;
-  readonly outputs: ReplicaOutputs;
+  readonly outputs: ReplicaOutputBuffer;
   /** Returns a random number in [0, 1), for Raft's election timeouts. */
   readonly random: () => number;
   /** Returns the time in ms, on the same monotonic clock as `Peers.lastContact`. */

@@ -1,10 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
-import { type GuestReply, isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { type GuestReplyMetadata, isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
 import { decodeUtf8, encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { streamNote, withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote, withSenderPrefix } from '../../protocol/jupyter/user-notes.ts';
 import type {
   AbortEntry,
   AbortReason,
@@ -13,7 +13,7 @@ import type {
   LogEntry,
   StartEntry,
 } from '../../protocol/log/entries.ts';
-import type { Peers } from '../interfaces.ts';
+import type { PeerTransport } from '../interfaces.ts';
 import { textOnlyCellMessages } from '../kernel/connection/cell-request.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -28,7 +28,7 @@ import type { TickTimers } from './tick-timers.ts';
 export interface OutcomeCommitterDependencies {
   readonly kernel: string;
   readonly group: RaftGroupMember;
-  readonly peers: Peers;
+  readonly peers: PeerTransport;
   readonly table: ReplicaStateTable;
   readonly changes: StateCommitter;
   readonly outputs: OutputForwarder;
@@ -155,7 +155,7 @@ export class CellOutcomeCommitter {
   #forGuest(reply: EndEntry['reply'], undone?: UndoCommandResult['forGuest']): EndEntry['reply'] {
     const { running, resets } = this.#deps.table.log;
     if (running === undefined || !(undone || isFromGuestClient(running.submit))) return reply;
-    const nbos: GuestReply = { restarts: resets, ...undone };
+    const nbos: GuestReplyMetadata = { restarts: resets, ...undone };
     const metadata = JSON.stringify({ ...parseObject(encodeUtf8(reply.metadata)), nbos });
     return { ...reply, metadata };
   }
@@ -167,7 +167,7 @@ export class CellOutcomeCommitter {
     const { kernel, table, outputs } = this.#deps;
     const text = `your latest cells are not saved: ${message}. Cells go on, but a crash or a shutdown can lose their changes. Saving resumes when there is room.`;
     outputs.add(
-      streamNote('variables', text, encodeUtf8(table.log.running!.submit.header), kernel),
+      buildStreamNote('variables', text, encodeUtf8(table.log.running!.submit.header), kernel),
     );
   }
 

@@ -1,11 +1,11 @@
 import { runInBackground } from '../../../util/async/background.ts';
-import { readField } from '../../protocol/jupyter/fields.ts';
+import { readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
 import { jupyterMessageToFrames } from '../../protocol/wire/codec.ts';
 import type { NotifyGateway, OutputBackpressure } from '../interfaces.ts';
 import type { Logger } from '../raft/options.ts';
-import type { NumberedKernelOutput, ReplicaOutputs } from './options.ts';
+import type { NumberedKernelOutput, ReplicaOutputBuffer } from './options.ts';
 
 /** How many recent cells are remembered for attributing late output from their threads. */
 const CELLS_KEPT = 16;
@@ -13,7 +13,7 @@ const CELLS_KEPT = 16;
 export interface OutputForwarderDependencies {
   readonly kernel: string;
   readonly member: number;
-  readonly outputs: ReplicaOutputs;
+  readonly outputs: ReplicaOutputBuffer;
   readonly notify: NotifyGateway;
   readonly room: OutputBackpressure;
   readonly log: Logger;

@@ -1,23 +1,23 @@
-import { isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
 import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import {
   type Delta,
   type EndEntry,
   type KernelMeta,
   type StateUnit,
-  UNFINISHED_FORK,
+  UNFINISHED_FORK_SESSION_TYPE,
 } from '../../protocol/log/entries.ts';
 import type { HistoryCommand } from '../../protocol/log/history-command.ts';
-import type { BorrowedVariables } from '../../protocol/wire/messages.ts';
+import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import { verifyBlobHashes } from '../blobs/hash-cache.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
-import type { Supervisor } from '../supervisor/runner.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import { waitForFollowingCells } from '../undo/accidental-undo.ts';
-import { keepVerificationWarning, prepareUndo } from '../undo/before-cell.ts';
 import { runUndoCommand } from '../undo/commands.ts';
 import { importsToPreload } from '../undo/preload-imports.ts';
-import { type SuccessorDependencies, SuccessorProcess } from '../undo/successor.ts';
+import { saveBeforeCellForUndo, warningAfterKeepCheck } from '../undo/save-before-cell.ts';
+import { type SuccessorDependencies, UndoSuccessorProcess } from '../undo/successor-process.ts';
 import type { DeferredSaves } from './deferred-saves.ts';
 import type { ReplicaOptions } from './options.ts';
 import type { ReplicaStateTable } from './state-table.ts';
@@ -48,9 +48,9 @@ export interface ReplicaUndoDependencies
  * One replica's part in `%undo`, `%restore` and `%keep`: runs them, verifies kept states, and has
  * processes ready that an undo or a fork can take.
  */
-export class ReplicaUndo {
+export class ReplicaUndoController {
   readonly #deps: ReplicaUndoDependencies;
-  readonly #successor: SuccessorProcess;
+  readonly #successor: UndoSuccessorProcess;
   /** the last cell that got a warning about undo, so that no cell is warned twice */
   #lastWarned = -1;
   /** the name that `%keep` gave the current state, until that state is verified */
@@ -60,12 +60,12 @@ export class ReplicaUndo {
   /** true while a committed undo replaces the process */
   #isUndoing = false;
   /** another notebook's variables, until the `%restore` in this cell has ended */
-  #borrowed: { cell: number; state: BorrowedVariables } | undefined;
+  #borrowed: { cell: number; state: OtherNotebookVariables } | undefined;
 
   constructor(deps: ReplicaUndoDependencies) {
     const { options, verifier } = deps;
     this.#deps = deps;
-    this.#successor = new SuccessorProcess({
+    this.#successor = new UndoSuccessorProcess({
       ...deps,
       memory: options.memory,
       ensure: async (units) => {
@@ -112,7 +112,7 @@ export class ReplicaUndo {
     const { cell } = supervisor.state;
     let warning = await this.#verifyKept();
     if (cell && isFromGuestClient(cell.submit))
-      warning += await prepareUndo({ table, saving: backlog }, isSaved());
+      warning += await saveBeforeCellForUndo({ table, saving: backlog }, isSaved());
     if (cell === undefined || cell !== supervisor.state.cell) return;
     if (cell.start.cell === this.#lastWarned) return;
     if (warning !== '') this.#lastWarned = cell.start.cell;
@@ -139,14 +139,14 @@ export class ReplicaUndo {
     this.wishForPreloading(isOfPresentState);
   }
 
-  borrow(cell: number, state: BorrowedVariables): void {
+  borrow(cell: number, state: OtherNotebookVariables): void {
     this.#borrowed = { cell, state };
   }
 
   /** Takes the process that was started in advance for the current undo or new fork, if any. */
   takeProcess(isFirst: boolean): KernelRuntime | undefined {
     if (this.#isUndoing) return this.#successor.take() ?? this.#takePreloaded();
-    const isNewFork = isFirst && this.#deps.meta().sessionType === UNFINISHED_FORK;
+    const isNewFork = isFirst && this.#deps.meta().sessionType === UNFINISHED_FORK_SESSION_TYPE;
     return isNewFork ? this.#takePreloaded() : undefined;
   }
 
@@ -186,7 +186,7 @@ export class ReplicaUndo {
     if (name === undefined) return '';
     await verifier.verify();
     if (supervisor.state.cell !== undefined) this.#keptName = undefined;
-    return keepVerificationWarning(table.log, name, verifier.problem);
+    return warningAfterKeepCheck(table.log, name, verifier.problem);
   }
 
   #replaceProcess(): void {

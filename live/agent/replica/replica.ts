@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { NO_MEMBER, type RaftMessage, type RoleStatus } from '../../../core/raft/index.ts';
+import { NO_MEMBER, type RaftMessage, type RaftRoleStatus } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { readField } from '../../protocol/jupyter/fields.ts';
-import { isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { OpenPrompt } from '../../protocol/jupyter/open-prompt.ts';
-import { type NoteKind, streamNote } from '../../protocol/jupyter/user-notes.ts';
+import { PendingInputPrompt } from '../../protocol/jupyter/pending-input-prompt.ts';
+import { buildStreamNote, type NoteKind } from '../../protocol/jupyter/user-notes.ts';
 import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type {
   AbortEntry,
@@ -20,32 +20,35 @@ import type {
   StateUnit,
 } from '../../protocol/log/entries.ts';
 import type { EntryApplyResult, KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { allUnsavedStateText, unsavedForShortageText } from '../../protocol/log/losses.ts';
 import {
   isPinned,
-  keepLevelOf,
+  maxPinKeepLevel,
   pinReason,
   unsavedCellsText,
   unsavedStateText,
 } from '../../protocol/log/process-pins.ts';
+import {
+  allUnsavedStateText,
+  unsavedForShortageText,
+} from '../../protocol/log/state-loss-texts.ts';
 import { MAX_LAST_SAVE_MS } from '../../protocol/shutdown-timeouts.ts';
 import { jupyterMessageToFrames } from '../../protocol/wire/codec.ts';
 import { MAX_VACATE_MS } from '../../protocol/wire/gpu-memory.ts';
 import type {
   AgentFault,
-  BorrowedVariables,
   FingerprintRequest,
   ForkedState,
-  ForkSource,
+  ForkPointOptions,
   KernelReport,
   MemberAddress,
+  OtherNotebookVariables,
   ReplicaHeartbeat,
   ResumeAnswer,
-  SaveAnswer,
-  StateReport,
+  SaveCheckAnswer,
+  SavedStateReport,
   SuspendAnswer,
 } from '../../protocol/wire/messages.ts';
-import { DeviceGuard } from '../gpu/device-guard.ts';
+import { GpuAccessGuard } from '../gpu/gpu-access-guard.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from '../interfaces.ts';
 import type { GpuMemoryService } from '../kernel/memory-requests/request.ts';
 import type { KernelEvents, PortBridge } from '../kernel/runtime.ts';
@@ -53,26 +56,26 @@ import { RaftGroupMember } from '../raft/group.ts';
 import type { LoadedGroup } from '../raft/identity.ts';
 import type { GroupStateMachine } from '../raft/options.ts';
 import { isolatedForMs } from '../supervisor/fence.ts';
-import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
-import { isCellInProcess, type SupervisedCell } from '../supervisor/state.ts';
+import { hasProcessBegunCell, type SupervisedCell } from '../supervisor/state.ts';
 import type {
   ClientChannel,
   ProcessEvent,
   SupervisedProcess,
 } from '../supervisor/supervised-process.ts';
+import { Supervisor, type SupervisorDependencies } from '../supervisor/supervisor.ts';
 import { forkedState } from '../undo/fork.ts';
 import { DeferredSaves } from './deferred-saves.ts';
-import { evacuateLastCopy } from './last-copy.ts';
+import { evacuateLastCopy } from './evacuate-last-copy.ts';
 import { AppliedEntryNotifier } from './notifier.ts';
 import type { ReplicaOptions } from './options.ts';
 import { CellOutcomeCommitter } from './outcome-committer.ts';
 import { OutputForwarder } from './output-forwarder.ts';
-import { ReplicaUndo } from './replica-undo.ts';
+import { ReplicaUndoController } from './replica-undo.ts';
 import { ReplicaReporter } from './report.ts';
-import { StoreSaveScheduler } from './saving.ts';
 import { AGENT_STOP_NOTE, noteAfterAgentStop } from './shutdown-interrupt.ts';
 import { StateCommitter } from './state-committer.ts';
 import { ReplicaStateTable } from './state-table.ts';
+import { StoreSaveScheduler } from './store-save-scheduler.ts';
 import { TickTimers } from './tick-timers.ts';
 import { SavedStateVerifier } from './verifier.ts';
 
@@ -107,7 +110,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly #outputs: OutputForwarder;
   readonly #changes: StateCommitter;
   readonly #verifier: SavedStateVerifier;
-  readonly #undo: ReplicaUndo;
+  readonly #undo: ReplicaUndoController;
   readonly #backlog: DeferredSaves;
   readonly #decider: CellOutcomeCommitter;
   readonly #saving: StoreSaveScheduler;
@@ -115,7 +118,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   readonly #ticks: TickTimers;
   readonly #notifier: AppliedEntryNotifier;
   readonly #faults: SupervisedCell['fault'][] = [];
-  readonly #prompt = new OpenPrompt();
+  readonly #prompt = new PendingInputPrompt();
   #dead = false;
   /** true once this replica's cell was interrupted because the agent or Docker is stopping */
   #isStopping = false;
@@ -165,7 +168,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       makeTemporary: (niced, onOutOfMemory) =>
         new Supervisor({
           ...supervised,
-          devices: new DeviceGuard(0, undefined, log).devicesOf(kernel),
+          devices: new GpuAccessGuard(0, undefined, log).devicesOf(kernel),
           make: (_, events) => {
             const died = (exit: string, isOutOfMemory?: boolean): void => {
               events.died(exit);
@@ -185,7 +188,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     });
     this.#verifier = verifier;
     this.#backlog = new DeferredSaves({ ...deps, devices, verifier, changes: this.#changes });
-    this.#undo = new ReplicaUndo({
+    this.#undo = new ReplicaUndoController({
       ...deps,
       options,
       supervisor: this.#supervisor,
@@ -294,7 +297,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   }
 
   get #isCellInProcess(): boolean {
-    return isCellInProcess(this.#supervisor.state);
+    return hasProcessBegunCell(this.#supervisor.state);
   }
 
   get #isSaved(): boolean {
@@ -468,7 +471,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
   #say(kind: NoteKind, text: string): void {
     const header = this.#log.running?.submit.header;
     if (text !== '' && header !== undefined)
-      this.#outputs.add(streamNote(kind, text, encodeUtf8(header), this.kernel));
+      this.#outputs.add(buildStreamNote(kind, text, encodeUtf8(header), this.kernel));
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
@@ -522,7 +525,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     else if (lost) this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
   }
 
-  onRole({ role }: RoleStatus): void {
+  onRole({ role }: RaftRoleStatus): void {
     this.#saving.onRole();
     if (role !== 'leader' || this.#log.meta !== undefined) return;
     const created = this.#group.propose([{ v: 1, type: 'create', meta: this.#meta }]);
@@ -698,7 +701,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     force = false,
     keepLevel = Number.POSITIVE_INFINITY,
     isClosed = false,
-  ): Promise<StateReport | undefined> {
+  ): Promise<SavedStateReport | undefined> {
     const keeps = this.#isExecutor && !this.#meta.visits;
     if (keeps && this.#cell === undefined) {
       const { nextAttempt } = this.#log;
@@ -709,7 +712,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       // Keep the process if the gateway has given up waiting and started another cell meanwhile.
       if (this.#log.nextAttempt !== nextAttempt)
         throw new NbosError('change-refused', 'a cell has started meanwhile');
-      if (keepLevelOf(this.#log) > keepLevel) return this.#reporter.state();
+      if (maxPinKeepLevel(this.#log) > keepLevel) return this.#reporter.state();
     }
     this.#options.preloader?.forget(this.kernel);
     await this.#supervisor.rest(isClosed && this.#isExecutor);
@@ -732,7 +735,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       );
   }
 
-  async flush(): Promise<StateReport> {
+  async flush(): Promise<SavedStateReport> {
     // Wait until this replica has applied the cell's end: the gateway may have heard of the end
     // from a faster replica.
     while (this.#cell?.phase.kind === 'over') await this.#ticks.wait(0);
@@ -751,7 +754,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     if (this.#isExecutor && this.#cell === undefined) await this.#backlog.saveHeldBack();
   }
 
-  async fork(source: ForkSource): Promise<ForkedState> {
+  async fork(source: ForkPointOptions): Promise<ForkedState> {
     while (this.#cell?.phase.kind === 'over') await this.#ticks.wait(0);
     // Save without verifying: the source kernel keeps its process, so forking can lose nothing.
     await this.#flush(false);
@@ -761,7 +764,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     return state;
   }
 
-  borrow(cell: number, state: BorrowedVariables): void {
+  borrow(cell: number, state: OtherNotebookVariables): void {
     this.#undo.borrow(cell, state);
   }
 
@@ -769,7 +772,7 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
     return this.#verifier.describe(request);
   }
 
-  save(): Promise<SaveAnswer> {
+  save(): Promise<SaveCheckAnswer> {
     return this.#saving.save();
   }
 

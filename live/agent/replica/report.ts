@@ -1,14 +1,18 @@
 import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/delta.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
-import type { KernelReport, ReplicaHeartbeat, StateReport } from '../../protocol/wire/messages.ts';
+import type {
+  KernelReport,
+  ReplicaHeartbeat,
+  SavedStateReport,
+} from '../../protocol/wire/messages.ts';
 import type { NotifyGateway } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
-import type { ReplicaOutputs } from './options.ts';
-import type { StoreSaveScheduler } from './saving.ts';
+import type { ReplicaOutputBuffer } from './options.ts';
 import type { StateCommitter } from './state-committer.ts';
 import type { ReplicaStateTable } from './state-table.ts';
+import type { StoreSaveScheduler } from './store-save-scheduler.ts';
 import type { SavedStateVerifier } from './verifier.ts';
 
 export interface ReporterDependencies {
@@ -20,7 +24,7 @@ export interface ReporterDependencies {
   readonly changes: StateCommitter;
   readonly saving: StoreSaveScheduler;
   readonly verifier: SavedStateVerifier;
-  readonly outputs: ReplicaOutputs;
+  readonly outputs: ReplicaOutputBuffer;
   readonly notify: NotifyGateway;
   now(): number;
 }
@@ -123,7 +127,7 @@ export class ReplicaReporter {
     notify({ t: 'kernel-state', kernel: group.kernel, ...state, savedMs });
   }
 
-  state(): StateReport {
+  state(): SavedStateReport {
     const { group, table, changes } = this.#deps;
     const state = this.#savedState();
     const { lostCells } = changes;
@@ -138,7 +142,7 @@ export class ReplicaReporter {
     };
   }
 
-  #savedState(): StateReport {
+  #savedState(): SavedStateReport {
     const { table, process, verifier } = this.#deps;
     const { unreplicated, stateBytes, history } = table.log;
     const { status: verification, problem } = verifier;

@@ -3,9 +3,9 @@ import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import {
   isEndedByServerStop,
-  SERVER_STOP_CAUSE,
   SERVER_STOP_ERROR,
-} from '../../protocol/log/server-stop.ts';
+  SERVER_STOP_REASON_TEXT,
+} from '../../protocol/log/server-stop-error.ts';
 
 /**
  * What a user is told when a stopping agent interrupts their cell. The agent does so because ending
@@ -42,5 +42,5 @@ export function noteAfterAgentStop(log: KernelLogStateMachine, count: number): s
   if (!wasStopped || lastCount !== count - 1) return '';
   // If the save has failed, as on a full disk, the Python helper's own note says what is lost.
   const kept = unsavedCellsText(log) === '' ? ' Your variables are as that cell left them.' : '';
-  return `cell [${lastCount}] did not finish, because ${SERVER_STOP_CAUSE}.${kept}`;
+  return `cell [${lastCount}] did not finish, because ${SERVER_STOP_REASON_TEXT}.${kept}`;
 }

@@ -1,10 +1,9 @@
 import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { runInBackground } from '../../../util/async/background.ts';
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import { fileBlobsOf, mergeDeltas } from '../../protocol/log/delta.ts';
 import type { Delta, StateEntry } from '../../protocol/log/entries.ts';
-import { shortagePins } from '../../protocol/log/losses.ts';
 import {
   isPinned,
   NO_PINS,
@@ -15,6 +14,7 @@ import {
   unsavedCellsText,
   wouldMoveLoseState,
 } from '../../protocol/log/process-pins.ts';
+import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -130,7 +130,7 @@ export class StateCommitter {
   get mayLag(): boolean {
     const { limits, table } = this.#deps;
     const { visits, sessionType } = table.log.meta ?? {};
-    return limits.saveWithCellMs > 0 && !visits && sessionType !== JOB_SESSION;
+    return limits.saveWithCellMs > 0 && !visits && sessionType !== JOB_SESSION_ID;
   }
 
   /** Whether the latest check found that no thread or child of the user had run. */
@@ -231,7 +231,7 @@ export class StateCommitter {
       .finally(() => {
         this.#asking = false;
         // While variables only wait for room, a check costs nothing until there is more.
-        const awaitsRoom = shortagePins(table.log).length > 0;
+        const awaitsRoom = diskOrMemoryPins(table.log).length > 0;
         const cpuMs = awaitsRoom && !this.#wasCostly ? 0 : (this.#lastCollect?.cpuMs ?? 0);
         this.#wasCostly = (this.#lastCollect?.cpuMs ?? 0) > IDLE_CPU_SHARE * limits.collectEveryMs;
         const pauseMs = Math.min(cpuMs / IDLE_CPU_SHARE, MAX_PAUSE_MS);

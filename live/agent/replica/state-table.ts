@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import {
   fileBlobsOf,
   inlineBytes,
-  isVariable,
+  isUserVariableName,
   moveInlineBlobsToFiles,
 } from '../../protocol/log/delta.ts';
 import type {
@@ -21,7 +21,7 @@ import {
   nameListSentence,
   rollbackPointText,
   unsavedLossSentences,
-} from '../../protocol/log/losses.ts';
+} from '../../protocol/log/state-loss-texts.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 
 export interface StateTableDependencies {
@@ -163,14 +163,14 @@ export class ReplicaStateTable {
   /** Which variables are lost and which are left when a running cell is lost, as sentences. */
   survivors(): string {
     const { units, unreplicated, meta } = this.#log;
-    if (meta?.sessionType === JOB_SESSION) return '';
+    if (meta?.sessionType === JOB_SESSION_ID) return '';
     if (meta !== undefined && meta.language !== 'python') return ALL_VARIABLES_LOST_TEXT;
     const isLost = new Set(unreplicated.map(({ name }) => name));
     const isModule = ({ kind }: StateUnit): boolean => kind === 'modules';
     const all = [...units.values()].sort((a, b) => Number(isModule(a)) - Number(isModule(b)));
     const kept = all
       .flatMap(({ names }) => names)
-      .filter((name) => isVariable(name) && !name.startsWith('__') && !isLost.has(name));
+      .filter((name) => isUserVariableName(name) && !name.startsWith('__') && !isLost.has(name));
     const said = [
       ...unsavedLossSentences(this.#log),
       nameListSentence(`Kept, ${rollbackPointText(this.#log)}`, kept),

@@ -2,19 +2,19 @@ import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { runInBackground } from '../../../util/async/background.ts';
-import { SLOW_BYTES_PER_MS } from '../../protocol/limits.ts';
+import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import { isIPythonResultName } from '../../protocol/log/delta.ts';
 import type { Delta } from '../../protocol/log/entries.ts';
 import { type PinKind, pinsOf } from '../../protocol/log/process-pins.ts';
 import type { FingerprintRequest, VerificationStatus } from '../../protocol/wire/messages.ts';
-import type { Peers } from '../interfaces.ts';
-import type { CompareOutcome } from '../kernel/runtime.ts';
+import type { PeerTransport } from '../interfaces.ts';
+import type { CopyComparisonStatus } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import { secondProcessMb } from '../supervisor/load-size.ts';
-import type { MemoryBudget, MemoryGrant } from '../supervisor/memory-budget.ts';
-import type { Supervisor } from '../supervisor/runner.ts';
+import { estimateSecondProcessMb } from '../supervisor/load-memory-estimate.ts';
+import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/memory-budget.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { Supervisor } from '../supervisor/supervisor.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { StateCommitter } from './state-committer.ts';
 import type { ReplicaStateTable } from './state-table.ts';
@@ -26,9 +26,9 @@ export interface VerifierDependencies {
   readonly table: ReplicaStateTable;
   readonly changes: StateCommitter;
   readonly group: RaftGroupMember;
-  readonly peers: Peers;
+  readonly peers: PeerTransport;
   readonly ticks: TickTimers;
-  readonly memory: MemoryBudget;
+  readonly memory: SpareMemoryBudget;
   readonly limits: ReplicaLimits;
   readonly log: Logger;
   now(): number;
@@ -153,7 +153,7 @@ export class SavedStateVerifier {
 
   /** The expected size of a temporary process, for a kernel's process of `originalMb`. */
   sizeMb(originalMb: number | undefined): number {
-    return secondProcessMb([...this.#deps.table.log.units.values()], originalMb);
+    return estimateSecondProcessMb([...this.#deps.table.log.units.values()], originalMb);
   }
 
   /** Verifies in the background as soon as the kernel is idle and saved. */
@@ -415,7 +415,7 @@ export class SavedStateVerifier {
    * if no standby has copies, and a temporary process is not due or does not fit.
    */
   async #compareAll(run: Run, versions: ReadonlyMap<string, number>) {
-    const outcomes = new Map<string, CompareOutcome>();
+    const outcomes = new Map<string, CopyComparisonStatus>();
     while (outcomes.size < versions.size) {
       this.#throwIfOver(run);
       const batch = [...versions].filter(([id]) => !outcomes.has(id)).slice(0, UNITS_PER_REQUEST);

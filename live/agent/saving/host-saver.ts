@@ -2,13 +2,13 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { AGENT_LIMITS } from '../limits.ts';
 import {
-  KernelSaver,
+  KernelStoreSaver,
   type SavableReplica,
   type SaverDependencies,
   type SaverLimits,
   type StoreSaveLag,
 } from './kernel-saver.ts';
-import type { CheckDepth } from './store-check.ts';
+import type { StoreCheckDepth } from './store-check.ts';
 
 const SAVER_LIMITS: SaverLimits = {
   settleMs: AGENT_LIMITS.saveAfterMs,
@@ -34,14 +34,14 @@ interface Removal {
  * Each kernel is queued at most once and only its newest state is saved, so an outage builds up no
  * backlog.
  */
-export class HostSaver {
+export class HostStoreSaver {
   readonly #deps: SaverDependencies;
   readonly #limits: SaverLimits;
-  readonly #kernels = new Map<string, KernelSaver>();
+  readonly #kernels = new Map<string, KernelStoreSaver>();
   /** kernels that ended and are to be removed from the store */
   readonly #ended = new Map<string, Removal>();
   /** Kernels that this host has stopped saving, but whose last upload or check is still running. */
-  readonly #finishing = new Set<KernelSaver>();
+  readonly #finishing = new Set<KernelStoreSaver>();
   #running = 0;
   #losses = 0;
   /** The current outage of the store, if any. `until` is the time of the next attempt. */
@@ -72,7 +72,7 @@ export class HostSaver {
     if (this.#closed) return;
     this.#ended.delete(kernel);
     if (this.#kernels.get(kernel)?.savable !== savable)
-      this.#kernels.set(kernel, new KernelSaver(kernel, savable, this.#deps, this.#limits));
+      this.#kernels.set(kernel, new KernelStoreSaver(kernel, savable, this.#deps, this.#limits));
   }
 
   /** Schedules a save of the kernel. */
@@ -103,14 +103,14 @@ export class HostSaver {
    * Whether the store has everything that the log records as saved. False if a save is needed
    * first, for new changes or lost objects. Rejects with the store's error.
    */
-  async isWhole(kernel: string, savable: SavableReplica, depth: CheckDepth): Promise<boolean> {
+  async isWhole(kernel: string, savable: SavableReplica, depth: StoreCheckDepth): Promise<boolean> {
     this.watch(kernel, savable);
     const saving = this.#kernels.get(kernel);
     while (saving?.isRunning) await saving.ended;
     return saving !== undefined && (await this.#check(saving, depth));
   }
 
-  async #check(kernel: KernelSaver, depth: CheckDepth): Promise<boolean> {
+  async #check(kernel: KernelStoreSaver, depth: StoreCheckDepth): Promise<boolean> {
     const found = await kernel.check(depth);
     if (found === 'lost') this.#losses++;
     return found === 'whole';
@@ -127,7 +127,7 @@ export class HostSaver {
     return this.#kernels.get(kernel)?.isSuperseded === true;
   }
 
-  /** Takes back the right to save a kernel from another Raft group; see KernelSaver.takeBack. */
+  /** Takes back the right to save a kernel from another Raft group; see KernelStoreSaver.takeBack. */
   async takeBack(kernel: string, savable: SavableReplica, generation: number): Promise<void> {
     this.changed(kernel, savable);
     await this.#kernels.get(kernel)?.takeBack(generation);
@@ -211,7 +211,7 @@ export class HostSaver {
       .finally(() => this.#running--);
   }
 
-  #save(kernel: KernelSaver): void {
+  #save(kernel: KernelStoreSaver): void {
     this.#run(
       () => kernel.save(),
       (error) => kernel.failed(error, this.#deps.now()),
@@ -276,7 +276,7 @@ const NOTHING: ReadonlySet<string> = new Set();
 const OF_STORE: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied', 'disk-full']);
 const MAX_DOUBLINGS = 20;
 /**
- * Most uploads of a kernel that one call of `HostSaver.save` waits for. One is not enough, because
+ * Most uploads of a kernel that one call of `HostStoreSaver.save` waits for. One is not enough, because
  * an upload in progress may have begun before the change that must be saved.
  */
 const MAX_JOINED = 3;

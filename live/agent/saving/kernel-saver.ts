@@ -5,17 +5,21 @@ import { NbosError } from '../../../core/errors.ts';
 import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { Blob } from '../../protocol/log/entries.ts';
 import type { KernelLogState } from '../../protocol/log/log-state.ts';
-import { allUnits } from '../../protocol/log/undo-history-format.ts';
+import { currentAndHistoryUnits } from '../../protocol/log/undo-history-format.ts';
 import {
+  currentGenerationSnapshots,
   type KernelStore,
   type SavedSnapshot,
-  type SnapshotListing,
-  validSnapshots,
+  type StoredSnapshotInfo,
 } from '../../stores/kernel-store.ts';
 import type { OwnershipClaim } from '../../stores/ownership-claims.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import { SavingFence } from './saving-fence.ts';
-import { type CheckDepth, checkStoreForLoss, type ExpectedStoreContents } from './store-check.ts';
+import {
+  checkStoreForLoss,
+  type ExpectedStoreContents,
+  type StoreCheckDepth,
+} from './store-check.ts';
 
 /** Timing and concurrency limits for saving kernels to the external store. */
 export interface SaverLimits {
@@ -107,7 +111,7 @@ type Unsaved = NonNullable<ReturnType<SavableReplica['unsaved']>>;
  * Saves one kernel to the store, checks the stored copy and deletes its unused objects, while this
  * host is the kernel's Raft leader.
  */
-export class KernelSaver {
+export class KernelStoreSaver {
   readonly kernel: string;
   readonly savable: SavableReplica;
   pinned: ReadonlySet<string> = new Set();
@@ -211,7 +215,7 @@ export class KernelSaver {
    * claims a new generation in the store, which makes the log count the kernel as unsaved, so that
    * this leader or a later one saves it again.
    */
-  check(depth: CheckDepth): Promise<'whole' | 'lost' | 'unsaved'> {
+  check(depth: StoreCheckDepth): Promise<'whole' | 'lost' | 'unsaved'> {
     const expected = this.savable.expected();
     this.#checkAt = this.#deps.now() + this.#limits.checkMs;
     if (expected === undefined) return Promise.resolve('unsaved');
@@ -225,7 +229,7 @@ export class KernelSaver {
     return work;
   }
 
-  async #check(expected: ExpectedStoreContents, depth: CheckDepth): Promise<'whole' | 'lost'> {
+  async #check(expected: ExpectedStoreContents, depth: StoreCheckDepth): Promise<'whole' | 'lost'> {
     const { store, log } = this.#deps;
     const { kernel } = this;
     const lost = await checkStoreForLoss(store, kernel, expected, depth);
@@ -253,7 +257,7 @@ export class KernelSaver {
     this.#running = true;
     this.#writing = true;
     this.#again = false;
-    const files = fileBlobsOf(allUnits(table.state));
+    const files = fileBlobsOf(currentAndHistoryUnits(table.state));
     this.pinned = new Set(files.map(({ hash }) => hash));
     this.written = this.#write(table, files).catch((error: NbosError) => {
       const isFull = error.code === 'disk-full';
@@ -377,7 +381,7 @@ export class KernelSaver {
     const { blobs, tables, claims } = await store.objects(this.kernel);
     const older = claims.filter((claim) => claim.generation <= generation);
     const begun = await store.claims.begun(this.kernel, older);
-    const ours = validSnapshots(tables, begun);
+    const ours = currentGenerationSnapshots(tables, begun);
     const others = tables.filter((table) => !ours.includes(table));
     const needed = begun === undefined ? undefined : await this.#needed(ours);
     const known = new Map<string, Kept>();
@@ -398,10 +402,10 @@ export class KernelSaver {
     return known;
   }
 
-  async #needed(tables: readonly SnapshotListing[]): Promise<ReadonlySet<string>> {
+  async #needed(tables: readonly StoredSnapshotInfo[]): Promise<ReadonlySet<string>> {
     const newest = tables.at(-1);
     const state = newest && (await this.#deps.store.readTable(this.kernel, newest));
-    return new Set(fileBlobsOf(state ? allUnits(state) : []).map(({ hash }) => hash));
+    return new Set(fileBlobsOf(state ? currentAndHistoryUnits(state) : []).map(({ hash }) => hash));
   }
 
   #checkWanted(): void {

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { type KernelStore, validSnapshots } from '../../stores/kernel-store.ts';
+import { currentGenerationSnapshots, type KernelStore } from '../../stores/kernel-store.ts';
 import { newestReadableState } from './store-check.ts';
 
 /**
@@ -63,7 +63,7 @@ export class SavingFence {
     if (newest <= generation) return undefined;
     const own = found.claims.filter((claim) => claim.generation <= generation);
     const begun = await claims.begun(this.#kernel, own);
-    const from = validSnapshots(found.tables, begun).at(-1)?.key ?? '';
+    const from = currentGenerationSnapshots(found.tables, begun).at(-1)?.key ?? '';
     // Do not retry: a competing claim is newer than the gateway's order to reclaim.
     if (!(await claims.claimThis(this.#kernel, newest + 1))) return undefined;
     if (!(await claims.begin(this.#kernel, newest + 1, from))) return undefined;

@@ -1,6 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { Blob } from '../../protocol/log/entries.ts';
-import { type KernelStore, type StoredBlob, validSnapshots } from '../../stores/kernel-store.ts';
+import {
+  currentGenerationSnapshots,
+  type KernelStore,
+  type StoredBlobInfo,
+} from '../../stores/kernel-store.ts';
 
 /** What the store must have of a kernel whose log says that everything is saved. */
 export interface ExpectedStoreContents {
@@ -11,7 +15,7 @@ export interface ExpectedStoreContents {
 }
 
 /** `listed` compares names and sizes. `read-back` also reads every byte and checks its sum. */
-export type CheckDepth = 'listed' | 'read-back';
+export type StoreCheckDepth = 'listed' | 'read-back';
 
 /**
  * Describes what the store has lost of a kernel, or returns ''. Deletes damaged blobs, because a
@@ -21,7 +25,7 @@ export async function checkStoreForLoss(
   store: KernelStore,
   kernel: string,
   { changedAt, generation, files }: ExpectedStoreContents,
-  depth: CheckDepth,
+  depth: StoreCheckDepth,
 ): Promise<string> {
   const { blobs, tables, claims } = await store.objects(kernel);
   const begun = await store.claims.begun(kernel, claims);
@@ -30,7 +34,7 @@ export async function checkStoreForLoss(
   if ((begun?.generation ?? 0) !== generation) return `the claim of generation ${generation}`;
   const table =
     depth === 'listed'
-      ? validSnapshots(tables, begun).at(-1)
+      ? currentGenerationSnapshots(tables, begun).at(-1)
       : await newestReadableState(store, kernel);
   if (table === undefined || table.index < changedAt) return 'the newest table of variables';
   const listed = new Map(blobs.map((blob) => [blob.hash, blob]));
@@ -53,7 +57,7 @@ export function newestReadableState(
   return unlessCorrupt(store.latestTable(kernel));
 }
 
-async function isWhole(store: KernelStore, kernel: string, blob: StoredBlob): Promise<boolean> {
+async function isWhole(store: KernelStore, kernel: string, blob: StoredBlobInfo): Promise<boolean> {
   return (await unlessCorrupt(store.readBlob(kernel, blob, () => Promise.resolve()))) === true;
 }
 

@@ -1,6 +1,6 @@
-import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { GRACE_PERIOD } from '../../protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../protocol/log/grace-period.ts';
 import type { SupervisorContext } from './context.ts';
 import type { CellRunOutcome } from './events.ts';
 import { IsolationFence } from './fence.ts';
@@ -24,7 +24,11 @@ export function acceptCell(
     start,
     submit,
     fault,
-    fence: new IsolationFence({ gracePeriod: start.patience ?? GRACE_PERIOD, marginMs, contactMs }),
+    fence: new IsolationFence({
+      gracePeriod: start.patience ?? DEFAULT_GRACE_PERIOD,
+      marginMs,
+      contactMs,
+    }),
     acceptedAt: now,
     phase: {
       kind: 'preparing',
@@ -46,7 +50,7 @@ export function acceptCell(
   // The START may have been on its way for the whole silence, and the gateway have given it up.
   state.cell.fence.check(now, context.replica.endedSilenceMs());
   if (fault === 'yield' || prefersOtherHost(context, state.cell))
-    proposeOutcome(context, YIELD_OUTCOME);
+    proposeCellOutcome(context, YIELD_OUTCOME);
 }
 
 /**
@@ -63,7 +67,7 @@ function yieldsOf({ replica }: SupervisorContext, { start }: SupervisedCell): nu
   return replica.log().open.get(start.cell)?.yields ?? 0;
 }
 
-export function enterPrepareStage(
+export function setCellPreparationStage(
   { now, limits }: SupervisorContext,
   phase: PreparingPhase,
   stage: PreparingPhase['stage'],
@@ -76,27 +80,27 @@ export function enterPrepareStage(
 /**
  * Proposes the cell's outcome to the log, once. The cell keeps its GPUs until an outcome commits.
  */
-export function proposeOutcome(context: SupervisorContext, outcome: CellRunOutcome): void {
+export function proposeCellOutcome(context: SupervisorContext, outcome: CellRunOutcome): void {
   const { cell } = context.state;
   if (cell === undefined || cell.phase.kind === 'over') return;
   close(context, cell);
   context.effects.push({ kind: 'conclude', cell, outcome });
 }
 
-export function proposeResult(
+export function proposeCellEnd(
   context: SupervisorContext,
   { result, run, acceptedAt }: SupervisedCell,
 ): void {
   const prepareMs = run!.at - acceptedAt;
   const cards = sumOfWork(run!.work, context.ledger.work());
-  proposeOutcome(context, { type: 'end', result: result!, prepareMs, cards });
+  proposeCellOutcome(context, { type: 'end', result: result!, prepareMs, cards });
 }
 
 /** Neighbours give way before a cell starts, and also for its allocations while it runs. */
 function sumOfWork(
-  before: GpuHandoverWork | undefined,
-  during: GpuHandoverWork | undefined,
-): GpuHandoverWork | undefined {
+  before: GpuHandoverReport | undefined,
+  during: GpuHandoverReport | undefined,
+): GpuHandoverReport | undefined {
   if (during === undefined) return before;
   const { process = 'kept', parkings = 0, restarts = 0 } = before ?? {};
   const reserveParkings = (before?.reserveParkings ?? 0) + (during.reserveParkings ?? 0);
@@ -111,13 +115,13 @@ function sumOfWork(
 
 export function rejectCell(context: SupervisorContext, why: string): void {
   const message = `The ${cellOrJobNoun(context.replica.log().meta)} did not run: ${why}.`;
-  proposeOutcome(context, { type: 'abort', reason: 'rejected', message });
+  proposeCellOutcome(context, { type: 'abort', reason: 'rejected', message });
 }
 
 /**
  * Forgets the current cell. Its GPU lease ends once no variables are being loaded onto the GPUs.
  */
-export function dropCell(context: SupervisorContext): void {
+export function forgetCurrentCell(context: SupervisorContext): void {
   const { state, ledger } = context;
   const { cell } = state;
   if (cell === undefined) return;
@@ -166,13 +170,13 @@ export function handleProcessLoss(context: SupervisorContext, why: string): void
   if (cell === undefined) return;
   const { phase } = cell;
   if (phase.kind === 'preparing') {
-    enterPrepareStage(context, phase, 'load');
+    setCellPreparationStage(context, phase, 'load');
     // Do not count a process that ended while loading variables: SupervisedProcess limits those
     // retries.
     if (task?.to !== 'load' && ++phase.replacements > MAX_REPLACEMENTS)
-      proposeOutcome(context, YIELD_OUTCOME);
-  } else if (cell.result !== undefined) proposeResult(context, cell);
-  else if (phase.kind !== 'over') proposeOutcome(context, outcomeOfLoss(context, cell, why));
+      proposeCellOutcome(context, YIELD_OUTCOME);
+  } else if (cell.result !== undefined) proposeCellEnd(context, cell);
+  else if (phase.kind !== 'over') proposeCellOutcome(context, outcomeOfLoss(context, cell, why));
 }
 
 /**

@@ -1,7 +1,7 @@
 import { assert } from '../../../core/errors.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import type { GpuLedger } from '../gpu/kernel-devices.ts';
-import type { CudaStatus } from '../kernel/cuda.ts';
+import type { KernelGpuLedger } from '../gpu/kernel-gpu-handle.ts';
+import type { CudaStatus } from '../kernel/process-gpu-client.ts';
 import type { SupervisorEffect } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
 import type { SupervisorState, SupervisorTask } from './state.ts';
@@ -48,7 +48,7 @@ export interface SupervisorProcessView {
  */
 export interface SupervisorContext {
   readonly state: SupervisorState;
-  readonly ledger: GpuLedger;
+  readonly ledger: KernelGpuLedger;
   readonly replica: SupervisorReplicaView;
   readonly facts: SupervisorProcessView;
   readonly limits: SupervisorLimits;
@@ -67,7 +67,10 @@ const MAX_NOTES = 5;
 /**
  * Asks the Supervisor to start an asynchronous task. The result arrives as a `task-ended` event.
  */
-export function startTask({ state, effects }: SupervisorContext, task: SupervisorTask): void {
+export function startSupervisorTask(
+  { state, effects }: SupervisorContext,
+  task: SupervisorTask,
+): void {
   assert(state.task === undefined, 'a kernel has one task at a time');
   state.task = task;
   effects.push({ kind: 'perform', task });

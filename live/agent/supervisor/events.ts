@@ -1,9 +1,9 @@
-import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
-import type { GuestReply } from '../../protocol/jupyter/guest.ts';
+import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
+import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../protocol/log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
-import type { LeaseViolation } from '../gpu/kernel-devices.ts';
-import type { GpuNeed, GpuStateSize, ParkResult } from '../kernel/cuda.ts';
+import type { LeaseViolation } from '../gpu/kernel-gpu-handle.ts';
+import type { GpuStateSize, MinGpusWithReason, ParkResult } from '../kernel/process-gpu-client.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { SupervisedCell, SupervisorTask, SuspensionRequest } from './state.ts';
 
@@ -57,7 +57,7 @@ export interface UndoCommandResult {
   readonly change: HistoryChange;
   readonly delta?: Delta;
   /** What an undo or a `%restore` has taken back, for `nbos exec`. */
-  readonly forGuest?: Omit<GuestReply, 'restarts'>;
+  readonly forGuest?: Omit<GuestReplyMetadata, 'restarts'>;
 }
 
 /**
@@ -67,7 +67,7 @@ export type TaskResult =
   | { kind: 'commanded'; result: UndoCommandResult }
   | { kind: 'done' }
   | { kind: 'failed'; message: string }
-  | ({ kind: 'counted' } & GpuNeed)
+  | ({ kind: 'counted' } & MinGpusWithReason)
   | { kind: 'watched'; isBlocked: boolean }
   /**
    * The process may now use its GPUs. `fits` is false if they lack the free memory for its parked
@@ -102,7 +102,7 @@ export type CellRunOutcome =
       readonly type: 'end';
       readonly result: CellResult;
       readonly prepareMs: number;
-      readonly cards?: GpuHandoverWork | undefined;
+      readonly cards?: GpuHandoverReport | undefined;
     }
   | { readonly type: 'command'; readonly result: UndoCommandResult }
   /**

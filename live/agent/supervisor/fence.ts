@@ -1,5 +1,5 @@
 import type { GracePeriod } from '../../protocol/log/grace-period.ts';
-import type { Peers } from '../interfaces.ts';
+import type { PeerTransport } from '../interfaces.ts';
 
 export interface FenceLimits {
   /** The gateway's grace period for an unresponsive host. */
@@ -66,7 +66,7 @@ export class IsolationFence {
  * How long this host has had no contact with those who could abort its cell: a majority of `hosts`,
  * or the gateway if this host has the only replica.
  */
-export function isolatedForMs(hosts: readonly string[], peers: Peers, now: number): number {
+export function isolatedForMs(hosts: readonly string[], peers: PeerTransport, now: number): number {
   if (hosts.length === 1) return peers.gatewaySilentMs();
   const silences = hosts
     .map((host) => (host === peers.host ? 0 : Math.max(0, now - peers.lastContact(host))))

@@ -1,17 +1,17 @@
-import { keepLevelOf, type PinKind, pinReason } from '../../protocol/log/process-pins.ts';
-import type { LeaseViolation } from '../gpu/kernel-devices.ts';
+import { maxPinKeepLevel, type PinKind, pinReason } from '../../protocol/log/process-pins.ts';
+import type { LeaseViolation } from '../gpu/kernel-gpu-handle.ts';
 import type { GpuReleaseAction } from '../gpu/ledger/release-requests.ts';
 import {
   addUserNote,
   hasProcessStartedCuda,
   type SupervisorContext,
-  startTask,
+  startSupervisorTask,
 } from './context.ts';
 import type { GpuStateSize, TaskResult } from './events.ts';
 import { startGpuMeasurement, whyNotPark } from './park.ts';
-import { replaceProcess } from './process.ts';
+import { replaceProcess } from './process-lifecycle.ts';
 import {
-  isCellInProcess,
+  hasProcessBegunCell,
   runsWithoutGpus,
   type SupervisorState,
   type SupervisorTask,
@@ -56,8 +56,8 @@ export function tickBetweenCells(context: SupervisorContext): void {
       why: 'a CUDA error between cells made it unusable',
     });
   else if (wayOut(context) === undefined) {
-    if (facts.cuda.unsaved === 'cells' && isDue) startTask(context, { to: 'save' });
-  } else if (mayBeVacant) startTask(context, { to: 'vacate' });
+    if (facts.cuda.unsaved === 'cells' && isDue) startSupervisorTask(context, { to: 'save' });
+  } else if (mayBeVacant) startSupervisorTask(context, { to: 'vacate' });
   else giveWay(context);
 }
 
@@ -84,7 +84,7 @@ export function updateGpuLedger(context: SupervisorContext): void {
   const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';
   // A thread that works would fail for the cache that it gave, since it cannot wait for a turn.
   const cacheMb = background === 'activity' ? 0 : (facts.cuda.cacheMb ?? 0);
-  const keepLevel = keepLevelOf(replica.log());
+  const keepLevel = maxPinKeepLevel(replica.log());
   // Until the reading after a trim, the ledger would take the emptied cache for tensors.
   const sizes = state.task?.to !== 'trim' && { usedMb, cacheMb };
   ledger.describe({ ...sizes, keepLevel, canPark: isFree && canPark, canRestart }, background);
@@ -115,7 +115,7 @@ function evict(context: SupervisorContext, why: string, mayBeSilent: boolean): v
   const { state, replica } = context;
   const isSettled = mayBeSilent && isIdle(state) && replica.isSaved();
   if (isSettled && replaceProcess(context, { kind: 'voluntary' })) return;
-  if (!isCellInProcess(state) && replica.held() !== '')
+  if (!hasProcessBegunCell(state) && replica.held() !== '')
     addUserNote(
       context,
       `the kernel's process was killed, because ${why}. Lost with it: ${replica.held()}.`,
@@ -142,9 +142,9 @@ function giveWay(context: SupervisorContext): void {
   // job may have started CUDA since. Skip measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
   else if (way === 'trim' || (way === 'park' && mayHaveCache(context)))
-    startTask(context, { to: 'trim' });
+    startSupervisorTask(context, { to: 'trim' });
   else if (way === 'park') startGpuMeasurement(context);
-  else if (way === 'restart') startTask(context, { to: 'verify' });
+  else if (way === 'restart') startSupervisorTask(context, { to: 'verify' });
 }
 
 /**
@@ -204,12 +204,12 @@ function measured(
   // Park without saving first if all GPU state is saved, or already copied to host memory for
   // saving.
   else if (facts.cuda.unsaved === 'copied' || facts.cuda.unsaved === 'nothing') park(context);
-  else startTask(context, { to: 'save', before: 'park' });
+  else startSupervisorTask(context, { to: 'save', before: 'park' });
 }
 
 function park(context: SupervisorContext, isCodeRunning = runsWithoutGpus(context.state)): void {
   const beside = isCodeRunning && { isBesideCell: true };
-  startTask(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
+  startSupervisorTask(context, { to: 'park', usedMb: context.facts.cuda.usedMb, ...beside });
 }
 
 function endEviction(context: SupervisorContext, isParked: boolean): void {

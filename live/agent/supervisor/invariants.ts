@@ -1,5 +1,5 @@
 import type { SupervisorContext } from './context.ts';
-import { isCellInProcess } from './state.ts';
+import { hasProcessBegunCell } from './state.ts';
 
 /** The first invariant that does not hold, or undefined. Tests call this after every step. */
 export function brokenInvariant({ state, ledger }: SupervisorContext): string | undefined {
@@ -12,7 +12,7 @@ export function brokenInvariant({ state, ledger }: SupervisorContext): string | 
     'a wanted process exists or is scheduled': mode !== 'running' || Boolean(process ?? failure),
     'only a process keeps GPU memory': Boolean(process) || !ledger.kept(),
     'only a load continues without a process': Boolean(process) || (task?.to ?? 'load') === 'load',
-    'a cell that has begun is in the current process': !hasBegun || isCellInProcess(state),
+    'a cell that has begun is in the current process': !hasBegun || hasProcessBegunCell(state),
     'a running cell has its lease': phase !== 'running' || lease?.cell === cell,
     'a lease ends with its cell': !lease || lease.cell === cell || lease.cell === task?.cell,
     'no work between cells runs under a lease':

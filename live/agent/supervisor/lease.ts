@@ -24,7 +24,7 @@ export function takeLease(context: SupervisorContext, cell: SupervisedCell): Gpu
 }
 
 /** Makes a running cell without GPUs wait for those of its parked process, until `reclaimLease`. */
-export function awaitLateLease(
+export function markCellWaitingForGpus(
   context: SupervisorContext,
   cell: SupervisedCell,
   gpus: readonly number[],

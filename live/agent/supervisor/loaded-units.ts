@@ -1,4 +1,8 @@
-import { diffStateUnits, inLoadingOrder, type StateDifference } from '../../protocol/log/delta.ts';
+import {
+  diffStateUnits,
+  type StateDifference,
+  sortInLoadingOrder,
+} from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { ApplyResult, UnloadableUnit } from '../kernel/runtime.ts';
 import { IMPORTS_UNIT_ID } from './spare-standby.ts';
@@ -78,7 +82,7 @@ export class LoadedUnitTracker {
   }
 
   waitingIn(table: ReadonlyMap<string, StateUnit>): StateUnit[] {
-    return inLoadingOrder([...this.#waiting].flatMap((id) => table.get(id) ?? []));
+    return sortInLoadingOrder([...this.#waiting].flatMap((id) => table.get(id) ?? []));
   }
 
   /** Whether the process has all saved variables except those that need a GPU lease to load. */
@@ -130,7 +134,7 @@ export class LoadedUnitTracker {
       lost.push({ ...unit, message });
       return false;
     });
-    return { units: inLoadingOrder(wanted), dropped, lost };
+    return { units: sortInLoadingOrder(wanted), dropped, lost };
   }
 
   /** The units of `table` that the process does not have in that version. */

@@ -1,4 +1,8 @@
-import { type MemoryPool, reserveMb, spareMb } from '../../protocol/wire/memory-reserve.ts';
+import {
+  type MemoryAvailability,
+  reserveMb,
+  spareMb,
+} from '../../protocol/wire/host-ram-reserve.ts';
 
 /**
  * The share of the reserve that a verification may use when its kernel's process is about to end.
@@ -6,9 +10,9 @@ import { type MemoryPool, reserveMb, spareMb } from '../../protocol/wire/memory-
  */
 const URGENT_RESERVE_SHARE = 0.75;
 
-export interface BudgetDependencies {
+export interface MemoryBudgetDependencies {
   /** Measures the host's memory, and the user's if the user has a limit. */
-  poolsOf(user: string): readonly MemoryPool[];
+  poolsOf(user: string): readonly MemoryAvailability[];
   /**
    * Puts the kernels that are large for a pool of `totalMb` behind temporary processes in the OOM
    * killer's order. Undefined restores the usual order.
@@ -24,11 +28,11 @@ export interface MemoryGrant {
 }
 
 /** Gives a host's spare memory to verifications and standbys. */
-export class MemoryBudget {
-  readonly #deps: BudgetDependencies;
+export class SpareMemoryBudget {
+  readonly #deps: MemoryBudgetDependencies;
   readonly #grantedMb = new Map<MemoryGrant, number>();
 
-  constructor(deps: BudgetDependencies) {
+  constructor(deps: MemoryBudgetDependencies) {
     this.#deps = deps;
   }
 
@@ -59,7 +63,7 @@ export class MemoryBudget {
   }
 }
 
-function hasRoom(pools: readonly MemoryPool[], mb: number, isUrgent: boolean): boolean {
+function hasRoom(pools: readonly MemoryAvailability[], mb: number, isUrgent: boolean): boolean {
   const share = isUrgent ? URGENT_RESERVE_SHARE : 0;
   return pools.every((pool) => mb <= spareMb(pool) + share * reserveMb(pool));
 }

@@ -1,6 +1,6 @@
-import { INBOX_LIMITS } from '../../protocol/jupyter/inbox.ts';
-import { limitDefaultsOf, ZERO_ALLOWED_BOUNDS } from '../../protocol/limits.ts';
-import { ASK_FOR_ROOM_OPTION, GPU_LIMITS } from '../limits.ts';
+import { INBOX_LIMITS } from '../../protocol/jupyter/inbox-limits.ts';
+import { limitDefaultsOf, ZERO_ALLOWED_BOUNDS } from '../../protocol/limit-definitions.ts';
+import { AGENT_GPU_DEFAULTS, ASK_FOR_ROOM_OPTION } from '../limits.ts';
 
 export const SUPERVISOR_OPTION_SPECS = {
   applyMs: [
@@ -40,7 +40,7 @@ export const SUPERVISOR_OPTION_SPECS = {
 export const SUPERVISOR_LIMITS = {
   ...limitDefaultsOf(SUPERVISOR_OPTION_SPECS),
   ...INBOX_LIMITS,
-  ...GPU_LIMITS,
+  ...AGENT_GPU_DEFAULTS,
 };
 /** Timeouts and retry limits for starting a kernel's process and preparing its cells. */
 export type SupervisorLimits = typeof SUPERVISOR_LIMITS;

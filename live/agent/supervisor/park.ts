@@ -1,7 +1,7 @@
-import type { ParkResult } from '../kernel/cuda.ts';
-import { type SupervisorContext, startTask } from './context.ts';
+import type { ParkResult } from '../kernel/process-gpu-client.ts';
+import { type SupervisorContext, startSupervisorTask } from './context.ts';
 import type { GpuStateSize } from './events.ts';
-import { replaceProcess } from './process.ts';
+import { replaceProcess } from './process-lifecycle.ts';
 import type { SupervisedCell } from './state.ts';
 
 /**
@@ -11,7 +11,11 @@ import type { SupervisedCell } from './state.ts';
 
 /** Starts measuring the kernel's GPU memory, the first step in moving it to host memory. */
 export function startGpuMeasurement(context: SupervisorContext, cell?: SupervisedCell): void {
-  startTask(context, { to: 'measure', cell, countedMb: context.ledger.kept()?.keptMb ?? 0 });
+  startSupervisorTask(context, {
+    to: 'measure',
+    cell,
+    countedMb: context.ledger.kept()?.keptMb ?? 0,
+  });
 }
 
 /** Why a kernel's GPU state of this size cannot be moved to host memory, or '' if it can. */
@@ -29,7 +33,7 @@ export function whyNotPark(
 /**
  * Records the result of parking or restoring GPU state. Replaces the process if that damaged it.
  */
-export function handleCheckpointResult(
+export function handleParkOrRestoreResult(
   context: SupervisorContext,
   what: 'parked' | 'restored',
   { state: answer, reason }: ParkResult,

@@ -1,23 +1,23 @@
-import { parseObject } from '../../protocol/jupyter/fields.ts';
-import { isFromGuestClient } from '../../protocol/jupyter/guest.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
+import { parseObject } from '../../protocol/jupyter/json-fields.ts';
 import {
   HISTORY_COMMAND_PRECHECK,
   type HistoryCommand,
   historyCommandOf,
 } from '../../protocol/log/history-command.ts';
-import { type GpuNeed, UNCHECKED_CODE_GPU_NEED } from '../kernel/cuda.ts';
-import { enterPrepareStage, proposeOutcome, rejectCell, YIELD_OUTCOME } from './cell.ts';
+import { type MinGpusWithReason, UNCHECKED_CODE_GPU_NEED } from '../kernel/process-gpu-client.ts';
+import { proposeCellOutcome, rejectCell, setCellPreparationStage, YIELD_OUTCOME } from './cell.ts';
 import {
   addUserNote,
   GPU_RETRY_MS,
   hasProcessStartedCuda,
   type SupervisorContext,
-  startTask,
+  startSupervisorTask,
 } from './context.ts';
 import type { TaskResult } from './events.ts';
 import { bindGpusToProcess, MILLIS_PER_GPU, takeLease } from './lease.ts';
-import { replaceProcess } from './process.ts';
+import { replaceProcess } from './process-lifecycle.ts';
 import {
   type PreparingPhase,
   type SupervisedCell,
@@ -35,8 +35,8 @@ export function prepareCell(
   while (state.task === undefined && cell.phase === phase && now >= phase.retryAt) {
     const next = runStage(context, cell, phase);
     if (next === undefined) return;
-    if (typeof next === 'string') enterPrepareStage(context, phase, next);
-    else startTask(context, { ...next, cell });
+    if (typeof next === 'string') setCellPreparationStage(context, phase, next);
+    else startSupervisorTask(context, { ...next, cell });
   }
 }
 
@@ -111,7 +111,8 @@ function allocate(context: SupervisorContext, cell: SupervisedCell, phase: Prepa
   // briefly, because this host may not have heard yet that the GPUs' previous cell has ended.
   if (ledger.awaitsOthers())
     phase.giveUpAt = Math.min(now + limits.devicesMs, phase.stageAt + limits.gpuGiveWayMs);
-  if (taken === 'unknown-device' || now >= phase.giveUpAt) proposeOutcome(context, YIELD_OUTCOME);
+  if (taken === 'unknown-device' || now >= phase.giveUpAt)
+    proposeCellOutcome(context, YIELD_OUTCOME);
   return undefined;
 }
 
@@ -128,15 +129,15 @@ export function handlePrepareResult(
       failed(context, task, phase, result.message);
       return;
     case 'commanded':
-      proposeOutcome(context, { type: 'command', result: result.result });
+      proposeCellOutcome(context, { type: 'command', result: result.result });
       return;
     case 'counted':
       counted(context, cell, phase, result);
       return;
     case 'opened':
-      if (result.fits) enterPrepareStage(context, phase, 'restore');
+      if (result.fits) setCellPreparationStage(context, phase, 'restore');
       // A neighbour has grown since the plan was made, so the scheduler must plan again.
-      else if (context.ledger.neighboursMb() > 0) proposeOutcome(context, YIELD_OUTCOME);
+      else if (context.ledger.neighboursMb() > 0) proposeCellOutcome(context, YIELD_OUTCOME);
       else
         rejectCell(
           context,
@@ -145,20 +146,20 @@ export function handlePrepareResult(
         );
       return;
     case 'restored':
-      if (result.answer.state === 'refused') proposeOutcome(context, YIELD_OUTCOME);
+      if (result.answer.state === 'refused') proposeCellOutcome(context, YIELD_OUTCOME);
       return;
     case 'probed':
       phase.isProbed = true;
-      if (!result.findsGpus) startTask(context, { to: 'verify', cell });
+      if (!result.findsGpus) startSupervisorTask(context, { to: 'verify', cell });
       return;
     default:
   }
   if (task.to === 'run') begin(context, cell, phase);
   else if (task.to === 'prepare-undo') phase.isUndoPrepared = true;
   else if (task.to === 'load' && phase.stage === 'load-gpu')
-    enterPrepareStage(context, phase, 'run');
+    setCellPreparationStage(context, phase, 'run');
   else if (task.to === 'vacate' && context.ledger.kept())
-    startTask(context, { to: 'verify', cell });
+    startSupervisorTask(context, { to: 'verify', cell });
   else if (task.to === 'verify' && phase.stage === 'count')
     replaceProcess(context, { kind: 'voluntary' });
   else if (task.to === 'verify' && phase.stage === 'book') replaceForOtherGpus(context, cell);
@@ -182,11 +183,11 @@ function failed(
   if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + GPU_RETRY_MS;
   else if (to === 'command') rejectCell(context, why);
   else if (to === 'count' && takesGpusOnDemand(state.cell!))
-    proposeOutcome(context, { type: 'yield', ...UNCHECKED_CODE_GPU_NEED });
+    proposeCellOutcome(context, { type: 'yield', ...UNCHECKED_CODE_GPU_NEED });
   else if (to === 'load' && state.lease === undefined) {
     const message = `No process could be started: ${why}.`;
-    proposeOutcome(context, { type: 'abort', reason: 'executor-died', message });
-  } else proposeOutcome(context, YIELD_OUTCOME);
+    proposeCellOutcome(context, { type: 'abort', reason: 'executor-died', message });
+  } else proposeCellOutcome(context, YIELD_OUTCOME);
 }
 
 /** Gives a cell back to the scheduler if it needs more GPUs than it was assigned. */
@@ -194,17 +195,17 @@ function counted(
   context: SupervisorContext,
   cell: SupervisedCell,
   phase: PreparingPhase,
-  { gpus, why }: GpuNeed,
+  { gpus, why }: MinGpusWithReason,
 ): void {
   const { silent, store_history } = contentOf(cell);
   phase.borrows = gpus > cell.start.devices.length;
   // Silent or unnumbered requests come from extensions, not from the user, and never get GPUs.
   const isExtension = silent === true || store_history === false;
-  if (!phase.borrows || isExtension) enterPrepareStage(context, phase, 'book');
+  if (!phase.borrows || isExtension) setCellPreparationStage(context, phase, 'book');
   else if (!phase.isRenewed && needsNewProcess(context, cell, gpus)) {
     phase.isRenewed = true;
-    startTask(context, { to: 'verify', cell });
-  } else proposeOutcome(context, { type: 'yield', gpus, why });
+    startSupervisorTask(context, { to: 'verify', cell });
+  } else proposeCellOutcome(context, { type: 'yield', gpus, why });
 }
 
 /**
@@ -244,7 +245,7 @@ function replaceForOtherGpus(context: SupervisorContext, cell: SupervisedCell): 
     );
   else if (ledger.hasDeadGpu())
     replaceProcess(context, { kind: 'damaged', why: 'its GPU has failed' });
-  else proposeOutcome(context, YIELD_OUTCOME);
+  else proposeCellOutcome(context, YIELD_OUTCOME);
 }
 
 /**
@@ -258,7 +259,7 @@ function begin(context: SupervisorContext, cell: SupervisedCell, phase: Preparin
     return;
   }
   if (!replica.isCurrent(cell.fence.pauseAfterMs)) {
-    startTask(context, { to: 'catch-up', cell });
+    startSupervisorTask(context, { to: 'catch-up', cell });
     return;
   }
   const { generation } = state.process!;

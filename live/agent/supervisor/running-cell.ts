@@ -1,11 +1,11 @@
 import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
-import { proposeResult } from './cell.ts';
-import { GPU_RETRY_MS, type SupervisorContext, startTask } from './context.ts';
+import { proposeCellEnd } from './cell.ts';
+import { GPU_RETRY_MS, type SupervisorContext, startSupervisorTask } from './context.ts';
 import type { GpuStateSize, TaskResult } from './events.ts';
 import { updateGpuLedger } from './idle.ts';
-import { awaitLateLease, bindGpusToProcess, reclaimLease, suspendLease } from './lease.ts';
-import { handleCheckpointResult, startGpuMeasurement, whyNotPark } from './park.ts';
-import { reconcileProcess } from './process.ts';
+import { bindGpusToProcess, markCellWaitingForGpus, reclaimLease, suspendLease } from './lease.ts';
+import { handleParkOrRestoreResult, startGpuMeasurement, whyNotPark } from './park.ts';
+import { reconcileProcess } from './process-lifecycle.ts';
 import {
   runsWithoutGpus,
   type SupervisedCell,
@@ -49,7 +49,7 @@ function watch(context: SupervisorContext, cell: SupervisedCell): void {
   const { state, ledger, now } = context;
   if (!runsWithoutGpus(state) || state.task !== undefined) return;
   if (ledger.kept()?.state === 'parked' && now >= (cell.watchedAt ?? cell.run!.at) + WATCH_MS)
-    startTask(context, { to: 'watch', cell });
+    startSupervisorTask(context, { to: 'watch', cell });
 }
 
 /** A cell that is blocked in CUDA counts as suspended, and the scheduler resumes it with GPUs. */
@@ -58,7 +58,7 @@ function watched(context: SupervisorContext, cell: SupervisedCell, isBlocked: bo
   const kept = ledger.kept();
   cell.watchedAt = now;
   if (!isBlocked || !runsWithoutGpus(state) || kept?.state !== 'parked') return;
-  awaitLateLease(context, cell, kept.cards);
+  markCellWaitingForGpus(context, cell, kept.cards);
   const given = { devices: kept.cards, usedMb: facts.cuda.usedMb };
   cell.phase = { kind: 'suspended', answer: given, retryAt: 0 };
 }
@@ -87,7 +87,7 @@ export function reconcileRunningCell(context: SupervisorContext, cell: Supervise
   if (cell.result !== undefined) {
     bindGpusToProcess(context);
     updateGpuLedger(context);
-    proposeResult(context, cell);
+    proposeCellEnd(context, cell);
   } else if (cell.isInterrupted) effects.push({ kind: 'interrupt' });
   cell.isInterrupted = false;
 }
@@ -146,10 +146,11 @@ export function handleRunningTaskResult(
     if (result.answer.state !== 'done') refuseToPark(context, cell, result.answer.reason);
     // If the cell finished just before its process was parked, undo the parking instead of
     // suspending.
-    else if (cell.result) startTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });
+    else if (cell.result)
+      startSupervisorTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });
     else suspend(context, cell, result.answer.isEmpty ? undefined : task.usedMb);
   } else if (task.to === 'restore' && result.kind === 'failed')
-    handleCheckpointResult(context, 'restored', { state: 'failed', reason: result.message });
+    handleParkOrRestoreResult(context, 'restored', { state: 'failed', reason: result.message });
   else if (requests[0]!.to === 'suspend') answer(context, cell, BUSY);
   else answer(context, cell, { isResumed: true, cards: ledger.work() });
 }
@@ -171,7 +172,7 @@ function measured(
   else if (reason !== '') refuseToPark(context, cell, reason);
   else if (request.to === 'suspend' && usedMb > request.maxMb)
     answer(context, cell, { refused: 'large', usedMb });
-  else startTask(context, { to: 'park', cell, usedMb });
+  else startSupervisorTask(context, { to: 'park', cell, usedMb });
 }
 
 function refuseToPark(context: SupervisorContext, cell: SupervisedCell, reason: string): void {
@@ -207,7 +208,7 @@ function reclaim(context: SupervisorContext, cell: SupervisedCell, phase: Suspen
   }
   const gpus = now < phase.retryAt ? undefined : reclaimLease(context, cell);
   if (gpus === undefined) return;
-  if (hasDevices) startTask(context, { to: 'open', cell, gpus });
+  if (hasDevices) startSupervisorTask(context, { to: 'open', cell, gpus });
   else resume(context, cell);
 }
 
@@ -246,6 +247,6 @@ function resume(context: SupervisorContext, cell: SupervisedCell): void {
   cell.phase = { kind: 'running' };
   // Unpause the process first, because the driver cannot restore a stopped process's GPU state.
   reconcileProcess(context);
-  if (hasDevices) startTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });
+  if (hasDevices) startSupervisorTask(context, { to: 'restore', cell, gpus: state.lease!.gpus });
   else answer(context, cell, { isResumed: true, cards: ledger.work() });
 }

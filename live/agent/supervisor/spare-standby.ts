@@ -1,6 +1,6 @@
 import type { StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { loadMbWithCopies } from './load-size.ts';
+import { estimateLoadMbWithCopies } from './load-memory-estimate.ts';
 import type { SupervisorLimits } from './options.ts';
 
 /** Id of the unit of saved state in which the Python helper lists the imported modules. */
@@ -49,7 +49,7 @@ export class SpareStandbyPolicy {
   /** Estimates what loading `units` adds to a process that has the imports `loaded`. */
   growthMb(units: readonly StateUnit[], loaded: StateUnit | undefined): number {
     const newMb = importsMb(units.find(({ id }) => id === IMPORTS_UNIT_ID)) - importsMb(loaded);
-    return loadMbWithCopies(units) + Math.max(0, newMb);
+    return estimateLoadMbWithCopies(units) + Math.max(0, newMb);
   }
 
   /** Fetches the blob files of all saved variables to this host, without loading them. */

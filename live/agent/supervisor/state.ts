@@ -1,5 +1,5 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
 import type { HistoryCommand } from '../../protocol/log/history-command.ts';
 import type { SuspendAnswer } from '../../protocol/wire/messages.ts';
@@ -74,7 +74,7 @@ export interface SupervisedCell {
   readonly acceptedAt: number;
   phase: SupervisedCellPhase;
   /** When and in which process the cell began to run. Undefined until its code is sent there. */
-  run?: CellRunState;
+  run?: CellRunStartInfo;
   /**
    * The cell's result, once its code has finished. It goes to the log after any suspension ends.
    */
@@ -95,11 +95,11 @@ export interface SupervisedCell {
   lateGpus?: readonly number[];
 }
 
-export interface CellRunState {
+export interface CellRunStartInfo {
   readonly generation: number;
   readonly at: number;
   readonly notes: readonly string[];
-  readonly work: GpuHandoverWork | undefined;
+  readonly work: GpuHandoverReport | undefined;
 }
 
 /** The phases of a cell. In `over`, the cell waits for the log to record its outcome. */
@@ -165,7 +165,7 @@ export type SupervisorTask = { readonly cell?: SupervisedCell | undefined } & (
   | { readonly to: 'prepare-undo' }
   /** Learns from the other replicas whether the cell has been given up meanwhile. */
   | { readonly to: 'catch-up' }
-  /** Asks how many GPUs this code needs; see `CudaControl.needs`. */
+  /** Asks how many GPUs this code needs; see `ProcessGpuClient.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
   /** Asks whether a cell without GPUs is blocked in a CUDA call of its parked process. */
   | { readonly to: 'watch' }
@@ -222,6 +222,6 @@ export function runsWithoutGpus({ cell, lease, process }: SupervisorState): bool
 }
 
 /** Whether the current process has run at least part of the current cell. */
-export function isCellInProcess({ cell, process }: SupervisorState): boolean {
+export function hasProcessBegunCell({ cell, process }: SupervisorState): boolean {
   return process !== undefined && cell?.run?.generation === process.generation;
 }

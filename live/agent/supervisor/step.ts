@@ -1,8 +1,13 @@
 import { pinReason } from '../../protocol/log/process-pins.ts';
-import { SERVER_STOP_CAUSE } from '../../protocol/log/server-stop.ts';
+import { SERVER_STOP_REASON_TEXT } from '../../protocol/log/server-stop-error.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
-import { acceptCell, dropCell, proposeOutcome, refuseSuspensionRequest } from './cell.ts';
-import { type SupervisorContext, startTask } from './context.ts';
+import {
+  acceptCell,
+  forgetCurrentCell,
+  proposeCellOutcome,
+  refuseSuspensionRequest,
+} from './cell.ts';
+import { type SupervisorContext, startSupervisorTask } from './context.ts';
 import type { SupervisorEvent, TaskResult } from './events.ts';
 import {
   handleIdleTaskResult,
@@ -11,7 +16,7 @@ import {
   updateGpuLedger,
 } from './idle.ts';
 import { presumeGpusOccupied, releaseFinishedLease } from './lease.ts';
-import { handleCheckpointResult } from './park.ts';
+import { handleParkOrRestoreResult } from './park.ts';
 import { handlePrepareResult, prepareCell } from './prepare.ts';
 import {
   ensureProcessStarted,
@@ -19,9 +24,9 @@ import {
   replaceProcess,
   retireProcess,
   shortenRestartBackoff,
-} from './process.ts';
+} from './process-lifecycle.ts';
 import { handleRunningTaskResult, reconcileRunningCell, tickRunningCell } from './running-cell.ts';
-import { isCellInProcess, type SupervisorTask, type SuspensionRequest } from './state.ts';
+import { hasProcessBegunCell, type SupervisorTask, type SuspensionRequest } from './state.ts';
 
 /**
  * The supervisor's only entry point: records an event, then advances the lease, cell and process.
@@ -58,7 +63,7 @@ function record(context: SupervisorContext, event: SupervisorEvent): void {
       break;
     case 'stop': {
       const isGraceful = event.isGraceful && state.cell?.suspendedAt === undefined;
-      dropCell(context);
+      forgetCurrentCell(context);
       retireProcess(context, 'stopped', isGraceful);
       break;
     }
@@ -78,7 +83,7 @@ function record(context: SupervisorContext, event: SupervisorEvent): void {
       break;
     case 'reset':
       context.ledger.forgetMemory();
-      dropCell(context);
+      forgetCurrentCell(context);
       replaceProcess(context, { kind: 'outdated' });
       break;
     case 'outdated':
@@ -92,7 +97,11 @@ function record(context: SupervisorContext, event: SupervisorEvent): void {
       event.cell.result = event.result;
       break;
     case 'cell-failed':
-      proposeOutcome(context, { type: 'abort', reason: 'executor-died', message: event.message });
+      proposeCellOutcome(context, {
+        type: 'abort',
+        reason: 'executor-died',
+        message: event.message,
+      });
       break;
     case 'cell-decided':
       decided(context, event.isCommitted);
@@ -111,8 +120,8 @@ function record(context: SupervisorContext, event: SupervisorEvent): void {
 
 function decided(context: SupervisorContext, isCommitted: boolean): void {
   const { state, facts, replica, now } = context;
-  const hasRun = isCellInProcess(state);
-  dropCell(context);
+  const hasRun = hasProcessBegunCell(state);
+  forgetCurrentCell(context);
   if (!hasRun) return;
   state.idleSince = now;
   // Replace a process whose cell was not committed, or that had a fatal CUDA error. The user needs
@@ -124,15 +133,15 @@ function decided(context: SupervisorContext, isCommitted: boolean): void {
   if (pinReason(replica.log(), 'activity') !== '') presumeGpusOccupied(context);
   updateGpuLedger(context);
   if (facts.cuda.unsaved === 'partly-copied' && state.task === undefined)
-    startTask(context, { to: 'finish-save' });
+    startSupervisorTask(context, { to: 'finish-save' });
 }
 
 function interrupt(context: SupervisorContext): void {
   const { cell } = context.state;
   if (cell?.phase.kind === 'preparing') {
-    const why = context.replica.isStopping() ? `, because ${SERVER_STOP_CAUSE}` : '';
+    const why = context.replica.isStopping() ? `, because ${SERVER_STOP_REASON_TEXT}` : '';
     const message = `interrupted while it waited${why}; nothing of it ran`;
-    proposeOutcome(context, { type: 'abort', reason: 'interrupted', message });
+    proposeCellOutcome(context, { type: 'abort', reason: 'interrupted', message });
     // This empty cell only gets a lease for a widget's callback, so interrupt the callback too.
     if (isBetweenCellGpuRequest(cell.submit)) context.effects.push({ kind: 'interrupt' });
   } else if (cell?.suspendedAt !== undefined) cell.isInterrupted = true;
@@ -154,7 +163,7 @@ function taskEnded(context: SupervisorContext, task: SupervisorTask, result: Tas
   const { state } = context;
   const { process } = state;
   state.task = undefined;
-  if ('answer' in result) handleCheckpointResult(context, result.kind, result.answer);
+  if ('answer' in result) handleParkOrRestoreResult(context, result.kind, result.answer);
   if (state.process !== process) return;
   const phase = task.cell?.phase;
   if (phase === undefined) handleIdleTaskResult(context, task, result);

@@ -1,32 +1,36 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { inboxFullResponse, isInboxFull } from '../../protocol/jupyter/inbox.ts';
+import { inboxFullResponse, isInboxFull } from '../../protocol/jupyter/inbox-limits.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { SLOW_BYTES_PER_MS } from '../../protocol/limits.ts';
+import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import type { ReplicaProcessState } from '../../protocol/wire/messages.ts';
 import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
-import type { KernelDevices } from '../gpu/kernel-devices.ts';
-import { type CudaControl, type CudaStatus, NO_CUDA } from '../kernel/cuda.ts';
+import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
+import {
+  CUDA_OFF_STATUS,
+  type CudaStatus,
+  type ProcessGpuClient,
+} from '../kernel/process-gpu-client.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisorEvent } from './events.ts';
 import { LoadStallDetector } from './load-stall-detector.ts';
 import { type FailedUnit, LoadedUnitTracker } from './loaded-units.ts';
-import type { MemoryBudget } from './memory-budget.ts';
+import type { SpareMemoryBudget } from './memory-budget.ts';
 import type { SupervisorLimits } from './options.ts';
 import { ProcessEndedError, ProcessWorkQueue } from './process-work-queue.ts';
 import { SpareStandbyPolicy } from './spare-standby.ts';
 import type { SupervisorState } from './state.ts';
 
-export interface ProcessDependencies {
+export interface SupervisedProcessDependencies {
   readonly kernel: string;
   /** The kernel's replicated log, which lists the variables that the process should have. */
   readonly table: { readonly log: KernelLogStateMachine };
-  readonly devices: KernelDevices;
-  readonly memory: Pick<MemoryBudget, 'fits'>;
+  readonly devices: KernelGpuHandle;
+  readonly memory: Pick<SpareMemoryBudget, 'fits'>;
   readonly limits: SupervisorLimits;
   readonly log: Logger;
   now(): number;
@@ -90,7 +94,7 @@ interface Loading {
  * starts or ends a process.
  */
 export class SupervisedProcess {
-  readonly #deps: ProcessDependencies;
+  readonly #deps: SupervisedProcessDependencies;
   readonly #supervised: Readonly<SupervisorState>;
   readonly #report: (event: SupervisorEvent) => void;
   #life: Life | undefined;
@@ -114,7 +118,7 @@ export class SupervisedProcess {
   #queued: { channel: ClientChannel; message: JupyterMessage }[] = [];
 
   constructor(
-    deps: ProcessDependencies,
+    deps: SupervisedProcessDependencies,
     supervised: Readonly<SupervisorState>,
     report: (event: SupervisorEvent) => void,
   ) {
@@ -183,12 +187,12 @@ export class SupervisedProcess {
     return mb >= MIN_BUDGETED_MB && !memory.fits(table.log.meta!.userId, mb);
   }
 
-  get cudaControl(): CudaControl | undefined {
+  get cudaControl(): ProcessGpuClient | undefined {
     return this.#up?.cards;
   }
 
   get cuda(): CudaStatus {
-    return this.cudaControl?.facts ?? NO_CUDA;
+    return this.cudaControl?.facts ?? CUDA_OFF_STATUS;
   }
 
   get rechecks(): readonly string[] {
@@ -450,12 +454,12 @@ export class SupervisedProcess {
       this.#warn(error, 'state cannot be had yet');
       const { now, limits } = this.#deps;
       const times = life.unfetched?.times ?? 0;
-      life.unfetched = { times: times + 1, why: processErrorMessage(error) };
+      life.unfetched = { times: times + 1, why: messageOfError(error) };
       this.#syncAt = now() + backoffMs(limits.restartMs, times, MAX_FETCH_PAUSE_MS);
     } else if (error instanceof NbosError && error.code === 'kernel-timeout')
       this.#timedOut(life.loading, 'loadMs');
     else {
-      this.#blame(life, processErrorMessage(error));
+      this.#blame(life, messageOfError(error));
       this.giveUp(error, 'it could not take over changed state');
     }
   }
@@ -568,6 +572,6 @@ export class SupervisedProcess {
   }
 }
 
-export function processErrorMessage(error: unknown): string {
+export function messageOfError(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -1,12 +1,12 @@
 import { finishesWithin } from '../../../util/async/with-timeout.ts';
 import type { HistoryCommand } from '../../protocol/log/history-command.ts';
-import type { KernelDevices } from '../gpu/kernel-devices.ts';
+import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
 import {
-  type CudaControl,
   NO_GPU_NEED,
   type ParkResult,
+  type ProcessGpuClient,
   UNCHECKED_CODE_GPU_NEED,
-} from '../kernel/cuda.ts';
+} from '../kernel/process-gpu-client.ts';
 import type { GpuStateSize, TaskResult, UndoCommandResult } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
 import type { SupervisedCell, SupervisorTask } from './state.ts';
@@ -23,7 +23,7 @@ export interface VariableSaver {
 
 export interface TaskDependencies {
   readonly process: SupervisedProcess;
-  readonly devices: KernelDevices;
+  readonly devices: KernelGpuHandle;
   readonly saving: VariableSaver;
   readonly limits: SupervisorLimits;
   runCommand(command: HistoryCommand): Promise<UndoCommandResult>;
@@ -143,7 +143,7 @@ async function measure({
  */
 async function checkpoint(
   { process: { cudaControl: cards, pid }, devices, limits }: TaskDependencies,
-  call: (cuda: CudaControl, limitMs: number) => Promise<ParkResult>,
+  call: (cuda: ProcessGpuClient, limitMs: number) => Promise<ParkResult>,
 ): Promise<ParkResult> {
   if (cards === undefined) return { state: 'refused', reason: NO_HELPER };
   const mb = Math.max(cards.facts.usedMb, devices.kept()?.keptMb ?? 0);

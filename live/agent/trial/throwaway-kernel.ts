@@ -1,10 +1,10 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { parseObject } from '../../protocol/jupyter/fields.ts';
 import { newHeader } from '../../protocol/jupyter/headers.ts';
-import { type KernelMeta, POOLED_HASH_SEED } from '../../protocol/log/entries.ts';
-import { KERNEL_ARGV } from '../container/names.ts';
-import { helperSource } from '../kernel/helper-injection.ts';
+import { parseObject } from '../../protocol/jupyter/json-fields.ts';
+import { type KernelMeta, PREWARM_PYTHON_HASH_SEED } from '../../protocol/log/entries.ts';
+import { KERNEL_ARGV } from '../container/container-constants.ts';
+import { readHelperModuleSource } from '../kernel/helper-injection.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import { DEFAULT_KERNEL_USER } from '../kernel/user-folders.ts';
 
@@ -27,7 +27,7 @@ export function throwawayKernelMeta(): KernelMeta {
     need: NO_NEED,
     gpuType: '',
     replicas: 1,
-    hashSeed: POOLED_HASH_SEED,
+    hashSeed: PREWARM_PYTHON_HASH_SEED,
     stateKey: randomBytes(32).toString('hex'),
     createdAt: Date.now(),
     session: 0,
@@ -43,7 +43,7 @@ export async function runTrialCell(
   devices: readonly number[],
   statement: string,
 ): Promise<string> {
-  const source = await helperSource('gpu.trial');
+  const source = await readHelperModuleSource('gpu.trial');
   // The functions stay out of the kernel's variables, which the helper would record.
   const names = `{'__name__': 'trial', 'variables': globals(), 'source': ${JSON.stringify(source)}}`;
   const code = `exec(${JSON.stringify(`${source}\n${statement}`)}, ${names})`;

@@ -3,20 +3,20 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import type { GpuAccess, GpuConsumer } from '../gpu/access.ts';
+import type { GpuAccessControl, GpuConsumer } from '../gpu/access.ts';
 import { toCudaDeviceNumbers } from '../gpu/cuda-numbering.ts';
 import { TRIAL_GPU_MEMORY_MB } from '../gpu/gpu-feature-gate.ts';
-import type { CudaControl, VisibleGpuNumbers } from '../kernel/cuda.ts';
+import type { ProcessGpuClient, VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { runTrialCell, throwawayKernelMeta } from './throwaway-kernel.ts';
 
 /** The driver is considered hung if it takes longer to fill, park or restore a few megabytes. */
-export const MAX_STEP_MS = 60_000;
+export const MAX_TRIAL_STEP_MS = 60_000;
 const MAX_FREEING_MS = 5_000;
 const POLL_MS = 50;
 
 export interface TrialKernelDependencies {
-  readonly access: GpuAccess;
+  readonly access: GpuAccessControl;
   /** Creates a kernel's runtime, as for a user's kernel. */
   makeRuntime(meta: KernelMeta, events: KernelEvents): KernelRuntime;
   removeFiles(kernel: string): Promise<void>;
@@ -72,7 +72,7 @@ export class TrialKernel {
   }
 
   /** Starts the kernel, and leases it the GPU. */
-  async start(): Promise<CudaControl> {
+  async start(): Promise<ProcessGpuClient> {
     const { access } = this.#parts;
     this.#signal.throwIfAborted();
     // Do not use `step`: the start has its own timeouts, and may wait for the gateway or an image.
@@ -84,7 +84,7 @@ export class TrialKernel {
     return cuda;
   }
 
-  step<Result>(work: Promise<Result>, limitMs = MAX_STEP_MS): Promise<Result> {
+  step<Result>(work: Promise<Result>, limitMs = MAX_TRIAL_STEP_MS): Promise<Result> {
     const hung = () => new NbosError('kernel-timeout', `no answer in ${limitMs / 1000} s`);
     return withTimeout(Promise.race([work, this.#aborted]), limitMs, hung);
   }

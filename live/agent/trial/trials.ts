@@ -3,18 +3,18 @@ import pLimit from 'p-limit';
 import type { NbosError } from '../../../core/errors.ts';
 import type { GpuConsumer } from '../gpu/access.ts';
 import {
-  type ParkingTrials,
+  type GpuFeatureTester,
   TRIAL_GPU_MEMORY_MB,
   type TrialFeature,
   type TrialVerdict,
 } from '../gpu/gpu-feature-gate.ts';
-import { minParkingDriver } from '../gpu/nvidia.ts';
-import type { CudaControl } from '../kernel/cuda.ts';
+import { minParkingDriverVersion } from '../gpu/nvidia.ts';
 import { loadLibcudaStandIn } from '../kernel/memory-requests/libcuda-stand-in.ts';
+import type { ProcessGpuClient } from '../kernel/process-gpu-client.ts';
 import type { Logger } from '../raft/options.ts';
 import { testLibcudaStandIn } from './stand-in-trial.ts';
 import {
-  MAX_STEP_MS,
+  MAX_TRIAL_STEP_MS,
   TrialKernel,
   type TrialKernelDependencies,
   throwIfTrialFailed,
@@ -40,7 +40,7 @@ export interface HostTrialsDependencies extends TrialKernelDependencies {
 const PASSED: TrialVerdict = { kind: 'passed' };
 
 /** Tests parking and the libcuda.so.1 stand-in in a throwaway kernel that starts like a user's. */
-export class GpuFeatureTrials implements ParkingTrials {
+export class GpuFeatureTrials implements GpuFeatureTester {
   readonly models: readonly string[];
   readonly #parts: HostTrialsDependencies;
   readonly #writes = pLimit(1);
@@ -74,8 +74,9 @@ export class GpuFeatureTrials implements ParkingTrials {
 
   async #recallParking(model: string): Promise<TrialVerdict | undefined> {
     const { driver } = await this.#settingOf('parking', model);
-    const reason = `it needs driver ${minParkingDriver()}, and this is ${driver}`;
-    if (Number.parseInt(driver, 10) < minParkingDriver()) return { kind: 'impossible', reason };
+    const reason = `it needs driver ${minParkingDriverVersion()}, and this is ${driver}`;
+    if (Number.parseInt(driver, 10) < minParkingDriverVersion())
+      return { kind: 'impossible', reason };
     const parking = await this.#stored('parking', model);
     if (parking?.kind !== 'passed') return parking;
     const exportable = await this.#stored('exportable', model);
@@ -208,18 +209,18 @@ export class GpuFeatureTrials implements ParkingTrials {
 /** Parks and restores the trial's kernel, then runs the statement `check` to verify its memory. */
 async function parkAndRestore(
   attempt: TrialKernel,
-  cuda: CudaControl,
+  cuda: ProcessGpuClient,
   heldMb: number,
   check: string,
 ): Promise<TrialVerdict> {
   // Give park and restore a longer timeout than `step`, so that a hang is reported as a timeout and
   // not as an ordinary failure.
-  const parked = await attempt.step(cuda.park(2 * MAX_STEP_MS));
+  const parked = await attempt.step(cuda.park(2 * MAX_TRIAL_STEP_MS));
   if (parked.state !== 'done' || parked.isEmpty)
     throw trialFailedError(parked.reason || 'the process was not found');
   if (!(await attempt.step(attempt.isFreed())))
     throw trialFailedError('the parked memory stayed on the GPU');
-  const restored = await attempt.step(cuda.restore(attempt.shown, [], 2 * MAX_STEP_MS));
+  const restored = await attempt.step(cuda.restore(attempt.shown, [], 2 * MAX_TRIAL_STEP_MS));
   if (restored.state !== 'done') {
     const isFull = ((await attempt.freeMb()) ?? Infinity) < heldMb + TRIAL_GPU_MEMORY_MB;
     if (isFull) return untried(trialFailedError('another process filled the GPU'));

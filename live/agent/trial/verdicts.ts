@@ -35,7 +35,7 @@ export const UNFINISHED_TRIAL_REASON = 'its trial never ended, so the driver may
 const RUNNING_MS = 30_000;
 
 /** Whether a verdict keeps parking off, as seen from outside the agent. */
-export function hasFailed({ state, at }: StoredVerdict): boolean {
+export function isFailedVerdict({ state, at }: StoredVerdict): boolean {
   return state === 'failed' || (state === 'trying' && Date.now() - at > RUNNING_MS);
 }
 

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type CellSender,
-  isSameClient,
+  isSameCellSender,
   requestFlagsOf,
   SENDER_LABELS,
   senderOf,
@@ -43,10 +43,10 @@ export function refuseReplayedUndo(log: KernelLogStateMachine, command: string):
 }
 
 /** @throws NbosError request-refused if the kernel's last cell came from another client */
-export function refuseOtherClientsCell(log: KernelLogStateMachine): void {
+export function refuseUndoOfOtherClient(log: KernelLogStateMachine): void {
   const { head, states } = log.history;
   const asker = senderOf(log.running!.submit);
-  const isOwn = (sender?: CellSender): boolean => !!sender && isSameClient(sender, asker);
+  const isOwn = (sender?: CellSender): boolean => !!sender && isSameCellSender(sender, asker);
   if (head.sender === undefined || isOwn(head.sender)) return;
   const own = states.findLast(({ label }) => label.last >= 0 && isOwn(label.sender))?.label;
   throw new NbosError(

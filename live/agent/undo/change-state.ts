@@ -6,8 +6,14 @@ import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import type { VariableSaver } from '../supervisor/tasks.ts';
 import { planUndo, type UndoPlan } from './plan.ts';
-import { lastCellIn, listText, sizeText, type TargetState, wholeStateBefore } from './target.ts';
-import { undoneText } from './texts.ts';
+import {
+  earlierCompleteStateHint,
+  lastIncludedCellCount,
+  sizeText,
+  type TargetState,
+  truncatedListText,
+} from './target.ts';
+import { undoSummaryText } from './texts.ts';
 
 /** The parts of a replica that take a kernel to another state. */
 export interface StateChangeDependencies {
@@ -24,7 +30,7 @@ export interface StateChangeDependencies {
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly StateUnit[]): Promise<void>;
   /** Loads the result of an undo into the process that is to replace the present one. */
-  loadSuccessor?: ((delta: Delta) => Promise<SuccessorResult>) | undefined;
+  loadSuccessor?: ((delta: Delta) => Promise<SuccessorLoadResult>) | undefined;
 }
 
 /**
@@ -32,7 +38,7 @@ export interface StateChangeDependencies {
  * change match their originals. `unproven`: this check was not possible or did not pass, so the
  * current state must be verified as a whole. `unloadable`: some variables failed to load.
  */
-export type SuccessorResult =
+export type SuccessorLoadResult =
   | { readonly kind: 'loaded' | 'unproven' }
   | { readonly kind: 'unloadable'; readonly problems: readonly string[] };
 
@@ -47,7 +53,7 @@ interface Attempt {
  * Saves the present state, and works out the change to the target of `%undo` or `%restore`. Refuses
  * if something would be lost, unless the command has `--force`.
  */
-export async function changeState(
+export async function prepareUndoOrRestore(
   parts: StateChangeDependencies,
   command: HistoryCommand,
   targetNow: () => Promise<TargetState>,
@@ -69,7 +75,7 @@ export async function changeState(
   };
   await saving.flush().catch(noteFailure);
   let last = await attempt();
-  let successor: SuccessorResult = { kind: 'unproven' };
+  let successor: SuccessorLoadResult = { kind: 'unproven' };
   const isPossible = reasonsAgainst(parts, last, unsaved, successor).length === 0;
   // A refusal must not wait for another process, whose imports may take minutes.
   if (!isForced && isPossible && last.plan.replacesProcesses) {
@@ -87,12 +93,12 @@ export async function changeState(
   if (reasons.length > 0 && !isForced) return needingForce(log, command, target, reasons);
   const losses = [...unsaved, ...plan.losses];
   return {
-    text: undoneText(log, target, { ...plan, losses }, isFinal(parts, target)),
+    text: undoSummaryText(log, target, { ...plan, losses }, isFinal(parts, target)),
     change: { is: 'undo', replacesProcesses: plan.replacesProcesses },
     delta: plan.delta,
     forGuest: target.selection
       ? { restored: { takenBack: target.selection.takenBack } }
-      : { undoneTo: lastCellIn(target) },
+      : { undoneTo: lastIncludedCellCount(target) },
   };
 }
 
@@ -121,7 +127,7 @@ function needingForce(
   const needsForce = [`Nothing was ${name === 'undo' ? 'undone' : 'restored'}.`, ...reasons].join(
     '\n',
   );
-  const earlier = name === 'undo' && wholeStateBefore(log, target);
+  const earlier = name === 'undo' && earlierCompleteStateHint(log, target);
   const hint = `To ${name} anyway: ${[`%${name}`, ...words, '--force'].join(' ')}`;
   const text = [needsForce, earlier, hint].filter(Boolean).join('\n');
   return { text, change: { is: 'none' }, isRefused: true, needsForce };
@@ -142,12 +148,12 @@ function reasonsAgainst(
   parts: StateChangeDependencies,
   { target, plan: { obstacles, worse } }: Attempt,
   unsaved: readonly string[],
-  successor: SuccessorResult,
+  successor: SuccessorLoadResult,
 ): string[] {
   const { table, whyOff } = parts;
   const { when, selection } = target;
   const sentence = (start: string, all: readonly string[] = [], separator = '; '): string[] =>
-    all.length === 0 ? [] : [`${start}: ${listText(all, separator)}.`];
+    all.length === 0 ? [] : [`${start}: ${truncatedListText(all, separator)}.`];
   const noReturn =
     whyOff !== undefined
       ? `You could not return. ${whyOff}`

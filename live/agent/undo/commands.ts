@@ -3,31 +3,35 @@ import type { StateUnit } from '../../protocol/log/entries.ts';
 import { HistoryBudget } from '../../protocol/log/history-budget.ts';
 import { type HistoryCommand, restoreArgumentsOf } from '../../protocol/log/history-command.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import type { BorrowedVariables } from '../../protocol/wire/messages.ts';
+import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
-import { refuseOtherClientsCell, refuseReplayedUndo } from './accidental-undo.ts';
+import { refuseReplayedUndo, refuseUndoOfOtherClient } from './accidental-undo.ts';
 import {
-  changeState,
   incompleteStateRefusal,
+  prepareUndoOrRestore,
   type StateChangeDependencies,
 } from './change-state.ts';
-import { assertVariablesSaved, partialRestoreTarget, UNIT_SELECTION_SCHEMA } from './restore.ts';
+import {
+  assertVariablesSaved,
+  partialRestoreTarget,
+  UNIT_SELECTION_SCHEMA,
+} from './partial-restore.ts';
 import {
   describeStateGaps,
   findTarget,
-  listText,
   sizeText,
   type TargetState,
-  targetBefore,
+  targetBeforeCell,
+  truncatedListText,
 } from './target.ts';
-import { statesText, UNDO_USAGE_TEXT } from './texts.ts';
+import { statesTableText, UNDO_USAGE_TEXT } from './texts.ts';
 
 /** The parts of a replica that the `%undo`, `%restore`, `%keep` and `%states` commands need. */
-export interface CommandDependencies extends StateChangeDependencies {
+export interface UndoCommandDependencies extends StateChangeDependencies {
   /** See `KernelRuntime.select`. */
   select(names: readonly string[], units: readonly StateUnit[]): Promise<unknown>;
   /** The variables of the notebook that the running `%restore` names, if it names one. */
-  readonly lent?: BorrowedVariables | undefined;
+  readonly lent?: OtherNotebookVariables | undefined;
 }
 
 const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
@@ -37,7 +41,7 @@ const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
  * only when the caller commits the result to the log.
  */
 export async function runUndoCommand(
-  parts: CommandDependencies,
+  parts: UndoCommandDependencies,
   command: HistoryCommand,
 ): Promise<UndoCommandResult> {
   const { name, words } = command;
@@ -64,7 +68,7 @@ function refusal(message: string, hint?: string): NbosError {
 
 function states(log: KernelLogStateMachine, words: readonly string[]): UndoCommandResult {
   const [verb, name = ''] = words;
-  if (verb === undefined) return answer(statesText(log));
+  if (verb === undefined) return answer(statesTableText(log));
   if (verb === 'clear' && words.length === 1)
     return { text: 'All earlier states are dropped.', change: { is: 'drop' } };
   if (verb !== 'drop' || words.length !== 2 || !NAME.test(name))
@@ -74,7 +78,7 @@ function states(log: KernelLogStateMachine, words: readonly string[]): UndoComma
 }
 
 async function keep(
-  parts: CommandDependencies,
+  parts: UndoCommandDependencies,
   words: readonly string[],
 ): Promise<UndoCommandResult> {
   const [name = ''] = words;
@@ -97,13 +101,14 @@ async function keep(
     );
   const gaps = describeStateGaps(log);
   const instead = isTaken ? ', in place of the state that had this name' : '';
-  const lacks = gaps.length === 0 ? '' : `\nIt is not saved whole: ${listText(gaps, '; ')}.`;
+  const lacks =
+    gaps.length === 0 ? '' : `\nIt is not saved whole: ${truncatedListText(gaps, '; ')}.`;
   const text = `Kept${instead}. "%undo ${name}" returns to this state.${lacks}`;
   return { text, change: { is: 'keep', name } };
 }
 
 async function undo(
-  parts: CommandDependencies,
+  parts: UndoCommandDependencies,
   command: HistoryCommand,
 ): Promise<UndoCommandResult> {
   const words = command.words.filter((word) => word !== '--force');
@@ -115,20 +120,20 @@ async function undo(
   refuseReplayedUndo(log, command.name);
   if (word === undefined && log.history.head.count === 0)
     throw refusal('There is no cell to undo.');
-  if (word === undefined) refuseOtherClientsCell(log);
+  if (word === undefined) refuseUndoOfOtherClient(log);
   // JupyterLab's cell menu uses `--before CELL_ID`.
   const targetIn = (now: KernelLogStateMachine): TargetState =>
     isBefore
-      ? targetBefore(now, cellId!)
+      ? targetBeforeCell(now, cellId!)
       : findTarget(now, word ?? `${now.history.head.count - 1}`);
   return (
     incompleteStateRefusal(log, command, targetIn(log)) ??
-    changeState(parts, command, async () => targetIn(parts.table.log))
+    prepareUndoOrRestore(parts, command, async () => targetIn(parts.table.log))
   );
 }
 
 async function restore(
-  parts: CommandDependencies,
+  parts: UndoCommandDependencies,
   command: HistoryCommand,
 ): Promise<UndoCommandResult> {
   const given = restoreArgumentsOf(command);
@@ -146,7 +151,7 @@ async function restore(
   const sourceNow = (): TargetState => (lent ? lentTarget(lent) : findTarget(table.log, word));
   const lagging = lent ? undefined : incompleteStateRefusal(table.log, command, sourceNow());
   if (lagging !== undefined) return lagging;
-  return changeState(parts, command, async () => {
+  return prepareUndoOrRestore(parts, command, async () => {
     const source = sourceNow();
     assertVariablesSaved(source, names);
     const units = [...source.units.values()].filter(({ kind }) => kind !== 'ambient');
@@ -160,7 +165,7 @@ async function restore(
   });
 }
 
-function lentTarget({ when, units, condition }: BorrowedVariables): TargetState {
+function lentTarget({ when, units, condition }: OtherNotebookVariables): TargetState {
   const byId = new Map(units.map((unit) => [unit.id, unit]));
   return { when, count: 0, isLent: true, units: byId, condition };
 }

@@ -1,29 +1,32 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { pinsOf, unsavedCellsText } from '../../protocol/log/process-pins.ts';
-import type { ForkedState, ForkSource } from '../../protocol/wire/messages.ts';
+import type { ForkedState, ForkPointOptions } from '../../protocol/wire/messages.ts';
 import {
-  conditionAfterLoad,
-  currentTarget,
+  caveatsToCarryOver,
   describeStateGaps,
   findTarget,
-  lastCellIn,
-  listText,
-  undetectableCaveats,
+  lastIncludedCellCount,
+  latestSavedTarget,
+  stateMetadataAfterLoad,
+  truncatedListText,
   writtenFiles,
 } from './target.ts';
 
 const WAIT_FOR_SAVE = 'Variables are saved between cells, so try again when no cell runs';
 
 /** The state with which a fork begins. @throws NbosError request-refused, change-refused */
-export function forkedState(log: KernelLogStateMachine, { at, force }: ForkSource): ForkedState {
-  const target = at === undefined ? currentTarget(log) : findTarget(log, at);
+export function forkedState(
+  log: KernelLogStateMachine,
+  { at, force }: ForkPointOptions,
+): ForkedState {
+  const target = at === undefined ? latestSavedTarget(log) : findTarget(log, at);
   const units = [...target.units.values()];
   const gaps = describeStateGaps(target.condition);
   const files = writtenFiles(units);
   const problems = [
-    gaps.length > 0 && `Not saved, and so not in the fork: ${listText(gaps, '; ')}.`,
-    files.length > 0 && `Open for writing in both kernels: ${listText(files)}.`,
+    gaps.length > 0 && `Not saved, and so not in the fork: ${truncatedListText(gaps, '; ')}.`,
+    files.length > 0 && `Open for writing in both kernels: ${truncatedListText(files)}.`,
   ].filter((problem) => problem !== false);
   const isLagging = at === undefined && unsavedCellsText(target.condition) !== '';
   if (problems.length > 0 && !force)
@@ -36,16 +39,24 @@ export function forkedState(log: KernelLogStateMachine, { at, force }: ForkSourc
   const notes = [
     ...problems,
     ...active.map(({ reason }) => `Only in the original: ${reason}.`),
-    ...undetectableCaveats(target.condition).map(
+    ...caveatsToCarryOver(target.condition).map(
       ({ reason }) => `May differ in the fork: ${reason}.`,
     ),
     ...(at === undefined && log.running !== undefined
       ? [`Of the running cell [${log.count}], the fork has only what nbos.save() has saved.`]
       : []),
   ];
-  const delta = { units, dropped: [], ...conditionAfterLoad(target.condition) };
+  const delta = { units, dropped: [], ...stateMetadataAfterLoad(target.condition) };
   const count = Math.max(log.count, target.count);
   const { when, condition } = target;
   const runningCell = log.runsCountedCell ? log.count : undefined;
-  return { delta, count, when, lastCell: lastCellIn(target), notes, condition, runningCell };
+  return {
+    delta,
+    count,
+    when,
+    lastCell: lastIncludedCellCount(target),
+    notes,
+    condition,
+    runningCell,
+  };
 }

@@ -1,7 +1,7 @@
 import {
   IMPORT_FOLDERS_UNIT_ID,
   isIPythonResultName,
-  isVariable,
+  isUserVariableName,
 } from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
@@ -9,8 +9,8 @@ import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../protocol/l
 import { changedNames } from '../../protocol/log/undo-history.ts';
 import { IMPORTS_UNIT_ID } from '../supervisor/spare-standby.ts';
 import {
-  conditionAfterLoad,
   describeStateGaps,
+  stateMetadataAfterLoad,
   type TargetState,
   unsavedValues,
 } from './target.ts';
@@ -84,7 +84,7 @@ export function planUndo(
   const reloaded = namesOf(replaced);
   const stays = (name: string): boolean => !replacesProcesses && !reloaded.has(name);
   const untouched = unsaved.map(({ name }) => name).filter(stays);
-  const loaded = conditionAfterLoad(target.condition);
+  const loaded = stateMetadataAfterLoad(target.condition);
   const staying = log.unreplicated.filter(({ name }) => tracked.has(name) && stays(name));
   const version = unusedVersion(log);
   const { gone, written } = changedNames(replaced, changed);
@@ -193,7 +193,7 @@ function loadsInPlace({ id, kind, names }: StateUnit): boolean {
   if (kind === 'ambient') return OVERWRITTEN.test(id);
   if (names.some(isSession)) return false;
   return names.every(
-    (name) => isVariable(name) || isIPythonResultName(name) || name === 'last error',
+    (name) => isUserVariableName(name) || isIPythonResultName(name) || name === 'last error',
   );
 }
 

@@ -2,10 +2,10 @@ import pLimit from 'p-limit';
 import { runInBackground } from '../../../util/async/background.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import type { ImportRequest, KernelRuntime } from '../kernel/runtime.ts';
+import type { KernelRuntime, PreloadImports } from '../kernel/runtime.ts';
 import { kernelUserOf } from '../kernel/user-folders.ts';
 import type { Logger } from '../raft/options.ts';
-import type { MemoryBudget } from '../supervisor/memory-budget.ts';
+import type { SpareMemoryBudget } from '../supervisor/memory-budget.ts';
 
 /** A kernel's request for a process with its libraries already imported, for an undo or a fork. */
 export interface PreloadRequest {
@@ -14,7 +14,7 @@ export interface PreloadRequest {
   readonly signature: string;
   /** The expected memory use of the process. */
   readonly mb: number;
-  request(): Promise<ImportRequest>;
+  request(): Promise<PreloadImports>;
   make(): KernelRuntime;
 }
 
@@ -36,7 +36,7 @@ interface Family {
 }
 
 export interface PreloaderDependencies {
-  readonly memory: Pick<MemoryBudget, 'fits'>;
+  readonly memory: Pick<SpareMemoryBudget, 'fits'>;
   readonly log: Logger;
   now(): number;
 }

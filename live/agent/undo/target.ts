@@ -43,7 +43,7 @@ export interface RestoreSelection {
 const LISTS = '%states lists the states that are kept.';
 
 /** The kernel's latest saved state, as the target of an undo or a fork. */
-export function currentTarget(log: KernelLogStateMachine): TargetState {
+export function latestSavedTarget(log: KernelLogStateMachine): TargetState {
   const { count } = log.history.limits.states > 0 ? log.history.head : log;
   return { when: after(count), count, units: new Map(log.units), condition: log.condition };
 }
@@ -64,7 +64,7 @@ function pastTarget({ history }: KernelLogStateMachine, state: PastState): Targe
  * The execution count of the last cell whose changes the target state includes. 0 if the state is
  * from before the kernel's last restart.
  */
-export function lastCellIn({ count, condition, isBeforeRestart }: TargetState): number {
+export function lastIncludedCellCount({ count, condition, isBeforeRestart }: TargetState): number {
   if (isBeforeRestart) return 0;
   return (firstUnsavedCell(condition) ?? count + 1) - 1;
 }
@@ -81,14 +81,14 @@ export function findTarget(log: KernelLogStateMachine, word: string): TargetStat
   const count = Number(digits);
   if (count > log.count)
     throw new NbosError('request-refused', `Cell [${count}] has not run in this kernel.`, LISTS);
-  if (count >= (limits.states > 0 ? head : log).count) return currentTarget(log);
+  if (count >= (limits.states > 0 ? head : log).count) return latestSavedTarget(log);
   const state = states.findLast(({ label }) => label.count <= count && count <= label.last);
   if (state !== undefined) return pastTarget(log, state);
   throw notKept(log, `The state ${after(count)}`);
 }
 
 /** The state before the latest run of the notebook's cell with this id. */
-export function targetBefore(log: KernelLogStateMachine, cellId: string): TargetState {
+export function targetBeforeCell(log: KernelLogStateMachine, cellId: string): TargetState {
   const state = log.history.states.findLast(({ label }) => label.nextCellId === cellId);
   if (state !== undefined) return pastTarget(log, state);
   throw notKept(log, 'That cell has not run in this kernel, or the state before it');
@@ -98,7 +98,10 @@ export function targetBefore(log: KernelLogStateMachine, cellId: string): Target
  * If the target state lacks the changes of unsaved cells, returns a sentence that names the nearest
  * earlier complete state. Returns '' otherwise, or if only the initial empty state is complete.
  */
-export function wholeStateBefore({ history }: KernelLogStateMachine, target: TargetState): string {
+export function earlierCompleteStateHint(
+  { history }: KernelLogStateMachine,
+  target: TargetState,
+): string {
   if (unsavedCellsText(target.condition) === '') return '';
   const count = history.states.findLast(
     ({ label, condition }) =>
@@ -141,7 +144,7 @@ export function describeStateGaps(
 }
 
 /** The caveats of a state that a process cannot find by itself once it has loaded that state. */
-export function undetectableCaveats(condition: StateMetadata): ProcessPin[] {
+export function caveatsToCarryOver(condition: StateMetadata): ProcessPin[] {
   return pinsOf(condition).filter(({ kind }) => kind === 'state');
 }
 
@@ -149,7 +152,7 @@ export function undetectableCaveats(condition: StateMetadata): ProcessPin[] {
  * A state's metadata once a new process has loaded it: unsaved variables are marked as gone, and no
  * reason to keep the process remains.
  */
-export function conditionAfterLoad({ unreplicated, stateBytes }: StateMetadata): StateMetadata {
+export function stateMetadataAfterLoad({ unreplicated, stateBytes }: StateMetadata): StateMetadata {
   const missing = unreplicated.filter(({ name }) => name !== '*');
   return {
     unreplicated: missing.map((each) => ({ ...each, isGone: true })),
@@ -164,7 +167,7 @@ export function writtenFiles(units: Iterable<StateUnit>): string[] {
 
 const SHOWN = 8;
 
-export function listText(all: readonly string[], separator = ', '): string {
+export function truncatedListText(all: readonly string[], separator = ', '): string {
   const more = all.length > SHOWN ? ` and ${all.length - SHOWN} more` : '';
   return `${all.slice(0, SHOWN).join(separator)}${more}`;
 }

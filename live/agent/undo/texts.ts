@@ -1,6 +1,6 @@
 import { textTable } from '../../../util/text/text-table.ts';
 import {
-  isSameClient,
+  isSameCellSender,
   SENDER_KINDS,
   SENDER_LABELS,
   senderOf,
@@ -16,12 +16,12 @@ import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata, StateOrigin } from '../../protocol/log/undo-history-format.ts';
 import type { UndoPlan } from './plan.ts';
 import {
+  caveatsToCarryOver,
   describeStateGaps,
-  listText,
   type RestoreSelection,
   sizeText,
   type TargetState,
-  undetectableCaveats,
+  truncatedListText,
   writtenFiles,
 } from './target.ts';
 
@@ -43,7 +43,7 @@ const OWN_MODULES = 'ambient:own-modules';
 const TODAYS_CODE = 'Your own modules keep any edits that you have made since then.';
 
 /** The output of `%states`: a table of the states to which the kernel can return. */
-export function statesText({ history, condition }: KernelLogStateMachine): string {
+export function statesTableText({ history, condition }: KernelLogStateMachine): string {
   const { states, head, limits, bytes } = history;
   if (limits.states === 0 && states.length === 0) return 'No earlier state is kept yet.';
   const notes: string[] = [];
@@ -68,7 +68,9 @@ export function statesText({ history, condition }: KernelLogStateMachine): strin
   ];
   return [
     textTable(['state', 'size', 'after the cell', 'which changed'], rows, { right: [1], width: 0 }),
-    ...(notes.length > 0 ? [`* Not saved whole: ${listText([...new Set(notes)], '; ')}.`] : []),
+    ...(notes.length > 0
+      ? [`* Not saved whole: ${truncatedListText([...new Set(notes)], '; ')}.`]
+      : []),
     ...history.ofShutdowns.map(
       ({ label }) => `${label.name} is kept until ${formatUtcDay(label.until!)}.`,
     ),
@@ -78,7 +80,7 @@ export function statesText({ history, condition }: KernelLogStateMachine): strin
 }
 
 /** The output of a successful `%undo`: what was restored, removed and lost. */
-export function undoneText(
+export function undoSummaryText(
   log: KernelLogStateMachine,
   target: TargetState,
   plan: UndoPlan,
@@ -89,7 +91,7 @@ export function undoneText(
     (name) => !variablesWithAutograd(delta).includes(name),
   );
   // An id in an untouched variable is also wrong once its object has been loaded again.
-  const differences = undetectableCaveats(target.condition)
+  const differences = caveatsToCarryOver(target.condition)
     .filter(({ variable }) => replacesProcesses || (variable !== '' && restored.length > 0))
     .map(({ reason }) => reason);
   for (const { kind, variable, reason } of pinsOf(target.condition))
@@ -97,7 +99,7 @@ export function undoneText(
   const lag = unsavedCellsText(target.condition);
   const when = lag === '' ? target.when : `before ${lag}`;
   const line = (what: string, all: readonly string[], separator?: string): string[] =>
-    all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
+    all.length === 0 ? [] : [`${what}: ${truncatedListText(all, separator)}.`];
   return [
     ...(target.selection === undefined
       ? [
@@ -138,7 +140,7 @@ function othersCellsLines(
   const cells = [...recent, history.head]
     .filter(({ count }) => isBeforeRestart || count > to)
     .filter(({ changed }) => changed.some((name) => names.includes(name)))
-    .filter(({ sender }) => sender && asker && !isSameClient(sender, asker));
+    .filter(({ sender }) => sender && asker && !isSameCellSender(sender, asker));
   return SENDER_KINDS.flatMap((kind) => {
     const own = cells.filter(({ sender }) => sender!.kind === kind);
     const counts = [...new Set(own.map(({ count }) => `[${count}]`))];
@@ -148,7 +150,7 @@ function othersCellsLines(
         : 'Such cells stay in the notebook, so Run All would run them again.';
     return counts.length === 0
       ? []
-      : `This takes back ${listText(counts)} from ${SENDER_LABELS[kind]}. ${fate}`;
+      : `This takes back ${truncatedListText(counts)} from ${SENDER_LABELS[kind]}. ${fate}`;
   });
 }
 
@@ -173,5 +175,5 @@ function unchangedText({ history }: KernelLogStateMachine, { count }: TargetStat
   )?.label;
   if (earlier === undefined || earlier.count === 0) return 'No variable was different.';
   const { count: at, changed } = earlier;
-  return `No variable was different. [${at}] changed ${listText(changed)}; "%undo ${at - 1}" takes that back.`;
+  return `No variable was different. [${at}] changed ${truncatedListText(changed)}; "%undo ${at - 1}" takes that back.`;
 }

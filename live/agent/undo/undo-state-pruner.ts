@@ -2,7 +2,7 @@ import { statfsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-history.ts';
-import { LOG_RESERVE_BYTES } from '../blobs/spare-disk.ts';
+import { MIN_FREE_BYTES_FOR_LOGS } from '../blobs/spare-disk.ts';
 import type { ReplicaHandle } from '../interfaces.ts';
 import type { ProcessLogger } from '../kernel/launcher.ts';
 import { tryOrDefault } from '../kernel/tree/process-tree.ts';
@@ -39,7 +39,7 @@ export class UndoStatePruner {
     const held = holders.reduce((sum, [, bytes]) => sum + bytes, 0);
     const excess = held - unnamedStatesBudget(held, this.#free());
     if (holders.length === 0) return;
-    if (this.#free() < LOG_RESERVE_BYTES) void this.onDisk('', 0);
+    if (this.#free() < MIN_FREE_BYTES_FOR_LOGS) void this.onDisk('', 0);
     else if (excess > SPARE_BYTES) void this.#queue(() => this.#drop(holders, 1, excess));
   }
 
@@ -48,7 +48,7 @@ export class UndoStatePruner {
    * nothing if the file would still not fit. Resolves true if writing is worth another try.
    */
   async onDisk(kernel: string, bytes: number, failures = 0): Promise<boolean> {
-    const lacking = (): number => bytes + LOG_RESERVE_BYTES - this.#free();
+    const lacking = (): number => bytes + MIN_FREE_BYTES_FOR_LOGS - this.#free();
     // A write that failed in spite of free space has hit a quota of the file system.
     const looksFree = lacking() <= 0;
     if (looksFree && (bytes === 0 || this.#queue.activeCount > 0))

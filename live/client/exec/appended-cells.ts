@@ -2,8 +2,8 @@ import {
   cellSourceText,
   type NotebookCell,
   type NotebookJsonEditor,
-} from '../notebook/notebook-text.ts';
-import { type AppendedCellEntry, type ExecJournal, isCellInEffect } from './cell-journal.ts';
+} from '../notebook/notebook-json-editor.ts';
+import { type AppendedCellEntry, type ExecJournal, isCellInCurrentState } from './cell-journal.ts';
 
 /** Keeps the cells that `--append` has added to a notebook in step with undos. */
 
@@ -22,7 +22,8 @@ export function isAppendedCellOutOfSync(
   entry: AppendedCellEntry,
   now: number,
 ): boolean {
-  const belongs = entry.restarts !== journal.restarts || isCellInEffect(journal, entry.count, now);
+  const belongs =
+    entry.restarts !== journal.restarts || isCellInCurrentState(journal, entry.count, now);
   return belongs === (entry.outside !== undefined);
 }
 
@@ -52,7 +53,7 @@ export function syncAppendedCells(
       // A command that was killed, or plain Jupyter, may have saved a version with the cell.
       if (at < 0) {
         notebook.insert(
-          Math.min(endBeforeLaterCells(notebook, entry.count, counts), ...later),
+          Math.min(indexForAppendedCell(notebook, entry.count, counts), ...later),
           entry.outside,
         );
         result.added.push(entry);
@@ -72,7 +73,7 @@ export function syncAppendedCells(
  * The index for a new last cell. It goes above cells at the end that have run after it, and above
  * empty ones, in which somebody may be about to type.
  */
-export function endBeforeLaterCells(
+export function indexForAppendedCell(
   { cells }: NotebookJsonEditor,
   count: number,
   counts: ReadonlyMap<string | undefined, number>,

@@ -14,7 +14,7 @@ const MAX_CELLS = 32;
  * Writes the outputs of several short cells of `--cells` at once. Each write copies the whole
  * notebook, so a write for each cell would make the cost quadratic.
  */
-export class BatchedWrites {
+export class BatchedNotebookWriter {
   readonly #writer: NotebookWriter;
   readonly #queue = pLimit(1);
   #unwritten: OwnCell[] = [];

@@ -11,9 +11,13 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { makeFolder, unwritableError, writeWholeFile } from '../../../util/files/output.ts';
-import type { NotebookCell } from '../notebook/notebook-text.ts';
-import { runningSystemsFolder } from '../running-systems.ts';
+import {
+  makeFolder,
+  unwritableError,
+  writeFileAtomicallySync,
+} from '../../../util/files/output.ts';
+import type { NotebookCell } from '../notebook/notebook-json-editor.ts';
+import { runningGatewaysFolder } from '../running-systems.ts';
 
 /**
  * The state that `nbos exec` keeps on disk between commands: the cells that were sent to one
@@ -87,7 +91,7 @@ const LOCK_POLL_MS = 20;
 function journalPaths(kernel: string): [usual: string, temporary: string] {
   const name = `${encodeURIComponent(kernel)}.json`;
   const temporary = join(tmpdir(), `nbos-cells-${process.getuid?.() ?? 0}`);
-  return [join(dirname(runningSystemsFolder()), 'cells', name), join(temporary, name)];
+  return [join(dirname(runningGatewaysFolder()), 'cells', name), join(temporary, name)];
 }
 
 /**
@@ -104,7 +108,7 @@ export function hasExecJournal(kernel: string): boolean {
 }
 
 /** The ids of the kernels that were sent cells whose results are not yet in this notebook. */
-export function kernelsWithSentCells(notebook: string): string[] {
+export function kernelsWithUnwrittenResults(notebook: string): string[] {
   return journalPaths('').flatMap((example) => {
     const folder = dirname(example);
     if (!existsSync(folder) || !isInOwnFolder(example)) return [];
@@ -152,7 +156,7 @@ export async function withExecJournal(
       for (const list of [journal.sent, journal.appended, journal.undos, journal.displays ?? []])
         list.splice(0, list.length - MAX_ENTRIES);
       dropLargeOutputs(journal);
-      writeWholeFile(path, JSON.stringify(journal));
+      writeFileAtomicallySync(path, JSON.stringify(journal));
     }
   } finally {
     await unlock();
@@ -218,7 +222,7 @@ async function lock(path: string): Promise<() => Promise<void>> {
  * Whether the cell with execution count `count` contributes to the variables as they are after the
  * cell `now`. False if an undo has reverted the cell, or if the cell ran later.
  */
-export function isCellInEffect(
+export function isCellInCurrentState(
   { undos }: Pick<ExecJournal, 'undos'>,
   count: number,
   now: number,

@@ -1,6 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
-import { cellSourceText, hasTag, type NotebookJsonEditor } from '../notebook/notebook-text.ts';
+import {
+  cellSourceText,
+  hasTag,
+  type NotebookJsonEditor,
+} from '../notebook/notebook-json-editor.ts';
 import type { SentCellEntry } from './cell-journal.ts';
 
 export interface SelectedCell extends Pick<SentCellEntry, 'code' | 'place'> {

@@ -5,7 +5,7 @@ import { unwritableError } from '../../../util/files/output.ts';
 import { languageInfoOf } from '../../protocol/jupyter/language-info.ts';
 import { readNotebookIdentity } from '../../protocol/notebook/notebook-identity.ts';
 import type { AdminClient } from '../admin-client.ts';
-import { HttpFailure } from '../failures.ts';
+import { HttpFailure } from '../http-errors.ts';
 import type { NotebookFile } from '../notebook/notebook-file.ts';
 import {
   isSaveConflict,

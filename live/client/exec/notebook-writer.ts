@@ -1,16 +1,16 @@
 import { pluralize } from '../../../core/text.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import type { OutputForFile } from '../../protocol/jupyter/output-collector.ts';
-import { SERVER_STOP_ERROR } from '../../protocol/log/server-stop.ts';
+import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
+import { SERVER_STOP_ERROR } from '../../protocol/log/server-stop-error.ts';
 import type { AdminClient } from '../admin-client.ts';
-import { HttpFailure } from '../failures.ts';
+import { HttpFailure } from '../http-errors.ts';
 import type { NotebookFile } from '../notebook/notebook-file.ts';
 import {
   cellSourceText,
   hasTag,
   type NotebookJsonEditor,
   newCodeCell,
-} from '../notebook/notebook-text.ts';
+} from '../notebook/notebook-json-editor.ts';
 import { absoluteNotebookName, openNotebookByName } from '../notebook/open-notebook.ts';
 import { isCellUnfinished } from '../stored-outputs.ts';
 import {
@@ -22,12 +22,12 @@ import {
   type AppendedCellEntry,
   type ExecJournal,
   hasExecJournal,
-  kernelsWithSentCells,
+  kernelsWithUnwrittenResults,
   type SentCellEntry,
   withExecJournal,
 } from './cell-journal.ts';
-import { type ExecutedCell, outputsForCell, updateDisplays } from './displays.ts';
-import { countsByCellId, takeUndos } from './recent-cells.ts';
+import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
+import { countsByCellId, recordUndosInJournal } from './recent-cells.ts';
 import type { SentCellOutcome } from './sent-cell.ts';
 import { addUnsavedCells } from './unsaved-cells.ts';
 
@@ -64,7 +64,7 @@ export class NotebookWriter {
   readonly #note: (text: string) => void;
   readonly #files = new Map<string, NotebookFile>();
   /** the outputs of this command's cells that are not written yet, by message id */
-  readonly #held = new Map<string, readonly OutputForFile[] | undefined>();
+  readonly #held = new Map<string, readonly OutputWithDisplayId[] | undefined>();
   /** the execution counts of the kernel's recent cells, by the cells' ids in the notebook */
   #counts = new Map<string | undefined, number>();
   #trustAdvice: string | undefined;
@@ -100,9 +100,9 @@ export class NotebookWriter {
   }
 
   /** Undefined if the gateway no longer has the cell. */
-  #outputsOf(id: string): Promise<readonly OutputForFile[] | undefined> {
+  #outputsOf(id: string): Promise<readonly OutputWithDisplayId[] | undefined> {
     return this.#client.outputs(this.#kernel, id, { forFile: true }).then(
-      (outputs) => outputs as readonly OutputForFile[],
+      (outputs) => outputs as readonly OutputWithDisplayId[],
       (error: unknown) =>
         error instanceof HttpFailure && error.httpStatus === 404
           ? undefined
@@ -162,7 +162,7 @@ export class NotebookWriter {
    * such as JupyterLab or the idle timeout.
    */
   async #giveUpOnEarlierKernels(name: string): Promise<void> {
-    const earlier = kernelsWithSentCells(absoluteNotebookName(name));
+    const earlier = kernelsWithUnwrittenResults(absoluteNotebookName(name));
     const { kernels = [] } = earlier.length > 0 ? await this.#client.status() : {};
     for (const kernel of earlier)
       if (!kernels.some(({ id }) => id === kernel))
@@ -189,7 +189,7 @@ export class NotebookWriter {
       const isTracking = journal.sent.length + journal.appended.length > 0;
       const records = isTracking ? await this.#client.cells(this.#kernel) : [];
       const ended = await this.#takeResults(journal, file, records, own, before);
-      const hasUndo = takeUndos(journal, records);
+      const hasUndo = recordUndosInJournal(journal, records);
       if (restored && !journal.appended.some(({ count }) => count === restored.takenBack))
         this.#note(
           `no cell of ${file.name} does what this %restore did. Check that a rerun of the file gives these variables the values that you want.`,
@@ -343,7 +343,7 @@ const VERDICTS = {
 async function verdictOn(
   code: string,
   { state, count, hasExited }: CellRecord,
-  outputs: readonly OutputForFile[],
+  outputs: readonly OutputWithDisplayId[],
 ): Promise<'ok' | keyof typeof VERDICTS> {
   const error = outputs.findLast((each) => each.output_type === 'error')?.ename;
   if (count === 0 || error === STATE_CHANGED) return 'not-run';

@@ -1,5 +1,5 @@
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import { type ExecJournal, isCellInEffect } from './cell-journal.ts';
+import { type ExecJournal, isCellInCurrentState } from './cell-journal.ts';
 
 /** Reads what the gateway's list of a kernel's recent cells says about the notebook. */
 
@@ -26,7 +26,10 @@ export function undosIn(records: readonly CellRecord[]): ExecJournal['undos'] {
 }
 
 /** Adds the undos of all clients to the journal. Returns whether any of them is new. */
-export function takeUndos(journal: ExecJournal, records: readonly CellRecord[]): boolean {
+export function recordUndosInJournal(
+  journal: ExecJournal,
+  records: readonly CellRecord[],
+): boolean {
   const fresh = undosIn(records.filter(({ undo }) => undo?.restarts === journal.restarts)).filter(
     ({ count }) => !journal.undos.some((known) => known.count === count),
   );
@@ -35,7 +38,8 @@ export function takeUndos(journal: ExecJournal, records: readonly CellRecord[]):
   const counts = countsByCellId(records);
   for (const entry of journal.appended) {
     const count = counts.get(entry.id) ?? 0;
-    if (count > entry.count && !isCellInEffect(journal, entry.count, Infinity)) entry.count = count;
+    if (count > entry.count && !isCellInCurrentState(journal, entry.count, Infinity))
+      entry.count = count;
   }
   return fresh.length > 0;
 }

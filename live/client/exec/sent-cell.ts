@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
-import type { GuestReply } from '../../protocol/jupyter/guest.ts';
+import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { displayIdOf, type NotebookOutput } from '../../protocol/jupyter/output-collector.ts';
-import { displayedNote } from '../../protocol/jupyter/user-notes.ts';
-import { WidgetProgressBars } from '../../protocol/jupyter/widget-progress-bars.ts';
+import { parseDisplayNote } from '../../protocol/jupyter/user-notes.ts';
+import { WidgetProgressBarTracker } from '../../protocol/jupyter/widget-progress-bars.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { RemoteKernel } from '../remote-kernel.ts';
 
@@ -29,7 +29,7 @@ export interface CellOutputSink {
 export interface SentCellOutcome extends Pick<CellRecord, 'state' | 'count'> {
   /** whether `exit()` has ended the cell */
   hasExited?: boolean;
-  guest?: GuestReply | undefined;
+  guest?: GuestReplyMetadata | undefined;
 }
 
 interface CellToSend {
@@ -48,10 +48,10 @@ export class SentCell {
   readonly #sink: CellOutputSink;
   /** the latest content of each display that was updated, by display id */
   readonly #updated = new Map<string, NotebookOutput>();
-  readonly #bars = new WidgetProgressBars();
+  readonly #bars = new WidgetProgressBarTracker();
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
-  #guest: GuestReply | undefined;
+  #guest: GuestReplyMetadata | undefined;
   #isIdle = false;
   #finish: (outcome: SentCellOutcome) => void = () => undefined;
 
@@ -120,12 +120,12 @@ export class SentCell {
     if (readField(message.parent, 'msg_id') !== this.#id) return;
     const content = parseObject(message.content);
     const bar = this.#bars.follow(type, message.content);
-    const note = displayedNote(message);
+    const note = parseDisplayNote(message);
     if (content === undefined) this.#sink.note('an output was too large to be read.');
     else if (bar !== undefined) this.#showBar(bar.update, bar.end);
     else if (type === 'execute_reply') {
       this.#reply = content;
-      this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReply | undefined;
+      this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReplyMetadata | undefined;
     } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
     else if (note !== undefined) this.#showNotice(note.text);
     else if (type === 'display_data' && this.#holdsBar(content)) return;

@@ -1,11 +1,15 @@
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import type { OutputForFile } from '../../protocol/jupyter/output-collector.ts';
+import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
 import { historyCommandOf } from '../../protocol/log/history-command.ts';
 import type { NotebookFile } from '../notebook/notebook-file.ts';
-import { cellSourceText, type NotebookCell, newCodeCell } from '../notebook/notebook-text.ts';
-import { endBeforeLaterCells } from './appended-cells.ts';
-import { isCellInEffect } from './cell-journal.ts';
-import { outputsForCell } from './displays.ts';
+import {
+  cellSourceText,
+  type NotebookCell,
+  newCodeCell,
+} from '../notebook/notebook-json-editor.ts';
+import { indexForAppendedCell } from './appended-cells.ts';
+import { isCellInCurrentState } from './cell-journal.ts';
+import { outputsForCell } from './display-updates.ts';
 import { cellsSinceRestart, countsByCellId, undosIn } from './recent-cells.ts';
 
 /** What nbformat allows. VS Code sends a URI instead. */
@@ -19,7 +23,7 @@ export async function addUnsavedCells(
   copy: NotebookFile,
   records: readonly CellRecord[],
   lastCell: number,
-  outputsOf: (msgId: string) => Promise<readonly OutputForFile[] | undefined>,
+  outputsOf: (msgId: string) => Promise<readonly OutputWithDisplayId[] | undefined>,
 ): Promise<number[]> {
   const recent = cellsSinceRestart(records);
   if (!recent.some(({ sender }) => sender === 'notebook')) return [];
@@ -32,7 +36,7 @@ export async function addUnsavedCells(
       const id = CELL_ID.test(cellId) ? cellId : `nbos-${count}`;
       const cell = newCodeCell(id, code, count, outputsForCell(outputs[at] ?? []));
       const older = notebook.cells.findIndex((each) => each.id === id);
-      if (older < 0) notebook.insert(endBeforeLaterCells(notebook, count, counts), cell);
+      if (older < 0) notebook.insert(indexForAppendedCell(notebook, count, counts), cell);
       else {
         const { metadata = {} } = notebook.cellWithOutputs(older);
         notebook.remove(older);
@@ -57,7 +61,7 @@ function unsavedCells(
   const inEffect = typed
     .slice(lastSaved + 1)
     .filter(({ state, code }) => state === 'ok' && historyCommandOf(code!) === undefined)
-    .filter(({ count }) => isCellInEffect({ undos }, count, lastCell));
+    .filter(({ count }) => isCellInCurrentState({ undos }, count, lastCell));
   const sources = new Set(saved.map(cellSourceText));
   const latest = new Map(inEffect.map((record) => [record.cellId, record]));
   return [...latest.values()].filter(({ code }) => !sources.has(code!));

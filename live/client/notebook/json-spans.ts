@@ -11,8 +11,8 @@ export interface JsonSpan {
 }
 
 /** Which values to look into, by key. EACH stands for the elements of an array. */
-export interface JsonScanShape {
-  readonly [key: string]: JsonScanShape | undefined;
+export interface JsonScanFilter {
+  readonly [key: string]: JsonScanFilter | undefined;
 }
 
 export const EACH_ELEMENT = '[]';
@@ -40,7 +40,7 @@ for (const [kind, chars] of [
  * only quotes, the depth of brackets, and that each character may occur in JSON.
  * @throws NbosError file-corrupt
  */
-export function scanJsonSpans(json: Buffer, shape: JsonScanShape): JsonSpan {
+export function scanJsonSpans(json: Buffer, shape: JsonScanFilter): JsonSpan {
   let at = 0;
   const damaged = (): NbosError => new NbosError('file-corrupt', `no valid JSON at byte ${at}`);
   const next = (): number | undefined => {
@@ -81,7 +81,7 @@ export function scanJsonSpans(json: Buffer, shape: JsonScanShape): JsonSpan {
     expect(':');
     return key;
   };
-  const read = (key: string | undefined, within: JsonScanShape | undefined): JsonSpan => {
+  const read = (key: string | undefined, within: JsonScanFilter | undefined): JsonSpan => {
     const opening = next();
     const from = at;
     const inner: JsonSpan[] = [];

@@ -5,16 +5,20 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type DirectoryEntryRef,
-  readAll,
+  readFileUpTo,
   withFile,
-} from '../../../util/files/directory-entries.ts';
+} from '../../../util/files/folder-relative-files.ts';
 import { OpenFolder } from '../../../util/files/open-folder.ts';
 import { systemErrorText, unwritableError } from '../../../util/files/output.ts';
-import { backupFileOf, changeInPlace, withIntactFile } from '../../../util/files/write-in-place.ts';
+import {
+  backupFileOf,
+  changeInPlace,
+  withFileOrItsBackup,
+} from '../../../util/files/write-in-place.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../protocol/notebook/json-size.ts';
 import type { AdminClient } from '../admin-client.ts';
-import { cellSourceText, NotebookJsonEditor } from './notebook-text.ts';
+import { cellSourceText, NotebookJsonEditor } from './notebook-json-editor.ts';
 import { carryOverTrust } from './notebook-trust.ts';
 
 export interface CellWithOutputs extends CellRecord {
@@ -63,7 +67,7 @@ export class LocalNotebook implements NotebookFile {
     const failure = (error: unknown): NbosError =>
       new NbosError('file-not-found', `${this.name} cannot be read: ${systemErrorText(error)}`);
     return this.#atFile(failure, (place, parse) =>
-      withIntactFile(place, async (file, stats) => {
+      withFileOrItsBackup(place, async (file, stats) => {
         if (!this.#known || !isUnchanged(this.#known.stats, stats))
           this.#known = { notebook: await parse(file, stats), stats };
         return this.#known.notebook;
@@ -112,7 +116,7 @@ export class LocalNotebook implements NotebookFile {
     const place = { folder: await OpenFolder.open(dirname(path)), name: basename(path) };
     const parse: Parse = async (file, { size }) => {
       this.#known = undefined;
-      return new NotebookJsonEditor(await readAll(file, size), this.name);
+      return new NotebookJsonEditor(await readFileUpTo(file, size), this.name);
     };
     const parseOrBackup: Parse = (file, stats) =>
       parse(file, stats).catch((error: unknown) =>
@@ -148,7 +152,7 @@ function isUnchanged(a: Stats, b: Stats): boolean {
  * Writes a kernel's cell outputs into a notebook. Cells are matched by id, else by source, else by
  * execution count.
  */
-export function insertOutputs(
+export function fillNotebookOutputs(
   notebook: NotebookJsonEditor,
   cells: readonly CellWithOutputs[],
 ): { filled: number; missed: number } {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import type { AdminClient } from '../admin-client.ts';
-import type { NotebookBytes } from './notebook-text.ts';
+import type { NotebookBytes } from './notebook-json-editor.ts';
 
 /**
  * Signs the last notebook on standard input as nbformat does, unless one before it is unsigned.

@@ -1,8 +1,8 @@
 import { posix, resolve } from 'node:path';
 import type { AdminClient } from '../admin-client.ts';
-import { HttpFailure } from '../failures.ts';
+import { HttpFailure } from '../http-errors.ts';
 import { type FileNoteListener, LocalNotebook, type NotebookFile } from './notebook-file.ts';
-import { NotebookJsonEditor } from './notebook-text.ts';
+import { NotebookJsonEditor } from './notebook-json-editor.ts';
 
 export const SERVER_PATH_PREFIX = 'server:';
 /** How often an edit is made anew, because somebody else has saved the notebook meanwhile. */

@@ -1,15 +1,15 @@
-import { parseHeader } from '../../protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import { parseHeader } from '../../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { displayNote, type UserNote } from '../../protocol/jupyter/user-notes.ts';
-import type { Relay } from './relay.ts';
+import { buildDisplayNote, type UserNote } from '../../protocol/jupyter/user-notes.ts';
+import type { KernelRelay } from './relay.ts';
 
 /** Answers a client's requests in the relay, when no kernel can. */
 export class FallbackResponder {
-  readonly #relay: Pick<Relay, 'answer'>;
+  readonly #relay: Pick<KernelRelay, 'answer'>;
   readonly #session: string;
 
-  constructor(relay: Pick<Relay, 'answer'>, session: string) {
+  constructor(relay: Pick<KernelRelay, 'answer'>, session: string) {
     this.#relay = relay;
     this.#session = session;
   }
@@ -42,7 +42,7 @@ export class FallbackResponder {
 
   /** Shows a note under a request, in place of its earlier note with this id if `isUpdate`. */
   note(request: JupyterMessage, note: UserNote, id: string, isUpdate: boolean): void {
-    const message = displayNote(note, {
+    const message = buildDisplayNote(note, {
       parent: request.header,
       session: this.#session,
       id,

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { Publisher, Router } from 'zeromq';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
-import { parseHeader, parseObject } from '../../protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import { parseHeader, parseObject } from '../../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../protocol/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../protocol/jupyter/zmq-message.ts';
 
@@ -53,7 +53,7 @@ interface Waiting {
  * requests to a kernel of the gateway, and routes replies back to their senders. Heartbeats are
  * echoed locally, even while the gateway is unreachable.
  */
-export class Relay {
+export class KernelRelay {
   readonly #events: RelayEvents;
   readonly #connection: ConnectionFile;
   readonly #shell = router();

@@ -1,20 +1,20 @@
 import { randomUUID } from 'node:crypto';
 import pLimit from 'p-limit';
 import type { NbosError } from '../../../core/errors.ts';
-import { readField } from '../../protocol/jupyter/fields.ts';
+import { readField } from '../../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage, MessageHeader } from '../../protocol/jupyter/message.ts';
 import { readNotebookIdentity } from '../../protocol/notebook/notebook-identity.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { RemoteKernel, type RemoteKernelOptions } from '../remote-kernel.ts';
 import { FallbackResponder } from './fallback-responder.ts';
-import type { Relay, RelayExitReason, RelayedKernel } from './relay.ts';
+import type { KernelRelay, RelayExitReason, RelayedKernel } from './relay.ts';
 import { classifyVsCodeRequest, type VsCodeRequest } from './vscode-requests.ts';
 import { VsCodeSessionFiles, type VsCodeSessionRecord } from './vscode-sessions.ts';
 
 const SUPERSEDED_POLL_MS = 1_000;
 
 export interface VsCodeKernelOptions {
-  relay: Pick<Relay, 'answer'>;
+  relay: Pick<KernelRelay, 'answer'>;
   client: AdminClient;
   wanted: Pick<RemoteKernelOptions, 'spec' | 'env' | 'path' | 'awayMs' | 'onLost'>;
   language(): Promise<string>;
@@ -27,7 +27,7 @@ export interface VsCodeKernelOptions {
  * Finds the kernel for a notebook of VS Code, which names the notebook only after a kernel has
  * answered its first questions. A temporary kernel answers those.
  */
-export class VsCodeKernel implements RelayedKernel {
+export class VsCodeKernelResolver implements RelayedKernel {
   readonly session = randomUUID();
   readonly #parts: VsCodeKernelOptions;
   readonly #local: FallbackResponder;

@@ -1,6 +1,6 @@
 import { basename, isAbsolute } from 'node:path';
 import { unescape as percentDecoded } from 'node:querystring';
-import { parseObject, readField } from '../../protocol/jupyter/fields.ts';
+import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 
 /** Reads what VS Code's Jupyter extension sends to a kernel that it has started. */

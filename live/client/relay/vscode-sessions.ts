@@ -3,9 +3,9 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { hostname } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { writeWholeFile } from '../../../util/files/output.ts';
-import { parseObject } from '../../protocol/jupyter/fields.ts';
-import { runningSystemsFolder } from '../running-systems.ts';
+import { writeFileAtomicallySync } from '../../../util/files/output.ts';
+import { parseObject } from '../../protocol/jupyter/json-fields.ts';
+import { runningGatewaysFolder } from '../running-systems.ts';
 
 const POLL_MS = 100;
 const MAX_EXIT_MS = 30_000;
@@ -28,7 +28,7 @@ export interface VsCodeSessionRecord {
  * SIGTERM both to close and to restart, but only after a restart does it use the session id again.
  */
 export class VsCodeSessionFiles {
-  readonly #folder = join(dirname(runningSystemsFolder()), 'vscode', hostname());
+  readonly #folder = join(dirname(runningGatewaysFolder()), 'vscode', hostname());
   readonly #own: string;
   readonly #onNote: (text: string) => void;
 
@@ -44,7 +44,7 @@ export class VsCodeSessionFiles {
   }
 
   write(record: VsCodeSessionRecord): void {
-    this.#change(() => writeWholeFile(this.#own, JSON.stringify(record)));
+    this.#change(() => writeFileAtomicallySync(this.#own, JSON.stringify(record)));
   }
 
   get isSuperseded(): boolean {
@@ -65,7 +65,7 @@ export class VsCodeSessionFiles {
         if (!isRunning(record)) {
           if (statSync(path).mtimeMs < Date.now() - RECORD_MS) rmSync(path, { force: true });
         } else if (notebook !== '' && record.notebook === notebook && record.spec === spec) {
-          writeWholeFile(path, JSON.stringify({ ...record, isSuperseded: true }));
+          writeFileAtomicallySync(path, JSON.stringify({ ...record, isSuperseded: true }));
           // The pid of a relay that was killed may be another program's by now: wait only once.
           if (!record.isSuperseded) asked.push(path);
         }

@@ -9,7 +9,7 @@ export const NO_MEMORY_REASON_VARIABLE = 'why_no_memory';
  * A cell that takes `realMs`, with a tensor of `tensorMb` on each of its GPUs. The tensor on the
  * first GPU stays in the notebook, like a model.
  */
-export function cellCode(
+export function replayCellCode(
   { index, gpus }: { index: number; gpus: number },
   realMs: number,
   tensorMb: number,

@@ -2,7 +2,7 @@
  * A change of the replay's speed: from the real time `realMs` (ms since the epoch) on, the
  * workload's clock ran `rate` times as fast as real time.
  */
-export interface RateChange {
+export interface ReplaySpeedChange {
   readonly realMs: number;
   /** workload time in ms at which the rate changed */
   readonly atMs: number;
@@ -20,7 +20,7 @@ export class WorkloadClock {
   /**
    * every change of the clock's rate, so that real times can later be converted to workload times
    */
-  readonly changes: RateChange[] = [];
+  readonly changes: ReplaySpeedChange[] = [];
   #speed: number;
   #isPaused = false;
   #isStarted = false;

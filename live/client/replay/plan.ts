@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { pluralize } from '../../../core/text.ts';
 import { type Trace, UNKNOWN_MB } from '../../../traces/native/trace.ts';
-import type { PlayedCell, PlayedSession } from './session-player.ts';
+import type { ReplayCell, ReplaySession } from './session-player.ts';
 
 /** The size that is assumed for a CUDA context, which a trace's `gpu_memory_mb` includes. */
 export const ASSUMED_CUDA_CONTEXT_MB = 500;
@@ -12,7 +12,7 @@ const MAX_GPU_SHARE = 0.9;
  * Sizes the tensor of each of the first `max` sessions, by `modelMb` or else by the trace.
  * `gpuMb` is the memory of the site's largest real GPU, or 0 if it has none.
  */
-export function planTensors(
+export function planTensorSizes(
   { sessions, shapes }: Trace,
   max: number,
   gpuMb: number,
@@ -41,18 +41,18 @@ export function planTensors(
 }
 
 /** The first `max` sessions of a trace, with submission times converted to think times. */
-export function playedSessions(
+export function buildReplaySessions(
   trace: Trace,
   max: number,
   tensorsMb: readonly number[] = [],
-): PlayedSession[] {
+): ReplaySession[] {
   const { sessions, cells, shapes } = trace;
   const gpusOf = (shape: number): number => shapes[shape]!.gpuMillis / 1000;
   const count = Math.min(max, sessions.count);
   return Array.from({ length: count }, (_, number) => {
     const openAtMs = sessions.startMs[number]!;
     let ready = openAtMs;
-    const played: PlayedCell[] = [];
+    const played: ReplayCell[] = [];
     for (let at = sessions.firstCell[number]!; at < sessions.firstCell[number + 1]!; at++) {
       const submit = cells.submitMs[at]!;
       const durationMs = cells.durationMs[at]!;
@@ -73,7 +73,10 @@ export function playedSessions(
 }
 
 /** @throws NbosError trace-oversize for a cell that no host of the system can run */
-export function checkFits(sessions: readonly PlayedSession[], gpusPerHost: number): void {
+export function assertSessionsFitHost(
+  sessions: readonly ReplaySession[],
+  gpusPerHost: number,
+): void {
   const tooBig = sessions.find(({ gpus }) => gpus > gpusPerHost);
   if (tooBig === undefined) return;
   throw new NbosError(

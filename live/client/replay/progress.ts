@@ -1,12 +1,12 @@
 import {
-  type CellCounts,
+  type CellOutcomeCounts,
   CHART_COLUMNS,
   SESSION_STATE_LETTERS,
-  type SessionRow,
+  type SessionTimelineRow,
 } from '../../protocol/api/workload-types.ts';
 import type { WorkloadClock } from './clock.ts';
 import { GpuUsageSeries, mergeAdjacentPairs } from './gpus-in-use.ts';
-import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
+import type { ReplayCell, ReplaySession, ReplayUserActivity } from './session-player.ts';
 
 /** Maximum number of sessions whose timeline rows are reported to the gateway. */
 const MAX_ROWS = 200;
@@ -23,7 +23,7 @@ const SPARE = 1.05;
 const ORDER = Object.values(SESSION_STATE_LETTERS).join('');
 
 interface Row {
-  readonly row: SessionRow;
+  readonly row: SessionTimelineRow;
   letter: string;
   gpus: number;
   /** number of the session's cells that have ended */
@@ -36,7 +36,7 @@ interface Row {
 export class ReplayProgress {
   /** the ids of all kernels that were opened */
   readonly kernels = new Set<string>();
-  readonly cells: CellCounts & { total: number };
+  readonly cells: CellOutcomeCounts & { total: number };
   readonly sessions: { total: number; open: number };
   /** busy GPUs in a simulation of the workload, for each time slice of the chart */
   simulated: readonly number[] = [];
@@ -49,7 +49,7 @@ export class ReplayProgress {
   #gpus = 0;
 
   constructor(
-    sessions: readonly PlayedSession[],
+    sessions: readonly ReplaySession[],
     traceEndMs: number,
     clock: Pick<WorkloadClock, 'at'>,
   ) {
@@ -73,13 +73,13 @@ export class ReplayProgress {
     }
   }
 
-  opened({ id }: PlayedSession, kernel: string): void {
+  opened({ id }: ReplaySession, kernel: string): void {
     this.sessions.open++;
     this.kernels.add(kernel);
     this.#rows.get(id)!.row.kernel = kernel;
   }
 
-  cellEnded({ id, cells }: PlayedSession, outcome: keyof CellCounts): void {
+  cellEnded({ id, cells }: ReplaySession, outcome: keyof CellOutcomeCounts): void {
     this.cells[outcome]++;
     const row = this.#rows.get(id)!;
     row.nextEndMs += lengthOf(cells[++row.endedCells]);
@@ -103,7 +103,7 @@ export class ReplayProgress {
   }
 
   /** Records a change of the session's state. */
-  change({ id }: PlayedSession, state: UserState, cell?: PlayedCell, reason = ''): void {
+  change({ id }: ReplaySession, state: ReplayUserActivity, cell?: ReplayCell, reason = ''): void {
     const atMs = this.#now();
     const known = this.#rows.get(id)!;
     this.#draw(known, atMs);
@@ -137,7 +137,7 @@ export class ReplayProgress {
   }
 
   /** The up-to-date timeline chart rows of the first MAX_ROWS sessions, with their session ids. */
-  rows(): [id: string, row: SessionRow][] {
+  rows(): [id: string, row: SessionTimelineRow][] {
     const shown = [...this.#rows].slice(0, MAX_ROWS);
     const atMs = this.#now();
     return shown.map(([id, known]) => {
@@ -167,7 +167,7 @@ export class ReplayProgress {
   }
 }
 
-function lengthOf(cell: PlayedCell | undefined): number {
+function lengthOf(cell: ReplayCell | undefined): number {
   return cell === undefined ? Number.POSITIVE_INFINITY : cell.thinkMs + cell.durationMs;
 }
 

@@ -1,7 +1,11 @@
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import type { PlayerOrders, PlayerReport, SessionRow } from '../../protocol/api/workload-types.ts';
+import type {
+  PlayerOrders,
+  ReplayProgressReport,
+  SessionTimelineRow,
+} from '../../protocol/api/workload-types.ts';
 import type { AdminClient } from '../admin-client.ts';
 import type { WorkloadClock } from './clock.ts';
 import type { ReplayProgress } from './progress.ts';
@@ -63,7 +67,7 @@ export class ProgressReporter {
    * workload as failed. It tries several times, because the gateway may have closed an idle
    * connection while this process was busy writing the reports.
    */
-  async end(outcome: PlayerReport['outcome']): Promise<void> {
+  async end(outcome: ReplayProgressReport['outcome']): Promise<void> {
     this.#end.abort();
     await this.#running;
     for (let tries = 0; tries < OUTCOME_TRIES; tries++) {
@@ -93,10 +97,10 @@ export class ProgressReporter {
     }
   }
 
-  async #report(more: Partial<PlayerReport>): Promise<PlayerOrders> {
+  async #report(more: Partial<ReplayProgressReport>): Promise<PlayerOrders> {
     const { client, name, trace, clock, progress } = this.#options;
     const changed = progress.rows().filter(([id, row]) => this.#sent.get(id) !== text(row));
-    const body: PlayerReport = {
+    const body: ReplayProgressReport = {
       player: `${hostname()}/${process.pid}`,
       isFirst: false,
       trace,
@@ -128,6 +132,6 @@ export class ProgressReporter {
   }
 }
 
-function text(row: SessionRow): string {
+function text(row: SessionTimelineRow): string {
   return JSON.stringify(row);
 }

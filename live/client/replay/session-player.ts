@@ -1,15 +1,15 @@
 import { EventEmitter, on } from 'node:events';
 import type { NbosError } from '../../../core/errors.ts';
-import { parseHeader, parseObject } from '../../protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
+import { parseHeader, parseObject } from '../../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage } from '../../protocol/jupyter/message.ts';
-import { displayedNote, noteKindOf } from '../../protocol/jupyter/user-notes.ts';
+import { noteKindOf, parseDisplayNote } from '../../protocol/jupyter/user-notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
-import { cellCode, NO_MEMORY_REASON_VARIABLE } from './cell-code.ts';
+import { NO_MEMORY_REASON_VARIABLE, replayCellCode } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';
 
 /** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
-export interface PlayedCell {
+export interface ReplayCell {
   /** position of the cell within its session, counted from 0 */
   readonly index: number;
   /**
@@ -21,14 +21,14 @@ export interface PlayedCell {
 }
 
 /** One user's notebook session from a trace: when it opens, and which cells it runs. */
-export interface PlayedSession {
+export interface ReplaySession {
   readonly id: string;
   /** the session's user in the trace, or else its id */
   readonly user: string;
   /** the MB that its cells allocate on each of their GPUs; 0 for none */
   readonly tensorMb: number;
   readonly openAtMs: number;
-  readonly cells: readonly PlayedCell[];
+  readonly cells: readonly ReplayCell[];
   /** trace time from the reply to the session's last cell until the session closes */
   readonly closeAfterMs: number;
   /** the most GPUs that any cell of the session requests */
@@ -36,27 +36,32 @@ export interface PlayedSession {
 }
 
 /** The part of `RemoteKernel` that a played session needs. */
-export interface PlayedKernel {
+export interface ReplayKernel {
   readonly session: string;
   send(channel: Channel, message: JupyterMessage): void;
   close(): Promise<void>;
 }
 
 /** What the user of a session does: `away` before it is opened and after it is closed. */
-export type UserState = 'away' | 'thinking' | 'waiting' | 'running';
+export type ReplayUserActivity = 'away' | 'thinking' | 'waiting' | 'running';
 
 /** The clock, kernel factory and callbacks that `playSession` needs to replay a session. */
 export interface SessionPlayerContext {
   readonly clock: WorkloadClock;
   /** Creates a kernel for a replayed session, requesting the session's number of GPUs. */
-  open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
+  open(session: ReplaySession, listener: KernelListener): Promise<ReplayKernel>;
   /** aborts all sessions, on Ctrl-C, a stop request or the replay's time limit */
   readonly signal: AbortSignal;
   /** how long a reply may take beyond the cell's duration or its last notice, in real ms */
   readonly replyTimeoutMs: number;
-  onCell(outcome: 'ok' | 'error' | 'lost', session: PlayedSession): void;
+  onCell(outcome: 'ok' | 'error' | 'lost', session: ReplaySession): void;
   /** Called when a session's state changes. `reason` says why the cell waits, if that is known. */
-  onState(session: PlayedSession, state: UserState, cell?: PlayedCell, reason?: string): void;
+  onState(
+    session: ReplaySession,
+    state: ReplayUserActivity,
+    cell?: ReplayCell,
+    reason?: string,
+  ): void;
   onNote(text: string): void;
   /** Called with what a reader of the results must know. The same text may come many times. */
   onWarning(text: string): void;
@@ -64,13 +69,13 @@ export interface SessionPlayerContext {
 
 /** Plays one user's session: opens it, alternates think times and cells, and closes it. */
 export async function playSession(
-  session: PlayedSession,
+  session: ReplaySession,
   player: SessionPlayerContext,
 ): Promise<void> {
   const { signal, clock } = player;
   // Sessions that start at time 0 must not wait for the clock, which starts once they are open.
   if (session.openAtMs > 0 && !(await clock.until(session.openAtMs, signal))) return;
-  let kernel: PlayedKernel;
+  let kernel: ReplayKernel;
   let loss: NbosError | undefined;
   const heard = new EventEmitter().on('error', (error: NbosError) => (loss = error));
   try {
@@ -106,9 +111,9 @@ export async function playSession(
 type Heard = Parameters<KernelListener['onMessage']>;
 
 async function runCell(
-  { kernel, heard }: { kernel: PlayedKernel; heard: EventEmitter },
-  session: PlayedSession,
-  cell: PlayedCell,
+  { kernel, heard }: { kernel: ReplayKernel; heard: EventEmitter },
+  session: ReplaySession,
+  cell: ReplayCell,
   { signal, replyTimeoutMs, clock, onState, onWarning }: SessionPlayerContext,
 ): Promise<'ok' | 'error' | 'lost'> {
   const header = newHeader('execute_request', kernel.session);
@@ -116,7 +121,7 @@ async function runCell(
   const realMs = cell.durationMs / clock.speed;
   const tensorMb = cell.gpus > 0 ? session.tensorMb : 0;
   const content = {
-    code: cellCode(cell, realMs, tensorMb),
+    code: replayCellCode(cell, realMs, tensorMb),
     silent: false,
     store_history: true,
     user_expressions: tensorMb > 0 ? { why: NO_MEMORY_REASON_VARIABLE } : {},
@@ -175,6 +180,6 @@ function outcomeOf(reply: JupyterMessage, warn: SessionPlayerContext['onWarning'
 
 /** The first line of the gateway's notice that a cell waits. Returns '' for any other message. */
 function waitReason(message: JupyterMessage): string {
-  const note = displayedNote(message);
+  const note = parseDisplayNote(message);
   return note?.kind === 'waiting' ? note.text.split('\n')[0]! : '';
 }

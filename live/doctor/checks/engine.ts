@@ -7,7 +7,10 @@ import {
   ensureIsolatedNetwork,
   whyNoBpftool,
 } from '../../agent/index.ts';
-import { SAFE_NETWORK_HINT, unisolatedNetworkText } from '../../protocol/grants/network.ts';
+import {
+  SAFE_NETWORK_HINT,
+  unisolatedNetworkText,
+} from '../../protocol/grants/docker-network-isolation.ts';
 import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
 import {
   type DoctorCheck,
@@ -109,7 +112,7 @@ export const CGROUPS_CHECK: DoctorCheck = {
 };
 
 /** Checks that Docker can limit a container's memory, CPU and number of processes. */
-export const ENGINE_LIMITS_CHECK: DoctorCheck = {
+export const CONTAINER_LIMITS_CHECK: DoctorCheck = {
   name: 'limits',
   after: 'engine',
   applies: withEngine,

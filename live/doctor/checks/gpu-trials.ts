@@ -1,6 +1,11 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findGpus, forgetVerdicts, NVIDIA_PATHS, recordDoctorTrial } from '../../agent/index.ts';
+import {
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
+  findGpus,
+  forgetVerdicts,
+  recordGpuOptionResults,
+} from '../../agent/index.ts';
 import {
   type DoctorCheck,
   type DoctorResult,
@@ -10,10 +15,10 @@ import {
 } from '../finding.ts';
 import { recordCosts } from '../gpu/costs.ts';
 import type { StepRecord } from '../gpu/evidence.ts';
-import { idleGpus, waitUntilGpusNeeded } from '../gpu/idle-gpus.ts';
+import { idleGpus, waitUntilUserNeedsGpus } from '../gpu/idle-gpus.ts';
 import { GPU_TRIAL_STEPS } from '../gpu/steps.ts';
 import { GpuTrialRunner, type GpuTrialStep } from '../gpu/trial.ts';
-import { driverVersion } from '../gpu-features.ts';
+import { readDriverMajorVersion } from '../gpu-features.ts';
 
 /** Counted from the start of the command, which with its clean-up stays under five minutes. */
 const ALL_STEPS_MS = 270_000;
@@ -25,7 +30,7 @@ export const GPU_TRIALS_CHECK: DoctorCheck = {
   after: ['engine', 'python', 'gpus', 'image'],
   limitMs: 2 * ALL_STEPS_MS,
   applies: ({ gpuTrial }) => gpuTrial !== undefined,
-  async run({ gpuTrial, data, nvidia = NVIDIA_PATHS }, notify) {
+  async run({ gpuTrial, data, nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS }, notify) {
     const { devices, services, evidence, interrupted } = gpuTrial!;
     const { kind, gpus: all } = await findGpus({ devices, count: undefined }, nvidia);
     if (kind !== 'nvidia') return [problemResult('there is no GPU to try', 'Leave --gpu out.')];
@@ -41,7 +46,7 @@ export const GPU_TRIALS_CHECK: DoctorCheck = {
           '',
         ),
       );
-    const driver = await driverVersion(nvidia);
+    const driver = await readDriverMajorVersion(nvidia);
     if (interrupted.aborted) return [];
     const stop = new AbortController();
     const { signal } = stop;
@@ -49,7 +54,7 @@ export const GPU_TRIALS_CHECK: DoctorCheck = {
     Promise.race([
       once(interrupted, 'abort', { signal }).then(() => 'the doctor was interrupted'),
       sleep(leftMs, `the ${ALL_STEPS_MS / 1000} s for all steps are over`, { signal }),
-      waitUntilGpusNeeded(
+      waitUntilUserNeedsGpus(
         gpus.map((gpu) => all.indexOf(gpu)),
         services,
         signal,
@@ -65,7 +70,11 @@ export const GPU_TRIALS_CHECK: DoctorCheck = {
         notify?.(toldOf(step, record));
         const option = step.feature?.option;
         if (option)
-          await recordDoctorTrial(data, { [option]: evidence.simulator[option] }, record.found);
+          await recordGpuOptionResults(
+            data,
+            { [option]: evidence.simulator[option] },
+            record.found,
+          );
         if (option === 'parking' && record.result === 'passed') await forgetVerdicts(data);
       }
       if (signal.aborted)

@@ -6,15 +6,14 @@ import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   cdiDevices,
   cdiNames,
+  DEFAULT_NVIDIA_QUERY_OPTIONS,
   findGpus,
   HostGpuAccess,
-  NVIDIA_PATHS,
   queryNvidiaSmi,
   type UnusableGpu,
   unusableGpuText,
 } from '../../agent/index.ts';
 import { fetchEngineInfo } from '../engine-info.ts';
-import { tryCreateContainer } from '../engine-trial.ts';
 import {
   type DoctorCheck,
   type DoctorResult,
@@ -22,8 +21,9 @@ import {
   problemResult,
   warningResult,
 } from '../finding.ts';
-import { checkAskingForRoom, checkLeaseEnforcement, checkParking } from '../gpu-features.ts';
+import { checkGpuAllocationRetry, checkLeaseEnforcement, checkParking } from '../gpu-features.ts';
 import type { HostUnderCheck } from '../host-under-check.ts';
+import { tryCreateContainer } from '../try-create-container.ts';
 
 const HOOK = 'nvidia-container-runtime-hook';
 const TOOLKIT =
@@ -34,7 +34,7 @@ const TOOLKIT =
 export const GPUS_CHECK: DoctorCheck = {
   name: 'gpus',
   after: 'engine',
-  limitMs: 3 * NVIDIA_PATHS.limitMs,
+  limitMs: 3 * DEFAULT_NVIDIA_QUERY_OPTIONS.limitMs,
   applies: () => true,
   async run(subject) {
     const { nvidia } = subject;
@@ -55,7 +55,10 @@ export const GPUS_CHECK: DoctorCheck = {
           'Give this host only to users who trust each other.',
         ),
       );
-    const modes = await queryNvidiaSmi(nvidia ?? NVIDIA_PATHS, '--query-gpu=persistence_mode');
+    const modes = await queryNvidiaSmi(
+      nvidia ?? DEFAULT_NVIDIA_QUERY_OPTIONS,
+      '--query-gpu=persistence_mode',
+    );
     if (modes?.includes('Disabled'))
       told.push(
         warningResult(
@@ -71,16 +74,16 @@ export const GPUS_CHECK: DoctorCheck = {
 export const GPU_FEATURES_CHECK: DoctorCheck = {
   name: 'gpu features',
   after: ['engine', 'gpus'],
-  limitMs: 3 * NVIDIA_PATHS.limitMs,
+  limitMs: 3 * DEFAULT_NVIDIA_QUERY_OPTIONS.limitMs,
   applies: () => true,
-  async run({ docker, data, nvidia = NVIDIA_PATHS }) {
+  async run({ docker, data, nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS }) {
     const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
     if (inventory.gpus.length === 0) return [];
     const contained = docker !== undefined;
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
     const told = [
       await checkParking(data, { nvidia, hasContainers: contained }),
-      await checkAskingForRoom(data, nvidia),
+      await checkGpuAllocationRetry(data, nvidia),
       checkLeaseEnforcement(access.reason, contained),
     ];
     if (!access.seesForeignProcesses)
@@ -95,11 +98,11 @@ export const GPU_FEATURES_CHECK: DoctorCheck = {
 };
 
 /** The part of `GPU_FEATURES_CHECK` for the quick doctor. A package update can remove the C compiler. */
-export const ASKING_FOR_ROOM_CHECK: DoctorCheck = {
+export const QUICK_GPU_FEATURES_CHECK: DoctorCheck = {
   ...GPU_FEATURES_CHECK,
-  async run({ data, nvidia = NVIDIA_PATHS }) {
+  async run({ data, nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS }) {
     const { gpus } = await findGpus({ devices: [], count: undefined }, nvidia);
-    return gpus.length === 0 ? [] : [await checkAskingForRoom(data, nvidia)];
+    return gpus.length === 0 ? [] : [await checkGpuAllocationRetry(data, nvidia)];
   },
 };
 
@@ -114,7 +117,7 @@ function cureOf({ kind, gpu }: UnusableGpu): string {
 async function reachTold(
   found: string,
   inventory: Awaited<ReturnType<typeof findGpus>>,
-  { engine, docker, env, nvidia = NVIDIA_PATHS }: HostUnderCheck,
+  { engine, docker, env, nvidia = DEFAULT_NVIDIA_QUERY_OPTIONS }: HostUnderCheck,
 ): Promise<DoctorResult> {
   if (engine === undefined || docker === undefined) return okResult(found);
   const info = await fetchEngineInfo(engine);

@@ -3,13 +3,12 @@ import { join } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { pluralize } from '../../../core/text.ts';
 import { datasetMountsOf, findPython, findSetpriv } from '../../agent/index.ts';
-import { isHomeElsewhere, SHARED_FOLDER } from '../../gateway/index.ts';
+import { needsLinkToHome, SHARED_FOLDER } from '../../gateway/index.ts';
 import type { Dataset } from '../../protocol/grants/grant.ts';
 import type { EnvironmentSettings } from '../../protocol/grants/settings.ts';
-import { SYSTEM_DIRECTORY } from '../../protocol/grants/user-directory.ts';
-import { runProbe } from '../container-probe.ts';
+import { NSS_USER_LOOKUP } from '../../protocol/grants/unix-user-lookup.ts';
+import { runContainerProbe } from '../container-probe.ts';
 import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
-import { tryCreateContainer } from '../engine-trial.ts';
 import {
   type DoctorCheck,
   type DoctorResult,
@@ -20,12 +19,13 @@ import {
 } from '../finding.ts';
 import type { HostUnderCheck } from '../host-under-check.ts';
 import { checkImagePython, parseProbeOutput } from '../python-probe.ts';
+import { tryCreateContainer } from '../try-create-container.ts';
 
 /**
  * Checks that this process has what an agent needs to run kernels under their users' Unix accounts:
  * root privileges and, without containers, the `setpriv` program.
  */
-export const ACCOUNTS_CHECK: DoctorCheck = {
+export const ACCOUNT_SWITCHING_CHECK: DoctorCheck = {
   name: 'accounts',
   applies: ({ grants }) => grants?.accounts !== undefined,
   async run({ engine }) {
@@ -73,8 +73,8 @@ export const DUPLICATE_HOMES_CHECK: DoctorCheck = {
     const told: DoctorResult[] = [];
     for (const name of await readdir(workspace)) {
       const path = join(workspace, name);
-      const home = (await SYSTEM_DIRECTORY.user(name))?.home ?? '';
-      if (!isHomeElsewhere(workspace, home)) continue;
+      const home = (await NSS_USER_LOOKUP.user(name))?.home ?? '';
+      if (!needsLinkToHome(workspace, home)) continue;
       const [used, real] = await Promise.all(
         [path, home].map((each) => stat(each).catch(() => undefined)),
       );
@@ -120,7 +120,7 @@ async function environmentTold(
   }
   const seccomp = hasSeccomp(await fetchEngineInfo(engine));
   const probe = { engine, docker: { ...docker, image }, workspace, seccomp, python };
-  const run = await runProbe(probe).catch((error) => {
+  const run = await runContainerProbe(probe).catch((error) => {
     if (error.code !== 'image-missing' || image.startsWith('notebookos/')) throw error;
   });
   if (run === undefined)

@@ -1,5 +1,5 @@
 import { diagnoseExit } from '../../protocol/exit-diagnosis.ts';
-import { runProbe } from '../container-probe.ts';
+import { runContainerProbe } from '../container-probe.ts';
 import { fetchEngineInfo, hasSeccomp } from '../engine-info.ts';
 import { type DoctorCheck, type DoctorResult, okResult, problemResult } from '../finding.ts';
 import {
@@ -22,7 +22,7 @@ export const IMAGE_CHECK: DoctorCheck = {
     const { image } = docker;
     await engine.ask('the image', (at) => at.getImage(image).inspect(), { image });
     const seccomp = hasSeccomp(await fetchEngineInfo(engine));
-    const run = await runProbe({ engine, docker, workspace, seccomp });
+    const run = await runContainerProbe({ engine, docker, workspace, seccomp });
     if (run.code !== 0) {
       const { cause, advice } = diagnoseExit(run);
       const words = run.words === '' ? '' : `; its last words: ${run.words}`;

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { contentOf } from '../../stores/checked-content.ts';
+import { contentOfBytes } from '../../stores/checked-content.ts';
 import { absoluteStoreUrl, openStore } from '../../stores/open-store.ts';
 import { RetryingStore } from '../../stores/retrying-store.ts';
 import {
@@ -40,7 +40,7 @@ export const STORE_CHECK: DoctorCheck = {
 
 async function triedOut(store: RetryingStore, key: string): Promise<DoctorResult[]> {
   const bytes = randomBytes(1024);
-  const content = contentOf(bytes);
+  const content = contentOfBytes(bytes);
   const startedAt = Date.now();
   const began = performance.now();
   try {

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import {
-  containerFactory,
   createAccountLauncher,
+  createContainerKernelFactory,
   findPython,
   KERNEL_ARGV,
   KernelFactory,
@@ -118,7 +118,16 @@ async function factoryOf(subject: HostUnderCheck, data: string): Promise<KernelF
     const { engine, image, user, network, cpus, memoryMb, pids, shmMb } = docker;
     const limits = { cpus, memoryMb, pids, shmMb };
     const names = { system: 'doctor', host: 'doctor', workspaceMount: '', gpus: undefined };
-    return containerFactory({ ...common, ...names, engine, image, user, network, limits, data });
+    return createContainerKernelFactory({
+      ...common,
+      ...names,
+      engine,
+      image,
+      user,
+      network,
+      limits,
+      data,
+    });
   }
   const cwd = grants?.accounts === undefined ? subject.workspace : '/';
   const { path: python, userSite } = await findPython({ python: subject.python, outer, cwd });

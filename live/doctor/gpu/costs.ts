@@ -36,6 +36,6 @@ export async function recordCosts(data: string, measured: object): Promise<boole
 }
 
 /** The costs that `nbos doctor --gpu` last measured for this data directory. */
-export function measuredCosts(data: string, warn: Warn): PartialConfig {
+export function readMeasuredCosts(data: string, warn: Warn): PartialConfig {
   return costsFile(data, warn).read()?.costs ?? {};
 }

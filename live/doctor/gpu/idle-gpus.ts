@@ -3,16 +3,16 @@ import {
   AGENT_LIMITS,
   type DiscoveredGpu,
   listGpuProcesses,
-  type NvidiaPaths,
+  type NvidiaQueryOptions,
 } from '../../agent/index.ts';
 import type { KernelStatus } from '../../protocol/api/admin-types.ts';
-import type { TrialRequest } from './trial.ts';
+import type { GpuTrialOptions } from './trial.ts';
 
 /** Keeps the doctor out of the way of the people who use this machine's GPUs. */
 
 const WATCH_MS = 500;
 const WANTED_GPUS = 2;
-type Services = TrialRequest['services'];
+type Services = GpuTrialOptions['services'];
 
 /**
  * The GPUs that nobody uses. If the trials need more, also those with only small foreign processes,
@@ -21,7 +21,7 @@ type Services = TrialRequest['services'];
 export async function idleGpus(
   gpus: readonly DiscoveredGpu[],
   services: Services,
-  nvidia: NvidiaPaths,
+  nvidia: NvidiaQueryOptions,
 ): Promise<DiscoveredGpu[]> {
   const taken = (await kernelsOf(services)).flatMap(({ devices, replicas }) => [
     ...devices,
@@ -38,7 +38,7 @@ export async function idleGpus(
 }
 
 /** Resolves when a user's cell gets one of these devices, or waits while one is excluded. */
-export async function waitUntilGpusNeeded(
+export async function waitUntilUserNeedsGpus(
   devices: readonly number[],
   services: Services,
   signal: AbortSignal,

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { availableParallelism, release, totalmem } from 'node:os';
-import { NVIDIA_PATHS } from '../../agent/index.ts';
+import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../agent/index.ts';
 import type { DoctorFinding } from '../finding.ts';
 import type { GpuTrialEvidence, TrialTranscriptEntry } from './evidence.ts';
 
@@ -71,7 +71,7 @@ function askDriver(query: string): Promise<TrialTranscriptEntry> {
   const [words, startedAt] = [[query, '--format=csv,noheader,nounits'], performance.now()];
   const options = { timeout: QUERY_MS, killSignal: 'SIGKILL' } as const;
   return new Promise((resolve) =>
-    execFile(NVIDIA_PATHS.program, words, options, (error, stdout, stderr) =>
+    execFile(DEFAULT_NVIDIA_QUERY_OPTIONS.program, words, options, (error, stdout, stderr) =>
       resolve({
         input: `nvidia-smi ${words.join(' ')}`,
         status: error?.code ?? error?.signal ?? 0,

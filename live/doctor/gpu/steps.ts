@@ -4,10 +4,10 @@ import {
   type DiscoveredGpu,
   gpuUuidsByPid,
   loadLibcudaStandIn,
-  minParkingDriver,
+  minParkingDriverVersion,
 } from '../../agent/index.ts';
-import type { TrialNotebook } from './notebook.ts';
 import type { GpuTrialRunner, GpuTrialStep } from './trial.ts';
+import type { TrialNotebook } from './trial-notebook.ts';
 
 /** The steps of `nbos doctor --gpu`. Their cells call helper/nbos_helper/gpu/trial.py. */
 
@@ -54,7 +54,7 @@ const LEASE: GpuTrialStep = {
 const PARKING: GpuTrialStep = {
   name: 'parking',
   after: 'lease',
-  feature: { option: 'parking', driver: minParkingDriver() },
+  feature: { option: 'parking', driver: minParkingDriverVersion() },
   cure: 'Agents with this --data now start with parking=false: idle kernels give way by restarting.',
   async run(trial) {
     const parking = await trial.parking();

@@ -3,18 +3,22 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { type DiscoveredGpu, helperSource, type NvidiaPaths } from '../../agent/index.ts';
+import {
+  type DiscoveredGpu,
+  type NvidiaQueryOptions,
+  readHelperModuleSource,
+} from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
 import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/gpu-memory.ts';
 import type { GpuTrialEvidence, StepRecord, TrialTranscriptEntry } from './evidence.ts';
-import { TrialNotebook } from './notebook.ts';
+import { TrialNotebook } from './trial-notebook.ts';
 
 /** A step fails if it starts no further cell for this long, because a driver can hang forever. */
 const STEP_MS = 100_000;
 const POLL_MS = 50;
 
 /** A gateway and a host that only the doctor uses. */
-export interface PrivateSystem {
+export interface DoctorTrialCluster {
   readonly client: AdminClient;
   readonly workspace: string;
   /** Ends its processes, and deletes its files. */
@@ -22,21 +26,21 @@ export interface PrivateSystem {
 }
 
 /** What the command line provides for `nbos doctor --gpu`. */
-export interface TrialRequest {
+export interface GpuTrialOptions {
   /** the host's --gpu-device */
   readonly devices: readonly string[];
   /** the systems that serve users with this machine's GPUs */
   readonly services: readonly Pick<AdminClient, 'status'>[];
   readonly evidence: GpuTrialEvidence;
   readonly interrupted: AbortSignal;
-  start(gpus: readonly DiscoveredGpu[], parkedMoves: boolean): Promise<PrivateSystem>;
+  start(gpus: readonly DiscoveredGpu[], parkedMoves: boolean): Promise<DoctorTrialCluster>;
 }
 
 export interface TrialHost {
   /** the idle GPUs, in the order of the private system's device numbers */
   readonly gpus: readonly DiscoveredGpu[];
   readonly driver: number;
-  readonly nvidia: NvidiaPaths;
+  readonly nvidia: NvidiaQueryOptions;
 }
 
 export interface GpuTrialStep {
@@ -57,16 +61,16 @@ export interface GpuTrialStep {
 export class GpuTrialRunner {
   readonly host: TrialHost;
   readonly evidence: GpuTrialEvidence;
-  readonly #start: TrialRequest['start'];
+  readonly #start: GpuTrialOptions['start'];
   readonly #stopped: AbortSignal;
   readonly #notebooks = new Map<string, TrialNotebook>();
-  #system: Promise<PrivateSystem> | undefined;
+  #system: Promise<DoctorTrialCluster> | undefined;
   #step: { record(cell: TrialTranscriptEntry): void; over: AbortSignal };
 
   /** When `stopped` aborts, the running step and all later ones are skipped with its reason. */
   constructor(
     host: TrialHost,
-    request: Pick<TrialRequest, 'start' | 'evidence'>,
+    request: Pick<GpuTrialOptions, 'start' | 'evidence'>,
     stopped: AbortSignal,
   ) {
     this.host = host;
@@ -130,7 +134,7 @@ export class GpuTrialRunner {
   }
 
   /** The private system. The arguments apply if it has to be started. */
-  async system(gpus = this.host.gpus, parkedMoves = false): Promise<PrivateSystem> {
+  async system(gpus = this.host.gpus, parkedMoves = false): Promise<DoctorTrialCluster> {
     const { over } = this.#step;
     over.throwIfAborted();
     const isNew = this.#system === undefined;
@@ -138,7 +142,7 @@ export class GpuTrialRunner {
     const system = await this.#system;
     over.throwIfAborted();
     if (!isNew) return system;
-    await this.write('nbos_trial.py', await helperSource('gpu.trial'));
+    await this.write('nbos_trial.py', await readHelperModuleSource('gpu.trial'));
     // The host's own trial of parking would distort the measurements.
     await this.parking();
     return system;

@@ -1,13 +1,13 @@
 import { constants } from 'node:fs';
 import { access, lstat, readlink } from 'node:fs/promises';
 import { succeeds } from '../../../util/async/succeeds.ts';
-import { withFile } from '../../../util/files/directory-entries.ts';
+import { withFile } from '../../../util/files/folder-relative-files.ts';
 import type { OpenFolder } from '../../../util/files/open-folder.ts';
 import { HttpError } from '../http/responses.ts';
 import {
+  type FolderScanLimits,
   listFolderNames,
-  MAX_DEPTH,
-  type TreeLimits,
+  MAX_FOLDER_DEPTH,
   tooManyEntriesError,
   withOpenFolder,
 } from './folder-trees.ts';
@@ -34,12 +34,12 @@ export interface ArchiveMember {
 export async function listArchiveMembers(
   top: OpenFolder,
   path: string,
-  { entries, check }: Pick<TreeLimits, 'entries' | 'check'>,
+  { entries, check }: Pick<FolderScanLimits, 'entries' | 'check'>,
 ): Promise<ArchiveMember[]> {
   const listed: ArchiveMember[] = [];
   const scan = async (folder: OpenFolder, above: readonly string[]): Promise<void> => {
-    if (above.length > MAX_DEPTH)
-      throw new HttpError(400, `${path} has more than ${MAX_DEPTH} levels`);
+    if (above.length > MAX_FOLDER_DEPTH)
+      throw new HttpError(400, `${path} has more than ${MAX_FOLDER_DEPTH} levels`);
     await check(await folder.stat());
     for (const name of (await listFolderNames(folder, path, entries)).sort()) {
       if (LEFT_OUT.test(name)) continue;
@@ -73,7 +73,7 @@ export async function readArchiveMember(
   folder: OpenFolder,
   [name = '', ...below]: readonly string[],
   piece: { offset: number; bytes: number },
-  limits: Pick<TreeLimits, 'check'>,
+  limits: Pick<FolderScanLimits, 'check'>,
 ): Promise<Buffer> {
   await limits.check(await folder.stat());
   if (below.length > 0)

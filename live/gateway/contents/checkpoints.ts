@@ -1,7 +1,7 @@
 import { chmod, lstat, mkdir } from 'node:fs/promises';
 import { extname } from 'node:path';
 import { succeeds } from '../../../util/async/succeeds.ts';
-import type { DirectoryEntryRef } from '../../../util/files/directory-entries.ts';
+import type { DirectoryEntryRef } from '../../../util/files/folder-relative-files.ts';
 import { withOpenFolder } from './folder-trees.ts';
 
 /** Each file has one checkpoint, stored where Jupyter Server stores it. */

@@ -72,7 +72,7 @@ function rangeOf(header: string, size: number): { start: number; end: number } |
 }
 
 /** Streams a file of any size, or a range of it, with backpressure. */
-export async function download(
+export async function streamFileDownload(
   context: ApiContext,
   files: UserWorkspace,
   path: string,

@@ -6,15 +6,15 @@ import {
   permissionsOfCopy,
   readChunks,
   withFile,
-} from '../../../util/files/directory-entries.ts';
+} from '../../../util/files/folder-relative-files.ts';
+import { decodeFileName } from '../../../util/files/non-utf8-file-names.ts';
 import type { OpenFolder } from '../../../util/files/open-folder.ts';
-import { decodeFileName } from '../../../util/files/raw-names.ts';
 import { HttpError } from '../http/responses.ts';
 
 /** Operations on directory trees, through open handles. A kernel may change them at any time. */
 
 /** Greatest depth of a directory tree. Each level of recursion holds a directory open. */
-export const MAX_DEPTH = 64;
+export const MAX_FOLDER_DEPTH = 64;
 
 export async function withOpenFolder<T>(
   { folder, name }: DirectoryEntryRef,
@@ -65,7 +65,7 @@ export interface FolderTree {
 }
 
 /** The most entries and bytes that a scan of a directory tree accepts. */
-export interface TreeLimits {
+export interface FolderScanLimits {
   entries: number;
   bytes: number;
   /** throws for a folder that must not be touched */
@@ -79,7 +79,7 @@ export interface TreeLimits {
 export function scanFolderTree(
   top: DirectoryEntryRef,
   path: string,
-  limits: TreeLimits,
+  limits: FolderScanLimits,
 ): Promise<FolderTree> {
   let [entries, bytes] = [-1, 0];
   const scan = async (place: DirectoryEntryRef, depth: number): Promise<FolderTree> => {
@@ -93,7 +93,8 @@ export function scanFolderTree(
         `Can't copy folders larger than ${limits.bytes} bytes (copyBytes): copy ${path} in a cell`,
       );
     if (!stats.isDirectory()) return tree;
-    if (depth > MAX_DEPTH) throw new HttpError(400, `${path} has more than ${MAX_DEPTH} levels`);
+    if (depth > MAX_FOLDER_DEPTH)
+      throw new HttpError(400, `${path} has more than ${MAX_FOLDER_DEPTH} levels`);
     await limits.check(stats);
     await withOpenFolder(place, async (folder) => {
       for (const name of await listFolderNames(folder, path, limits.entries))
@@ -137,10 +138,10 @@ export async function copyTree(
  */
 export async function deleteTree(
   place: DirectoryEntryRef,
-  budget: Pick<TreeLimits, 'entries' | 'check'>,
+  budget: Pick<FolderScanLimits, 'entries' | 'check'>,
   depth = 0,
 ): Promise<void> {
-  if (budget.entries <= 0 || depth > MAX_DEPTH + 1)
+  if (budget.entries <= 0 || depth > MAX_FOLDER_DEPTH + 1)
     throw new HttpError(413, `${place.name} is in a tree that is too large to delete at once`);
   const path = place.folder.rawAt(place.name);
   const stats = await lstat(path);

@@ -1,8 +1,8 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import type { NbosError } from '../../../core/errors.ts';
-import { ContentsConverter } from './json-tasks.ts';
+import { ContentsConverter } from './contents-converter.ts';
 
-/** The thread of ContentsThread. `npm run build` bundles it into one script. */
+/** The thread of ContentsConverterThread. `npm run build` bundles it into one script. */
 
 export interface JsonTaskRequest {
   task: keyof ContentsConverter;

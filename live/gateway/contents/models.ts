@@ -1,6 +1,6 @@
 import { getMimeType } from 'hono/utils/mime';
 import type { ApiContext } from '../http/responses.ts';
-import type { ModelContent } from './json-tasks.ts';
+import type { ContentsModelBody } from './contents-converter.ts';
 import type { WorkspaceEntry } from './workspace.ts';
 
 export type ContentType = 'notebook' | 'file' | 'directory';
@@ -57,7 +57,7 @@ export function validationMessageField(fault: string | undefined): { message?: s
 export function respondWithContent(
   context: ApiContext,
   model: ContentsModel,
-  shown: ModelContent,
+  shown: ContentsModelBody,
 ): Response {
   const { format, data, fault } = shown;
   const mimetype = model.mimetype ?? shown.mimetype;

@@ -1,6 +1,6 @@
 import { posix } from 'node:path';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
-import type { KernelService } from '../control/kernels/service.ts';
+import type { KernelService } from '../control/kernels/service-interface.ts';
 import type { User } from '../users/known-users.ts';
 
 /** How long a rename waits for kernels to log their new paths, which a silent host delays. */
@@ -10,7 +10,7 @@ const LOGGED_MS = 2_000;
  * Gives the user's sessions at or below `from` their new paths. JupyterLab does that only for open
  * tabs, and would offer the other kernels to whatever file gets their old path.
  */
-export async function moveSessions(
+export async function updateSessionPathsAfterMove(
   service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate'>,
   user: User,
   from: string,

@@ -26,7 +26,7 @@ export function newReaderId(path: string): string {
 }
 
 /** Whether a reader's id was given out for this path. Works for forgotten readers too. */
-export function isReaderOf(id: string, path: string): boolean {
+export function isReaderIdForPath(id: string, path: string): boolean {
   return id.endsWith(`-${shortHash(path)}`);
 }
 
@@ -35,7 +35,7 @@ export function isReaderOf(id: string, path: string): boolean {
  * merges exactly after a restart of the gateway. A record that cannot be stored or read loses no
  * cell: the merge then keeps all cells of both versions.
  */
-export class NotebookReaders {
+export class LastSeenVersionStore {
   readonly #folder: string | undefined;
   readonly #maxPerUser: number;
 

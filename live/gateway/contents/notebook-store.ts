@@ -1,25 +1,30 @@
 import { subtle } from 'node:crypto';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { HttpError } from '../http/responses.ts';
-import type { ModelContent, NotebookVersion, SentNotebook, StoredNotebook } from './json-tasks.ts';
-import type { ContentsThread } from './json-thread.ts';
+import type {
+  ContentsModelBody,
+  NotebookBytesWithTrust,
+  SentNotebook,
+  StoredNotebook,
+} from './contents-converter.ts';
+import type { ContentsConverterThread } from './converter-thread.ts';
 import {
-  isReaderOf,
+  isReaderIdForPath,
   type LastSeenVersion,
-  type NotebookReaders,
+  type LastSeenVersionStore,
   newReaderId,
 } from './notebook-readers.ts';
 import type { TrustedNotebooks } from './trust.ts';
-import { entryOrNone, type UserWorkspace } from './user-files.ts';
+import { findWorkspaceEntry, type UserWorkspace } from './user-files.ts';
 import type { WorkspaceEntry } from './workspace.ts';
 
 /** How often a save is merged anew, because another program has written the file meanwhile. */
 const MAX_MERGES = 20;
 
 interface StoreParts {
-  thread: ContentsThread;
+  thread: ContentsConverterThread;
   trust: TrustedNotebooks;
-  readers: NotebookReaders;
+  readers: LastSeenVersionStore;
   maxBytes: number;
 }
 
@@ -59,7 +64,7 @@ export class NotebookStore {
   async open(access: Access, { path, identity }: WorkspaceEntry, willMerge: boolean) {
     const { thread, readers } = this.#parts;
     const reader = willMerge ? newReaderId(path) : undefined;
-    const { result: shown, hash } = await this.#withCurrent<ModelContent>(access, (version) =>
+    const { result: shown, hash } = await this.#withCurrent<ContentsModelBody>(access, (version) =>
       thread.run('showNotebook', { ...version, reader }, `Unreadable Notebook: ${path}`),
     );
     const { outline } = shown;
@@ -77,14 +82,14 @@ export class NotebookStore {
     const { reader } = sent;
     if (reader === undefined || options.replaces !== undefined)
       return this.#write(access, sent, options);
-    const entry = await entryOrNone(files, path);
+    const entry = await findWorkspaceEntry(files, path);
     return this.#saves.run(entry?.identity ?? path, async () => {
       // A client that goes on in a copy, after "Save as", has a second record.
       const ofCopy = `${reader.id} ${path}`;
       const own = await readers.get(user, reader.id);
       const isOwnFile = own
         ? own.path === (entry?.path ?? path) || own.identity === entry?.identity
-        : isReaderOf(reader.id, entry?.path ?? path);
+        : isReaderIdForPath(reader.id, entry?.path ?? path);
       const reading = isOwnFile ? own : await readers.get(user, ofCopy);
       let hash = sent.hash;
       if (entry && (isOwnFile || reading)) hash = await this.#merge(access, sent, reading, options);
@@ -114,7 +119,7 @@ export class NotebookStore {
       );
     if (reading?.hash && (await isWritten(mine, reading.hash))) return mine.hash;
     const failure = `${access.path} has changed on disk, and the changes cannot be merged`;
-    const merge = (theirs: NotebookVersion): Promise<StoredNotebook> =>
+    const merge = (theirs: NotebookBytesWithTrust): Promise<StoredNotebook> =>
       this.#parts.thread.run('merge', { base: reading?.outline, mine, theirs }, failure);
     for (let round = 0; round < MAX_MERGES; round++) {
       const merged = await this.#withCurrent(access, merge).catch((error: unknown) =>
@@ -139,7 +144,7 @@ export class NotebookStore {
    */
   async #withCurrent<Result>(
     { user, files, path }: Access,
-    use: (version: NotebookVersion) => Promise<Result>,
+    use: (version: NotebookBytesWithTrust) => Promise<Result>,
   ): Promise<{ result: Result; hash: string }> {
     const { trust, maxBytes } = this.#parts;
     const data = await files.read(path, maxBytes);

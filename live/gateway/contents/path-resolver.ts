@@ -11,7 +11,7 @@ const PATH_CHARS = 4096;
 const MAX_LINKS = 40;
 
 /** What one user sees of the workspace. */
-export interface WorkspaceView {
+export interface WorkspaceVisibility {
   /** the top-level folders that the user may access, their own first; undefined for all */
   folders?: readonly string[] | undefined;
   /**
@@ -64,7 +64,14 @@ export class ConfinedPathResolver {
 
   constructor(
     root: string,
-    { folders, home, hidden, isOfOthers, isUnconfined = false, showsHidden = false }: WorkspaceView,
+    {
+      folders,
+      home,
+      hidden,
+      isOfOthers,
+      isUnconfined = false,
+      showsHidden = false,
+    }: WorkspaceVisibility,
   ) {
     this.#showsHidden = showsHidden;
     this.#isUnconfined = isUnconfined;
@@ -92,7 +99,7 @@ export class ConfinedPathResolver {
     follow: boolean,
     use: (place: NameInFolder) => Promise<T>,
   ): Promise<T> {
-    if (!this.#showsHidden && isHidden(wanted.join('/'))) throw pathNotFoundError(wanted);
+    if (!this.#showsHidden && isHiddenPath(wanted.join('/'))) throw pathNotFoundError(wanted);
     let parts = wanted;
     /** `parts` begin at the root directory, not at the workspace */
     let isOutside = false;
@@ -226,7 +233,7 @@ async function realPathOf(path: string): Promise<string> {
 }
 
 /** Whether a path names a hidden file or leads through a hidden folder. */
-export function isHidden(path: string): boolean {
+export function isHiddenPath(path: string): boolean {
   return !/[\0\\]/.test(path) && path.split('/').some((part) => /^\.(?!\.?$)/.test(part));
 }
 

@@ -1,13 +1,13 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
-import type { KernelService } from '../control/kernels/service.ts';
+import type { KernelService } from '../control/kernels/service-interface.ts';
 import { readBody, readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
-import { downloadFolder } from './archive.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
-import { download } from './download.ts';
-import { ContentsThread } from './json-thread.ts';
+import { ContentsConverterThread } from './converter-thread.ts';
+import { streamFileDownload } from './download.ts';
+import { streamFolderAsTarGz } from './folder-download.ts';
 import {
   contentsModelOf,
   contentTypeOf,
@@ -16,17 +16,17 @@ import {
   respondWithContent,
   validationMessageField,
 } from './models.ts';
-import { moveSessions } from './moved-sessions.ts';
-import { NotebookReaders } from './notebook-readers.ts';
+import { updateSessionPathsAfterMove } from './moved-sessions.ts';
+import { LastSeenVersionStore } from './notebook-readers.ts';
 import { NotebookStore, sha256 } from './notebook-store.ts';
-import { checkedPathSegments, isHidden } from './path-resolver.ts';
+import { checkedPathSegments, isHiddenPath } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
-import { Uploads } from './uploads.ts';
+import { ChunkedUploadTracker } from './uploads.ts';
 import {
-  entryOrNone,
+  findWorkspaceEntry,
   MAX_EMPTY_TRASH_CALLS,
-  type UserFiles,
+  type UserFileAccess,
   type UserWorkspace,
 } from './user-files.ts';
 import type { WorkspaceEntry } from './workspace.ts';
@@ -73,7 +73,7 @@ const OF_FILE = /^(.+?)\/(?:(trust)|checkpoints(?:\/([\w-]+))?)\/?$/;
 
 /** Dependencies of the routes that serve users' files. */
 export interface ContentsDependencies {
-  files: UserFiles;
+  files: UserFileAccess;
   service: Pick<KernelService, 'list' | 'sessionOf' | 'annotate' | 'checkNotebook'>;
   limits: HttpLimits;
   /** the file that stores which notebooks users trust */
@@ -90,18 +90,18 @@ interface Asked {
   files: UserWorkspace;
   service: ContentsDependencies['service'];
   limits: HttpLimits;
-  thread: ContentsThread;
+  thread: ContentsConverterThread;
   trust: TrustedNotebooks;
   notebooks: NotebookStore;
-  uploads: Uploads;
+  uploads: ChunkedUploadTracker;
 }
 
 /** /api/contents and /files on the workspace folder, for clients that connect directly. */
 export function contentsRoutes(parts: ContentsDependencies): Route[] {
   const { files, service, limits, trustFile, readersFolder } = parts;
-  const thread = new ContentsThread(limits.contentsBytes);
+  const thread = new ContentsConverterThread(limits.contentsBytes);
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
-  const readers = new NotebookReaders(readersFolder, limits.notebookReaders);
+  const readers = new LastSeenVersionStore(readersFolder, limits.notebookReaders);
   const notebooks = new NotebookStore({ thread, trust, readers, maxBytes: limits.contentsBytes });
   const shared = {
     service,
@@ -109,7 +109,7 @@ export function contentsRoutes(parts: ContentsDependencies): Route[] {
     thread,
     trust,
     notebooks,
-    uploads: new Uploads(limits.uploads),
+    uploads: new ChunkedUploadTracker(limits.uploads),
   };
   const queue = new FileRequestQueue(limits);
   const handlers = { GET: get, PUT: save, POST: make, PATCH: rename, DELETE: remove };
@@ -135,7 +135,7 @@ export function contentsRoutes(parts: ContentsDependencies): Route[] {
   );
   // Downloads have their own queue, so that long ones do not keep a user from saving.
   const downloads = new FileRequestQueue(limits);
-  const fetched = (path: string, send: typeof downloadFolder): Route => ({
+  const fetched = (path: string, send: typeof streamFolderAsTarGz): Route => ({
     method: 'GET',
     path: `${path}/:path{.+}`,
     handle: (context) =>
@@ -177,8 +177,8 @@ export function contentsRoutes(parts: ContentsDependencies): Route[] {
     ...trash,
     restore,
     passTrust,
-    fetched('/files', download),
-    fetched('/nbos/archives', downloadFolder),
+    fetched('/files', streamFileDownload),
+    fetched('/nbos/archives', streamFolderAsTarGz),
   ];
 }
 
@@ -284,7 +284,7 @@ async function save(asked: Asked): Promise<Response> {
   if (type === 'directory')
     return created(context, await files.makeFolder(path, mode), await files.entry(path));
   const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
-  const isEmpty = !saved.hasContent && (await entryOrNone(files, path)) === undefined;
+  const isEmpty = !saved.hasContent && (await findWorkspaceEntry(files, path)) === undefined;
   const data = isEmpty ? empty : saved.data;
   if (data === undefined)
     throw new HttpError(
@@ -327,7 +327,7 @@ async function make({ context, user, path, files, service, limits }: Asked): Pro
   const { type, ext, copy_from: from } = await readJsonBody(context, NEW_FILE_BODY, bodyBytes);
   if (from) refuseHidden(files, 'copy', path, from);
   const folder = path || files.home;
-  const there = from ? await entryOrNone(files, folder) : await files.entry(folder);
+  const there = from ? await findWorkspaceEntry(files, folder) : await files.entry(folder);
   if (there?.directory === false)
     throw new HttpError(400, `${folder} is not a directory: cannot POST to files, use PUT instead`);
   let made: string;
@@ -359,7 +359,7 @@ async function rename({ context, path, files, service, limits }: Asked): Promise
   const { path: to } = await readJsonBody(context, RENAME_FILE_BODY, limits.bodyBytes);
   refuseHidden(files, 'rename', path, to);
   await files.move(path, to);
-  await moveSessions(service, context.get('user'), path, to);
+  await updateSessionPathsAfterMove(service, context.get('user'), path, to);
   return created(context, false, await files.entry(to));
 }
 
@@ -370,7 +370,7 @@ async function remove({ context, path, files, limits }: Asked): Promise<Response
 }
 
 function refuseHidden({ showsHidden }: UserWorkspace, verb: string, ...paths: string[]): void {
-  const hidden = paths.find(isHidden);
+  const hidden = paths.find(isHiddenPath);
   if (hidden !== undefined && !showsHidden)
     throw new HttpError(400, `Cannot ${verb} hidden file or directory ${hidden.slice(0, 200)}`);
 }

@@ -5,7 +5,7 @@ import {
   createFile,
   type DirectoryEntryRef,
   withFile,
-} from '../../../util/files/directory-entries.ts';
+} from '../../../util/files/folder-relative-files.ts';
 import type { OpenFolder } from '../../../util/files/open-folder.ts';
 import type { TrashEntry } from '../../protocol/api/trash.ts';
 import { HttpError } from '../http/responses.ts';
@@ -26,7 +26,7 @@ const MAX_NAME_BYTES = 220;
 
 /** A deleted entry's former path, and the directory or TrashFolder in which `forEachDeletedEntry` finds it. */
 const DELETION = z.object({ from: z.string(), holder: z.string() });
-export type Deletion = z.infer<typeof DELETION>;
+export type DeletionRecord = z.infer<typeof DELETION>;
 
 let lastTime = 0;
 
@@ -36,7 +36,7 @@ function trashIn(folder: OpenFolder): DirectoryEntryRef {
 }
 
 /** Returns a unique timestamp, so that two deleted files never get the same name in the trash. */
-export function deletionTime(): number {
+export function uniqueDeletionTimestamp(): number {
   lastTime = Math.max(Date.now(), lastTime + 1);
   return lastTime;
 }
@@ -102,14 +102,21 @@ export function renameToHidden(
   return rename(folder.at(name), holder.at(HIDDEN + deletedName(former, time)));
 }
 
-export function recordDeletion(top: OpenFolder, time: number, deletion: Deletion): Promise<void> {
+export function recordDeletion(
+  top: OpenFolder,
+  time: number,
+  deletion: DeletionRecord,
+): Promise<void> {
   const content = Buffer.from(JSON.stringify(deletion));
   return inTrash(top, (folder) => createFile({ folder, name: RECORD + time }, content));
 }
 
 /** The readable records in the trash of `top`, by time. */
-export async function deletionsIn(top: OpenFolder, max: number): Promise<Map<number, Deletion>> {
-  const all = new Map<number, Deletion>();
+export async function readDeletionRecords(
+  top: OpenFolder,
+  max: number,
+): Promise<Map<number, DeletionRecord>> {
+  const all = new Map<number, DeletionRecord>();
   const read = (place: DirectoryEntryRef) =>
     withFile(place, async (file) => {
       const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_RECORD_BYTES));

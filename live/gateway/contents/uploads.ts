@@ -1,9 +1,9 @@
-import { brokenUploadError, type UploadChunk } from './workspace.ts';
+import { brokenUploadError, type UploadChunkPosition } from './workspace.ts';
 
 const LAST = -1;
 
 /** Tracks the progress of chunked uploads. Jupyter numbers chunks 1, 2, … and the last one -1. */
-export class Uploads {
+export class ChunkedUploadTracker {
   readonly #max: number;
   /** next chunk number and byte offset of unfinished uploads, by user and path, oldest first */
   readonly #open = new Map<string, { next: number; offset: number }>();
@@ -20,7 +20,7 @@ export class Uploads {
     user: string,
     path: string,
     { number, bytes }: { number: number; bytes: number },
-    write: (chunk: UploadChunk) => Promise<T>,
+    write: (chunk: UploadChunkPosition) => Promise<T>,
   ): Promise<T> {
     const key = `${user}\0${path}`;
     const isAlone = number === LAST && !this.#open.has(key);

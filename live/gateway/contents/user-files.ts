@@ -2,8 +2,11 @@ import { basename, join, resolve } from 'node:path';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { supportsFolderHandles } from '../../../util/files/open-folder.ts';
 import type { UnixAccount } from '../../protocol/grants/grant.ts';
-import { createNotebookLocator, type NotebookLocator } from '../control/kernels/notebook.ts';
-import type { KernelSpec, KernelSpecRequester } from '../control/kernels/service.ts';
+import {
+  createNotebookLocator,
+  type NotebookLocator,
+} from '../control/kernels/notebook-locator.ts';
+import type { KernelSpec, KernelSpecRequester } from '../control/kernels/service-interface.ts';
 import { HttpError } from '../http/responses.ts';
 import {
   accessibleFoldersOf,
@@ -12,19 +15,19 @@ import {
   type WorkspaceSettings,
 } from '../users/folders.ts';
 import type { User } from '../users/known-users.ts';
-import { hasOwnFolder } from './accounts/channel.ts';
-import type { AccountProcesses } from './accounts/processes.ts';
+import type { AccountFileProcessPool } from './accounts/process-pool.ts';
+import { hasOwnFolder } from './accounts/protocol.ts';
 import { checkedPathSegments } from './path-resolver.ts';
 import { trashFoldersOf } from './trash-folders.ts';
 import { findUserKernelSpecs } from './user-kernelspecs.ts';
-import { Workspace, type WorkspaceEntry } from './workspace.ts';
+import { type WorkspaceEntry, WorkspaceFileOperations } from './workspace.ts';
 
-type Operations = { [Name in keyof Workspace]: Workspace[Name] };
+type Operations = { [Name in keyof WorkspaceFileOperations]: WorkspaceFileOperations[Name] };
 
 /** The workspace as one user sees it. `home` is the default folder for new files. */
 export type UserWorkspace = Operations & { home: string; showsHidden: boolean };
 
-const OPERATIONS = Object.getOwnPropertyNames(Workspace.prototype).filter(
+const OPERATIONS = Object.getOwnPropertyNames(WorkspaceFileOperations.prototype).filter(
   (name) => name !== 'constructor',
 );
 
@@ -32,7 +35,7 @@ const OPERATIONS = Object.getOwnPropertyNames(Workspace.prototype).filter(
  * Operations on the content of the file that their first argument names. They are serialized per
  * path, because a save changes the file in place.
  */
-const ON_CONTENT: ReadonlySet<string> = new Set<keyof Workspace>([
+const ON_CONTENT: ReadonlySet<string> = new Set<keyof WorkspaceFileOperations>([
   'read',
   'readPiece',
   'hash',
@@ -52,7 +55,7 @@ export const MAX_EMPTY_TRASH_CALLS = 1_000;
 /** How many of a user's latest notebook directories are searched for a `.venv`. */
 const RECENT_FOLDERS = 20;
 
-export function entryOrNone(
+export function findWorkspaceEntry(
   files: UserWorkspace,
   path: string,
 ): Promise<WorkspaceEntry | undefined> {
@@ -66,11 +69,11 @@ export function entryOrNone(
 export interface UnixAccountFileAccess {
   /** @throws NbosError account-refused */
   accountOf(user: string): Promise<UnixAccount>;
-  processes: Pick<AccountProcesses, 'call'>;
+  processes: Pick<AccountFileProcessPool, 'call'>;
 }
 
 /** The gateway's only access to users' files. Acts as the user's Unix account if there is one. */
-export class UserFiles {
+export class UserFileAccess {
   readonly #settings: WorkspaceSettings;
   readonly #isUser: (name: string) => boolean;
   readonly #accounts: UnixAccountFileAccess | undefined;
@@ -103,9 +106,9 @@ export class UserFiles {
       const home = folders?.[0] ?? '';
       const trashPlaces = trashFoldersOf(this.#settings, home);
       const view = { folders, hidden, isOfOthers, trashPlaces, showsHidden: isWhole };
-      const workspace = new Workspace(reached, view);
+      const workspace = new WorkspaceFileOperations(reached, view);
       return this.#filesOver(home, isWhole, (name, args) =>
-        Reflect.apply(workspace[name as keyof Workspace], workspace, args),
+        Reflect.apply(workspace[name as keyof WorkspaceFileOperations], workspace, args),
       );
     }
     const { accountOf, processes } = this.#accounts;

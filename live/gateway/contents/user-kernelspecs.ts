@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import { lstat } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { z } from 'zod';
-import { withFile } from '../../../util/files/directory-entries.ts';
+import { withFile } from '../../../util/files/folder-relative-files.ts';
 import { OpenFolder } from '../../../util/files/open-folder.ts';
 import { VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
-import { gatewayPathOf } from '../control/kernels/folders.ts';
-import type { KernelSpec } from '../control/kernels/service.ts';
+import type { KernelSpec } from '../control/kernels/service-interface.ts';
+import { gatewayPathOf } from '../control/kernels/working-directory.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
 import { listFolderNames, withOpenFolder } from './folder-trees.ts';
 

@@ -9,17 +9,21 @@ import {
   type DirectoryEntryRef,
   type FileContent,
   isWritable,
-  KEEP_PRIVATE,
+  KEEP_PRIVATE_PERMISSIONS,
   permissionsOfCopy,
-  readAll,
   readChunks,
+  readFileUpTo,
   replaceFile,
   samePermissionsAs,
   withFile,
-  writeContent,
-} from '../../../util/files/directory-entries.ts';
+  writeToFileHandle,
+} from '../../../util/files/folder-relative-files.ts';
 import type { OpenFolder } from '../../../util/files/open-folder.ts';
-import { backupFileOf, changeInPlace, withIntactFile } from '../../../util/files/write-in-place.ts';
+import {
+  backupFileOf,
+  changeInPlace,
+  withFileOrItsBackup,
+} from '../../../util/files/write-in-place.ts';
 import type { TrashEntry } from '../../protocol/api/trash.ts';
 import { HttpError } from '../http/responses.ts';
 import { type ArchiveMember, listArchiveMembers, readArchiveMember } from './archive-members.ts';
@@ -27,9 +31,9 @@ import { checkpointTime, makeCheckpointFolder, withCheckpointLocation } from './
 import {
   copyTree,
   deleteTree,
+  type FolderScanLimits,
   listFolderNames,
   scanFolderTree,
-  type TreeLimits,
   withOpenFolder,
 } from './folder-trees.ts';
 import {
@@ -40,19 +44,19 @@ import {
   fileIdentityOf,
   type NameInFolder,
   pathNotFoundError,
-  type WorkspaceView,
+  type WorkspaceVisibility,
 } from './path-resolver.ts';
 import {
-  type Deletion,
-  deletionsIn,
-  deletionTime,
+  type DeletionRecord,
   forEachDeletedEntry,
   forgetDeletion,
   moveToTrash,
+  readDeletionRecords,
   recordDeletion,
   renameToHidden,
   TRASH_RETENTION_MS,
   tidyTrash,
+  uniqueDeletionTimestamp,
 } from './trash.ts';
 import { withTrashFolder } from './trash-folders.ts';
 
@@ -80,7 +84,7 @@ export interface WorkspaceEntry {
 }
 
 /** A piece of an upload. */
-export interface UploadChunk {
+export interface UploadChunkPosition {
   /** the chunk's byte offset in the uploaded file */
   offset: number;
   isLast: boolean;
@@ -92,12 +96,12 @@ export interface UploadChunk {
  * File operations on the part of the workspace that one user may access; see Walk. Arguments and
  * results are plain data, because for a user with a Unix account this runs in another process.
  */
-export class Workspace {
+export class WorkspaceFileOperations {
   readonly #folders: readonly string[] | undefined;
-  readonly #view: WorkspaceView;
+  readonly #view: WorkspaceVisibility;
   readonly #walk: ConfinedPathResolver;
 
-  constructor(root: string, view: WorkspaceView) {
+  constructor(root: string, view: WorkspaceVisibility) {
     this.#folders = view.folders;
     this.#view = view;
     this.#walk = new ConfinedPathResolver(root, view);
@@ -207,7 +211,7 @@ export class Workspace {
   async upload(
     path: string,
     bytes: Uint8Array,
-    { offset, isLast, isAlone }: UploadChunk,
+    { offset, isLast, isAlone }: UploadChunkPosition,
     max: number,
     mode?: number,
   ): Promise<{ entry: WorkspaceEntry; isNew: boolean }> {
@@ -219,7 +223,7 @@ export class Workspace {
       const append = async (file: FileHandle, { size }: Stats): Promise<void> => {
         if (size !== offset) throw brokenUploadError(path);
         try {
-          await writeContent(file, bytes);
+          await writeToFileHandle(file, bytes);
           if (isLast) await file.sync();
         } catch (error) {
           // Free the space, but keep the empty partial file. Without it, the upload's last chunk
@@ -232,7 +236,11 @@ export class Workspace {
         throw brokenUploadError(path);
       if (offset === 0) {
         await removeAbandoned(part, max);
-        await createFile(part, bytes, found || mode !== undefined ? KEEP_PRIVATE : undefined);
+        await createFile(
+          part,
+          bytes,
+          found || mode !== undefined ? KEEP_PRIVATE_PERMISSIONS : undefined,
+        );
       } else
         await withFile(part, append, constants.O_WRONLY | constants.O_APPEND).catch((error) => {
           throw error.code === 'ENOENT' ? brokenUploadError(path) : error;
@@ -428,7 +436,7 @@ export class Workspace {
    * take it, such as `shared/` or a linked disk. If all fail, it gets a hidden name.
    */
   async #discard(place: DirectoryEntryRef, parts: readonly string[]): Promise<void> {
-    const time = deletionTime();
+    const time = uniqueDeletionTimestamp();
     const above = parts.slice(0, -1);
     const ancestors = above.map((_, at) => above.slice(0, at + 1).join('/'));
     const holder = await this.#moveToFirst([...this.#ownHolders, ...ancestors], place, time);
@@ -451,7 +459,7 @@ export class Workspace {
   }
 
   /** A record lies with its entry, or else in the trash of the user's own directory. */
-  async #record(time: number, deletion: Deletion): Promise<void> {
+  async #record(time: number, deletion: DeletionRecord): Promise<void> {
     const keeper = this.#ownHolders.includes(deletion.holder) ? deletion.holder : this.#home;
     await succeeds(this.#inHolder(keeper, (folder) => recordDeletion(folder, time, deletion)));
   }
@@ -468,7 +476,7 @@ export class Workspace {
   ): Promise<void> {
     for (const keeper of own) {
       const visitAll = async (top: OpenFolder): Promise<void> => {
-        const records = await deletionsIn(top, max);
+        const records = await readDeletionRecords(top, max);
         const named = Array.from(records.values(), ({ holder }) => holder);
         for (const holder of new Set([keeper, ...named])) {
           const visitOwn = async (deleted: DirectoryEntryRef, entry: TrashEntry): Promise<void> => {
@@ -582,7 +590,7 @@ export class Workspace {
   }
 
   /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */
-  #budget(path: string, entries: number): Pick<TreeLimits, 'entries' | 'check'> {
+  #budget(path: string, entries: number): Pick<FolderScanLimits, 'entries' | 'check'> {
     const check = async (stats: Stats): Promise<void> => {
       if (await this.#walk.hides(stats)) throw accessDeniedError(path);
     };
@@ -597,7 +605,7 @@ export class Workspace {
   async makeCheckpoint(path: string): Promise<Date | undefined> {
     return this.#changed(path, true, async (place) => {
       await makeCheckpointFolder(place);
-      await withIntactFile(place, (file, stats) =>
+      await withFileOrItsBackup(place, (file, stats) =>
         withCheckpointLocation(place, (kept) =>
           replaceFile(kept, readChunks(file, stats.size), samePermissionsAs(file, stats)),
         ),
@@ -668,7 +676,7 @@ export class Workspace {
   #withFile<T>(path: string, use: (file: FileHandle, stats: Stats) => Promise<T>): Promise<T> {
     return this.#at(path, true, (place) => {
       if (!place.found?.isFile()) throw pathNotFoundError(checkedPathSegments(path));
-      return withIntactFile(place, use);
+      return withFileOrItsBackup(place, use);
     });
   }
 
@@ -692,7 +700,7 @@ async function readWhole(path: string, file: FileHandle, size: number, limit: nu
       413,
       `${path} has ${size} bytes, ${limit} are the limit: download it from /files/${path}`,
     );
-  return readAll(file, size);
+  return readFileUpTo(file, size);
 }
 
 async function hashOf(file: FileHandle, size: number): Promise<string> {

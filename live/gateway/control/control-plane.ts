@@ -4,57 +4,62 @@ import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';
-import type { WorkOutcome } from '../../../core/status/outcome.ts';
-import type { AgentHello, AgentNotification, HostOptions } from '../../protocol/wire/messages.ts';
+import type { CellOrJobOutcome } from '../../../core/status/outcome.ts';
+import type {
+  AgentHello,
+  AgentNotification,
+  HostOptionValues,
+} from '../../protocol/wire/messages.ts';
 import type { GatewayLimits } from '../limits.ts';
 import { ConditionWaiters } from '../waiters.ts';
+import type { AgentConnections } from './agent-connections.ts';
 import { AgentMessageDispatcher } from './agent-message-dispatcher.ts';
 import { BetweenCellGpuRequests } from './cells/between-cell-gpus.ts';
 import { CellAdmission } from './cells/cell-admission.ts';
 import { CellEffectRunner } from './cells/cell-effect-runner.ts';
-import { CellLimits } from './cells/cell-limits.ts';
+import { CellLimitEnforcer } from './cells/cell-limits.ts';
 import { GpuRequestLimits } from './cells/gpu-request-limits.ts';
 import { InputPromptTracker } from './cells/input-prompts.ts';
+import { LogProposalQueue } from './cells/log-proposal-queue.ts';
+import { CellLogReconciler } from './cells/log-reconciler.ts';
+import { NotebookStateResolver } from './cells/notebook-state.ts';
 import type { TakeGpusMode } from './cells/on-demand-gpus.ts';
-import { LogProposalQueue } from './cells/proposals.ts';
-import { CellLogReconciler } from './cells/reconcile.ts';
 import { RefusedCellResponder } from './cells/refusals.ts';
 import { SaveBeforeMove } from './cells/save-before-move.ts';
-import { KernelStates } from './cells/states.ts';
 import { SuspensionNotices } from './cells/suspension-notices.ts';
 import { SuspensionReconciler } from './cells/suspensions.ts';
-import { UnseenResults } from './cells/unseen-results.ts';
+import { UnsavedResultStore } from './cells/unsaved-results.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { AdminInterventions, type InterventionsFile } from './delivery/admin-interventions.ts';
 import { MessageDelivery } from './delivery/delivery.ts';
-import type { StoredCells } from './delivery/stored-cells.ts';
+import type { CellFileStore } from './delivery/stored-cells.ts';
 import type { GatewayDependencies } from './dependencies.ts';
 import { EffectDispatcher } from './effect-dispatcher.ts';
-import { DrainedHosts, type OnDrained } from './hosts/drains.ts';
+import { DrainedHosts, type DrainedHostsListener } from './hosts/drains.ts';
 import { HostDriftChecker } from './hosts/drift-checker.ts';
-import { type HostEvents, HostRegistry } from './hosts/hosts.ts';
+import { ExpiringHostReplacer } from './hosts/expiring-hosts.ts';
+import { HostRegistry, type HostRegistryCallbacks } from './hosts/host-registry.ts';
 import { reportKeptGpus } from './hosts/kept-gpus.ts';
 import { PartitionDetector } from './hosts/partition-detector.ts';
 import { PrewarmPools } from './hosts/prewarm-pools.ts';
 import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
-import { Provisioning } from './hosts/provisioning.ts';
+import { ProvisioningController } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import {
-  type GiveUpReplica,
+  type GiveUpReplicaCallback,
   kernelsRunningOn,
   noMajorityNotice,
-  outageNotice,
-  reviewSilentHostWait,
+  runningCellOutageNotice,
+  updateSilentHostWait,
 } from './hosts/silent-hosts.ts';
-import { ExpiringHostReplacer } from './hosts/time-limits.ts';
 import { ArchivedKernels, type ArchivedKernelsFile } from './kernel-actions/archived-kernels.ts';
 import { forkKernel } from './kernel-actions/forks.ts';
-import { KernelControl, type KernelControlOptions } from './kernel-actions/kernels.ts';
+import { KernelControl, type KernelControlOptions } from './kernel-actions/kernel-control.ts';
 import { type KernelHostsFile, LastKnownKernelHosts } from './kernel-actions/last-known-hosts.ts';
 import { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
 import {
-  NotebookRequests,
-  type NotebookRequestsOptions,
+  NotebookRequestHandler,
+  type NotebookRequestHandlerOptions,
 } from './kernel-actions/notebook-requests.ts';
 import { ProcesslessResponder } from './kernel-actions/processless-responder.ts';
 import { QuorumLossRecovery } from './kernel-actions/quorum-recovery.ts';
@@ -63,11 +68,10 @@ import { KernelMessageRouter } from './kernel-actions/router.ts';
 import { StartupRecovery } from './kernel-actions/startup-recovery.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 import type { ReplicaRecord } from './kernels/lifecycle-state.ts';
-import type { NotebookLocator } from './kernels/notebook.ts';
-import type { KernelSpecs } from './kernels/service.ts';
+import type { NotebookLocator } from './kernels/notebook-locator.ts';
+import type { KernelSpecs } from './kernels/service-interface.ts';
 import { KernelTable } from './kernels/table.ts';
-import type { AgentConnections } from './links.ts';
-import { Quotas, type QuotasOptions } from './quotas.ts';
+import { QuotaEnforcer, type QuotaEnforcerOptions } from './quotas.ts';
 import { SchedulerLoop } from './scheduler-loop.ts';
 
 /** The scheduling policy, limits and I/O adapters from which a ControlPlane is built. */
@@ -94,16 +98,16 @@ export interface ControlPlaneOptions {
   onBroken: (error: unknown) => void;
   /** Public keys of revoked hosts. */
   revoked: () => readonly string[];
-  hostOptions?: HostOptions | undefined;
+  hostOptions?: HostOptionValues | undefined;
   /** State that survives a gateway restart. Nothing is persisted if omitted. */
   files?:
     | {
-        quotas?: QuotasOptions['file'];
-        usage?: QuotasOptions['history'];
+        quotas?: QuotaEnforcerOptions['file'];
+        usage?: QuotaEnforcerOptions['history'];
         archived?: ArchivedKernelsFile;
         homes?: KernelHostsFile;
         interventions?: InterventionsFile;
-        cells?: StoredCells;
+        cells?: CellFileStore;
       }
     | undefined;
   /**
@@ -127,11 +131,11 @@ export interface ControlPlaneObservers {
   /** Called at each check of the hosts' heartbeats. */
   tick(): void;
   /** A cell or job has ended. `owner` is given for a job. */
-  ended(session: number, cell: number, outcome: WorkOutcome, owner?: string): void;
+  ended(session: number, cell: number, outcome: CellOrJobOutcome, owner?: string): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;
   /** The set of drained hosts has changed. */
-  drained: OnDrained;
+  drained: DrainedHostsListener;
 }
 
 /**
@@ -146,14 +150,14 @@ export class ControlPlane {
   readonly drains: DrainedHosts;
   readonly differences: HostDriftChecker;
   readonly gaps: PartitionDetector;
-  readonly provisioning: Provisioning;
+  readonly provisioning: ProvisioningController;
   readonly kernels: KernelControl;
-  readonly fork: NotebookRequestsOptions['fork'];
+  readonly fork: NotebookRequestHandlerOptions['fork'];
   readonly recovery: StartupRecovery;
   readonly recover: QuorumLossRecovery;
   readonly delivery: MessageDelivery;
   readonly waiting: WaitNotices;
-  readonly states: KernelStates;
+  readonly states: NotebookStateResolver;
   readonly interventions: AdminInterventions;
   readonly recordOutcome: ControlPlaneObservers['ended'] = (...ended) =>
     this.#witness.ended?.(...ended);
@@ -163,22 +167,22 @@ export class ControlPlane {
   readonly #gpuReturns: BetweenCellGpuRequests;
   readonly #cells: CellEffectRunner;
   readonly #reconciler: CellLogReconciler;
-  readonly #cellLimits: CellLimits;
+  readonly #cellLimits: CellLimitEnforcer;
   readonly #timeLimits: ExpiringHostReplacer;
   readonly #refusals: RefusedCellResponder;
   readonly #driver: EffectDispatcher;
   readonly #suspensions: SuspensionReconciler;
   readonly #notices: AgentMessageDispatcher;
   readonly #archived: ArchivedKernels;
-  readonly #unseen: UnseenResults;
+  readonly #unseen: UnsavedResultStore;
   readonly suspensionNotices: SuspensionNotices;
-  readonly quotas: Quotas;
+  readonly quotas: QuotaEnforcer;
   readonly prompts: InputPromptTracker;
   readonly allowance: GpuRequestLimits;
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new ConditionWaiters();
   readonly #witness: Partial<ControlPlaneObservers>;
-  readonly #giveUp: GiveUpReplica = (kernel, member) =>
+  readonly #giveUp: GiveUpReplicaCallback = (kernel, member) =>
     this.#memberLost(kernel, member, 'given-up');
 
   /** Builds the components in dependency order. Each picks what it needs from `base`. */
@@ -190,7 +194,7 @@ export class ControlPlane {
       this.#witness.removed?.(id);
     };
     const table = new KernelTable(onRemoved, options.ownerOf);
-    const unseen = new UnseenResults(options.files?.cells);
+    const unseen = new UnsavedResultStore(options.files?.cells);
     this.#unseen = unseen;
     this.table = table;
     const loop = new SchedulerLoop({
@@ -223,7 +227,7 @@ export class ControlPlane {
       notifyLifecycle: (kernel, event) => this.lifecycle.step(kernel, event),
     };
     const proposals = new LogProposalQueue(base);
-    this.quotas = new Quotas({
+    this.quotas = new QuotaEnforcer({
       ...base,
       propose: (id, entry) => proposals.propose(base.table.get(id)!, entry),
       loads: () =>
@@ -243,7 +247,7 @@ export class ControlPlane {
     this.differences = new HostDriftChecker(hosts, links);
     this.gaps = new PartitionDetector({ ...base, hosts, giveUp: this.#giveUp });
     this.drains = new DrainedHosts(loop, (...hosts) => this.#witness.drained?.(...hosts));
-    this.provisioning = new Provisioning({
+    this.provisioning = new ProvisioningController({
       ...base,
       hosts,
       drains: this.drains,
@@ -280,17 +284,17 @@ export class ControlPlane {
       {
         outage: (kernel) =>
           base.isOutOfReach(kernel)
-            ? outageNotice({ limits, hosts }, kernel)
+            ? runningCellOutageNotice({ limits, hosts }, kernel)
             : noMajorityNotice(hosts, kernel),
         renting: () => provisioning.stoppedNotice,
       },
       options.secretsNotes,
     );
     this.#refusals = new RefusedCellResponder(delivery);
-    this.states = new KernelStates({ ...base, notices: this.waiting, suspensionNotices });
+    this.states = new NotebookStateResolver({ ...base, notices: this.waiting, suspensionNotices });
     const interventions = new AdminInterventions(delivery, files?.interventions, log);
     this.interventions = interventions;
-    const notebookRequests: NotebookRequests = new NotebookRequests({
+    const notebookRequests: NotebookRequestHandler = new NotebookRequestHandler({
       ...base,
       allowance,
       quotas,
@@ -341,7 +345,7 @@ export class ControlPlane {
         await (restart ? this.kernels.restart(id, user) : this.kernels.leave(id, 'shutdown', user));
       },
     });
-    this.#cellLimits = new CellLimits({ ...low, cells });
+    this.#cellLimits = new CellLimitEnforcer({ ...low, cells });
     const reconciler = new CellLogReconciler({ ...low, cells });
     this.#reconciler = reconciler;
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
@@ -398,9 +402,9 @@ export class ControlPlane {
     this.waiters.changed();
   }
 
-  #hostEvents(): HostEvents {
+  #hostEvents(): HostRegistryCallbacks {
     return {
-      awaits: (host, silentMs) => reviewSilentHostWait(this, host, silentMs, this.#giveUp),
+      awaits: (host, silentMs) => updateSilentHostWait(this, host, silentMs, this.#giveUp),
       checked: () => {
         this.gaps.check();
         this.#witness.tick?.();

@@ -8,22 +8,22 @@ import type { SchedulerEvent } from '../../../core/events.ts';
 import type { CellEffectRunner } from './cells/cell-effect-runner.ts';
 import type { SuspensionReconciler } from './cells/suspensions.ts';
 import type { PickDependencies } from './dependencies.ts';
-import type { HostRegistry } from './hosts/hosts.ts';
+import type { HostRegistry } from './hosts/host-registry.ts';
 import { reportKeptGpus } from './hosts/kept-gpus.ts';
 import type { PrewarmPools } from './hosts/prewarm-pools.ts';
-import type { Provisioning } from './hosts/provisioning.ts';
-import { vacateGpu } from './hosts/shared-gpus.ts';
+import type { ProvisioningController } from './hosts/provisioning.ts';
+import { askIdleProcessToVacateGpu } from './hosts/shared-gpus.ts';
 import { gpuFailureText } from './hosts/unusable-gpus.ts';
 import type { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
 import { isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import { isCellProcessStarting } from './kernels/lifecycle/status.ts';
+import { isCellProcessStarting } from './kernels/lifecycle/predicates.ts';
 import type { PendingReplicaStart } from './kernels/lifecycle-state.ts';
 
 export interface EffectDispatcherOptions
   extends PickDependencies<'links' | 'log' | 'loop' | 'table'> {
   hosts: HostRegistry;
-  provisioning: Provisioning;
+  provisioning: ProvisioningController;
   lifecycle: LifecycleRunner;
   cells: CellEffectRunner;
   suspensions: SuspensionReconciler;
@@ -59,7 +59,7 @@ export class EffectDispatcher {
           this.#options.suspensions.perform(effect);
           break;
         case 'vacate-gpu':
-          vacateGpu(this.#options, effect);
+          askIdleProcessToVacateGpu(this.#options, effect);
           break;
         case 'abort':
           cells.aborted(effect, this.#lossOf(event));

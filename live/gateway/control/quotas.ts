@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
-import { sharedGpuMillis } from '../../../core/allocation/shared-gpu-charges.ts';
+import { sharedGpuChargeMillis } from '../../../core/allocation/shared-gpu-charges.ts';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
@@ -9,10 +9,10 @@ import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
 import { isShareable, processInContainer } from '../../../core/state/gpu.ts';
 import { decayFactor } from '../../../core/state/user-share.ts';
 import type { QuotaChange, QuotaUsage, UserUsage } from '../../protocol/api/admin-types.ts';
-import { perQuota, QUOTAS, type QuotaKind } from '../../protocol/api/quotas.ts';
+import { mapQuotaKinds, QUOTA_DEFINITIONS, type QuotaKind } from '../../protocol/api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../protocol/log/entries.ts';
 import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-history.ts';
-import type { UserLimits, UserLoad } from '../../protocol/wire/user-load.ts';
+import type { UserLimits, UserResourceUsage } from '../../protocol/wire/user-load.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 import type { PickDependencies } from './dependencies.ts';
 import { UsageHistory } from './usage-history.ts';
@@ -24,7 +24,7 @@ const BYTES_PER_MB = 1e6;
 
 const MAX = z.number().min(0).optional();
 const OWN = z.object({
-  ...perQuota(() => MAX),
+  ...mapQuotaKinds(() => MAX),
   weight: z.number().positive().optional(),
   priority: z.number().optional(),
 });
@@ -42,12 +42,13 @@ const STORED = z.object({
 });
 type Stored = z.infer<typeof STORED>;
 
-export interface QuotasOptions extends PickDependencies<'loop' | 'table' | 'log' | 'limits'> {
+export interface QuotaEnforcerOptions
+  extends PickDependencies<'loop' | 'table' | 'log' | 'limits'> {
   /** the file that stores quotas and recent usage; if undefined, they are not persisted */
   file: StateFile<Stored> | undefined;
   history?: UsageHistory | undefined;
   /** The latest loads of all users on all hosts. */
-  loads?: () => UserLoad[];
+  loads?: () => UserResourceUsage[];
   propose(kernel: string, entry: LogEntry): void;
 }
 
@@ -56,8 +57,8 @@ export interface QuotasOptions extends PickDependencies<'loop' | 'table' | 'log'
  * and a GPU cell if its user's GPU-hours are used up. The scheduler enforces the limit on the GPUs
  * that cells hold at once. Running work is never stopped.
  */
-export class Quotas {
-  readonly #options: QuotasOptions;
+export class QuotaEnforcer {
+  readonly #options: QuotaEnforcerOptions;
   /**
    * Each user's overrides of the default quotas. This is a Map because a plain object would seem to
    * have a user named `constructor` already.
@@ -70,7 +71,7 @@ export class Quotas {
   /** kernels that hold GPUs, by session */
   readonly #held = new Map<number, { user: string; gpuMillis: number; since: number }>();
 
-  constructor(options: QuotasOptions) {
+  constructor(options: QuotaEnforcerOptions) {
     this.#options = options;
     const stored = options.file?.read();
     this.#own = new Map(Object.entries(stored?.own ?? {}));
@@ -111,7 +112,7 @@ export class Quotas {
     return allocated.replicas.reduce((sum, { host: id, container }) => {
       const host = state.hosts[id];
       const proc = host && processInContainer(host, container);
-      return proc === undefined ? sum : sum + sharedGpuMillis(state, host!, proc);
+      return proc === undefined ? sum : sum + sharedGpuChargeMillis(state, host!, proc);
     }, 0);
   }
 
@@ -197,7 +198,7 @@ export class Quotas {
       memoryMb: Math.max(0, ...loads.map(({ memoryMb }) => memoryMb)),
       cpus: Math.max(0, ...loads.map(({ cpus }) => cpus)),
     };
-    const quotas = perQuota((kind) => ({ used: used[kind], most: this.#max(name, kind) }));
+    const quotas = mapQuotaKinds((kind) => ({ used: used[kind], most: this.#max(name, kind) }));
     return { name, ...quotas, ...this.#shareOf(name) };
   }
 
@@ -225,7 +226,7 @@ export class Quotas {
   }
 
   #max(name: string, kind: QuotaKind): number {
-    return this.#own.get(name)?.[kind] ?? this.#options.limits[QUOTAS[kind].option];
+    return this.#own.get(name)?.[kind] ?? this.#options.limits[QUOTA_DEFINITIONS[kind].option];
   }
 
   #shareOf(name: string): { weight: number; priority: number } {
@@ -360,11 +361,11 @@ function refuse(usage: UserUsage, kind: QuotaKind, more: number): void {
 }
 
 function usedUp(user: string, kind: QuotaKind, { used, most }: QuotaUsage): string {
-  return `${user} has ${Math.round(used * 100) / 100} of ${most} ${QUOTAS[kind].unit}`;
+  return `${user} has ${Math.round(used * 100) / 100} of ${most} ${QUOTA_DEFINITIONS[kind].unit}`;
 }
 
 function hint(user: string, kind: QuotaKind): string {
-  return `An administrator can change that: nbos quota ${user} --${QUOTAS[kind].flag} N.`;
+  return `An administrator can change that: nbos quota ${user} --${QUOTA_DEFINITIONS[kind].flag} N.`;
 }
 
 /** The file of per-user quotas and usage. Without it, all users have the default limits. */

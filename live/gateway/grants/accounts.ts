@@ -3,13 +3,13 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
-import { HIGHEST_ID, type UnixAccount } from '../../protocol/grants/grant.ts';
+import { MAX_DOCKER_UID_OR_GID, type UnixAccount } from '../../protocol/grants/grant.ts';
 import { ACCOUNT_NAME_PATTERN, type AccountSettings } from '../../protocol/grants/settings.ts';
-import type { SystemUser, UserDirectory } from '../../protocol/grants/user-directory.ts';
+import type { SystemUser, UnixUserLookup } from '../../protocol/grants/unix-user-lookup.ts';
 import type { StateFile } from '../state-file.ts';
 import { isInsideFolder, SHARED_FOLDER } from '../users/folders.ts';
 import { lowerCaseUserName } from '../users/names.ts';
-import { FIRST_USER } from '../users/users.ts';
+import { FIRST_ADMIN_NAME } from '../users/users.ts';
 
 /** The uid of `nobody`, and -1 as a 16-bit uid. */
 const NOBODY: readonly number[] = [65_534, 65_535];
@@ -22,12 +22,12 @@ export const CLAIMED_ACCOUNTS_SCHEMA = z.object({ users: z.array(z.tuple([z.stri
 /** A uid or gid in a login's claims. Identity providers send it as a number or as a string. */
 const CLAIMED_ID = z
   .union([z.number(), z.string().regex(/^\d+$/).transform(Number)])
-  .pipe(z.int().min(0).max(HIGHEST_ID));
+  .pipe(z.int().min(0).max(MAX_DOCKER_UID_OR_GID));
 
 /** The settings and data sources from which `UnixAccounts` finds a user's Unix account. */
 export interface UnixAccountsDependencies {
   settings: () => AccountSettings;
-  directory: UserDirectory;
+  directory: UnixUserLookup;
   workspace: string;
   /**
    * Whether the account owns a directory of its name at the top of the workspace, which is then
@@ -61,16 +61,16 @@ export class UnixAccounts {
     const { own } = this.#parts;
     const { users, minUid, minGid, systemGroups } = this.#parts.settings();
     // Many systems have an unrelated "admin" account with sudo rights. Never map to it.
-    if (user === FIRST_USER && !Object.hasOwn(users, user)) return own;
+    if (user === FIRST_ADMIN_NAME && !Object.hasOwn(users, user)) return own;
     const found = await this.#find(user);
     const { name, uid, gid, groups, home } = found;
-    if (!(uid >= minUid && uid <= HIGHEST_ID) || NOBODY.includes(uid) || uid === own.uid)
+    if (!(uid >= minUid && uid <= MAX_DOCKER_UID_OR_GID) || NOBODY.includes(uid) || uid === own.uid)
       throw refused(
         `the account ${name} of ${user} has the uid ${uid}, which is a system account's`,
         `Kernels run as uids from accounts.minUid (${minUid}), and never as the gateway's user.`,
       );
     const isAllowed = (id: number): boolean =>
-      id >= minGid ? id <= HIGHEST_ID && id !== own.gid : systemGroups.includes(id);
+      id >= minGid ? id <= MAX_DOCKER_UID_OR_GID && id !== own.gid : systemGroups.includes(id);
     if (!isAllowed(gid))
       throw refused(
         `the account ${name} of ${user} has the gid ${gid}, which is a system group's`,
@@ -125,7 +125,7 @@ export class UnixAccounts {
    * @throws NbosError account-refused
    */
   async refuseDisabled(user: string): Promise<void> {
-    if (user === FIRST_USER) return;
+    if (user === FIRST_ADMIN_NAME) return;
     const asked = this.#find(user).catch((error) =>
       error instanceof UnknownAccount ? error : undefined,
     );
@@ -237,7 +237,7 @@ export function domainAliasOf(
   if (settings?.domain === undefined) return undefined;
   const { domain, users, from } = settings;
   const short = withoutDomain(user, domain);
-  if (short === FIRST_USER || short.includes('@')) return undefined;
+  if (short === FIRST_ADMIN_NAME || short.includes('@')) return undefined;
   const twin = short === user ? `${user}@${domain.toLowerCase()}` : short;
   const unlisted = from === 'system' ? short : undefined;
   const accountOf = (name: string) => (Object.hasOwn(users, name) ? users[name] : unlisted);
@@ -257,7 +257,7 @@ function refused(message: string, hint: string): NbosError {
  */
 export async function gatewayAccount(
   { gatewayUser }: AccountSettings,
-  directory: UserDirectory,
+  directory: UnixUserLookup,
 ): Promise<UnixAccount> {
   const found = gatewayUser
     ? await directory.user(gatewayUser)

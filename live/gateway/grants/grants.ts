@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type {
   Dataset,
   GrantRequest,
-  KernelGrant,
+  KernelRightsAndSecrets,
   UnixAccount,
 } from '../../protocol/grants/grant.ts';
 import type { DatasetSettings, GrantSettings } from '../../protocol/grants/settings.ts';
@@ -13,15 +13,15 @@ import type {
 } from '../../protocol/wire/messages.ts';
 import { containerSettingsOf, environmentsForHosts } from '../control/kernels/environments.ts';
 import { domainAliasOf, type UnixAccounts } from './accounts.ts';
-import type { Secrets } from './secrets.ts';
+import type { UserSecretStore } from './secrets.ts';
 
 /** The sources from which `KernelGrantIssuer` takes a kernel's account, container, data sets and secrets. */
 export interface GrantIssuerDependencies {
   settings: () => GrantSettings;
   /** maps users to Unix accounts; undefined if all kernels run as one Unix user */
   accounts: UnixAccounts | undefined;
-  secrets: Secrets;
-  gatewayUser?: KernelGrant['gatewayUser'];
+  secrets: UserSecretStore;
+  gatewayUser?: KernelRightsAndSecrets['gatewayUser'];
   /** Maps a user name in a kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
 }
@@ -38,7 +38,12 @@ export class KernelGrantIssuer {
    * The Unix account, container, data sets and secrets with which a user's kernel process starts.
    * @throws NbosError account-refused, spec-unknown
    */
-  async of({ user: named, spec, isEnvironment, kernel }: GrantRequest): Promise<KernelGrant> {
+  async of({
+    user: named,
+    spec,
+    isEnvironment,
+    kernel,
+  }: GrantRequest): Promise<KernelRightsAndSecrets> {
     const { settings, accounts, secrets, gatewayUser, ownerOf } = this.#parts;
     const user = ownerOf?.(named) ?? named;
     const { environments = {}, datasets: all = {} } = settings();

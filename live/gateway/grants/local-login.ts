@@ -3,14 +3,14 @@ import { lstat, rmdir } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import {
-  LOGIN_FOLDER,
   LOGIN_LINK_MINUTES,
+  LOGIN_PROOF_FOLDER,
   type LoginAnswer,
   type LoginRequest,
   proofPath,
 } from '../../protocol/grants/login-proof.ts';
 import { TOKEN_LIMITS } from '../users/limits.ts';
-import { type AuthResult, UNIX_LOGIN, type Users } from '../users/users.ts';
+import { type AuthResult, UNIX_LOGIN_LABEL, type UserTokenStore } from '../users/users.ts';
 import type { UnixAccounts } from './accounts.ts';
 
 const TOKEN_LABEL = 'nbos login';
@@ -19,13 +19,17 @@ const LOGIN_DAYS = 14;
 
 /** Signs in people who have proved their Unix account on this machine; see login-proof.ts. */
 export class LocalLogin {
-  readonly #users: Users;
+  readonly #users: UserTokenStore;
   readonly #accounts: Pick<UnixAccounts, 'localUser'>;
   readonly #folder: string;
   /** Unused links by their secret, at most one for each user. */
   readonly #links = new Map<string, { user: string; cookie: string; endsAt: number }>();
 
-  constructor(users: Users, accounts: Pick<UnixAccounts, 'localUser'>, folder = LOGIN_FOLDER) {
+  constructor(
+    users: UserTokenStore,
+    accounts: Pick<UnixAccounts, 'localUser'>,
+    folder = LOGIN_PROOF_FOLDER,
+  ) {
     this.#users = users;
     this.#accounts = accounts;
     this.#folder = folder;
@@ -41,7 +45,7 @@ export class LocalLogin {
   ): Promise<LoginAnswer> {
     const users = this.#users;
     const name = await this.#accounts.localUser(account, await this.#provedUid(secret));
-    const pass = await users.vouched(name, false, UNIX_LOGIN, LOGIN_DAYS);
+    const pass = await users.vouched(name, false, UNIX_LOGIN_LABEL, LOGIN_DAYS);
     const user = pass.user.id;
     const link = randomBytes(24).toString('hex');
     this.spend(pass);
@@ -63,7 +67,7 @@ export class LocalLogin {
 
   /** Ends the link that gives this pass. */
   spend({ user, label }: AuthResult): void {
-    if (label !== UNIX_LOGIN) return;
+    if (label !== UNIX_LOGIN_LABEL) return;
     for (const [secret, link] of this.#links) if (link.user === user.id) this.#links.delete(secret);
   }
 

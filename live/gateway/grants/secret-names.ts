@@ -19,7 +19,7 @@ export type KernelSecretFields = Pick<LiveKernel, 'meta' | 'notices'>;
  * Which secrets users have and had, without the values. Backups hold this list, so that after a
  * restore the operator and the kernels can be told which secrets are missing.
  */
-export class SecretNames {
+export class SecretNameHistory {
   readonly #file: StateFile<z.infer<typeof SECRET_NAMES_SCHEMA>>;
   readonly #maxGone: number;
   readonly #told = new WeakMap<KernelSecretFields, Set<string>>();

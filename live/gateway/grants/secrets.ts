@@ -11,7 +11,7 @@ import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants
 import type { KeyPair } from '../../protocol/keys/keys.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { SecretNames } from './secret-names.ts';
+import { SecretNameHistory } from './secret-names.ts';
 
 const FORMAT = 1;
 const SEALED_AS = 'secrets';
@@ -32,18 +32,18 @@ type Limits = Pick<HttpLimits, 'secretsPerUser' | 'secretBytes'>;
  * Users' secrets: environment variables that only their own kernels get. The file is encrypted with
  * a key that hosts do not have, and is not backed up. Errors never contain a value.
  */
-export class Secrets {
+export class UserSecretStore {
   readonly #file: string;
   readonly #seal: StoreCipher;
   readonly #limits: Limits;
   readonly #queue = pLimit(1);
   /** the names of current and former secrets */
-  readonly names: SecretNames;
+  readonly names: SecretNameHistory;
   #all: readonly Secret[] = [];
 
   private constructor(file: string, { secretKey }: KeyPair, limits: Limits, log: Logger) {
     const namesFile = join(dirname(file), 'secret-names.json');
-    this.names = new SecretNames(namesFile, limits.secretsPerUser, log);
+    this.names = new SecretNameHistory(namesFile, limits.secretsPerUser, log);
     this.#file = file;
     this.#seal = new StoreCipher(createHmac('sha256', secretKey).update('nbos secrets 1').digest());
     this.#limits = limits;
@@ -53,8 +53,13 @@ export class Secrets {
    * Loads and decrypts the secrets file. `keys` is the gateway's key pair.
    * @throws NbosError file-corrupt, format-version
    */
-  static async open(file: string, keys: KeyPair, limits: Limits, log: Logger): Promise<Secrets> {
-    const secrets = new Secrets(file, keys, limits, log);
+  static async open(
+    file: string,
+    keys: KeyPair,
+    limits: Limits,
+    log: Logger,
+  ): Promise<UserSecretStore> {
+    const secrets = new UserSecretStore(file, keys, limits, log);
     secrets.#all = await secrets.#read();
     secrets.names.update(secrets.#all);
     return secrets;

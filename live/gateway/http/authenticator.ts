@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { type AuthResult, isExternallyAuthenticated, type Users } from '../users/users.ts';
+import { type AuthResult, isExternallyAuthenticated, type UserTokenStore } from '../users/users.ts';
 import { basePathOf } from './base-path.ts';
 import type { JupyterHub } from './jupyterhub.ts';
 import type { HttpLimits } from './limits.ts';
 import { LoginThrottle } from './login-throttle.ts';
 import type { HttpMetrics } from './metrics.ts';
-import type { OneTimeLink } from './one-time-link.ts';
+import type { OneTimeAdminLink } from './one-time-link.ts';
 import { forbiddenError, HttpError } from './responses.ts';
 import { splitSecretPath } from './secret-path.ts';
 
@@ -17,7 +17,7 @@ const KEY_PREFIX = 'page-';
 const SIGNED_OUT_MS = 10_000;
 
 export interface AuthenticatorOptions {
-  users: Users;
+  users: UserTokenStore;
   limits: HttpLimits;
   /** take the client's address from X-Forwarded-For */
   behindProxy: boolean;
@@ -30,7 +30,7 @@ export interface AuthenticatorOptions {
   links?:
     | { passOf(secret: string): AuthResult | undefined; spend(pass: AuthResult): void }
     | undefined;
-  oneTimeLink?: OneTimeLink | undefined;
+  oneTimeLink?: OneTimeAdminLink | undefined;
   /** whether notebooks' scripts run in this origin, on a site that keeps users apart */
   hasNotebookScripts?: () => boolean;
   /** refuses users whose Unix account is disabled; set only if users have Unix accounts */
@@ -148,7 +148,8 @@ export class RequestAuthenticator {
       return before !== undefined && before.user.id !== user.id && before.endsAt > Date.now();
     };
     return (
-      cookiesNamed(request, cookieName(request)).some(isOther) && hasNotebookScripts?.() === true
+      cookiesNamed(request, loginCookieName(request)).some(isOther) &&
+      hasNotebookScripts?.() === true
     );
   }
 
@@ -175,7 +176,7 @@ export class RequestAuthenticator {
       (behindProxy && request.headers['x-forwarded-proto'] === 'https');
     const cookie = users.cookieFor(pass, limits.cookieMs);
     this.#signedOut.delete(cookie);
-    const value = `${cookieName(request)}=${cookie}`;
+    const value = `${loginCookieName(request)}=${cookie}`;
     // Other services below the same host name must not be sent the cookie.
     return `${value}; Path=${basePathOf(publicUrl) || '/'}; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
   }
@@ -188,7 +189,7 @@ export class RequestAuthenticator {
       setTimeout(() => this.#signedOut.delete(cookie), SIGNED_OUT_MS).unref();
     }
     const path = basePathOf(this.#options.publicUrl) || '/';
-    return `${cookieName(request)}=; Path=${path}; HttpOnly; SameSite=Lax; Max-Age=0`;
+    return `${loginCookieName(request)}=; Path=${path}; HttpOnly; SameSite=Lax; Max-Age=0`;
   }
 
   *#shownBy(request: IncomingMessage, url: URL, mayAsk: boolean) {
@@ -217,7 +218,7 @@ export class RequestAuthenticator {
    * some paths. A request with the logins of two users therefore counts as signed out.
    */
   #cookieOf(request: IncomingMessage): string | undefined {
-    const all = cookiesNamed(request, cookieName(request));
+    const all = cookiesNamed(request, loginCookieName(request));
     if (all.length < 2) return all[0];
     const ids = all.flatMap((each) => this.#options.users.withCookie(each)?.user.id ?? []);
     return new Set(ids).size > 1 ? undefined : all[0];
@@ -263,7 +264,7 @@ function isOwnPage(request: IncomingMessage, publicUrl: string | undefined): boo
  * The name of the login cookie. It includes the port, because browsers share cookies between all
  * gateways on one machine.
  */
-export function cookieName({ headers }: IncomingMessage): string {
+export function loginCookieName({ headers }: IncomingMessage): string {
   return `nbos-${/:(\d+)$/.exec(headers.host ?? '')?.[1] ?? 'main'}`;
 }
 

@@ -11,7 +11,7 @@ export function basePathOf(url: string | undefined): string {
  * Strips the base path from a request target, unless the proxy already has. The rest of the path
  * decides: with base `/nbos`, `/nbos/status` has already been stripped.
  */
-export function withoutBase(target: string, base: string): string {
+export function withoutBasePath(target: string, base: string): string {
   const rest = target.slice(base.length);
   return target.startsWith(`${base}/`) && OWN.test(rest) ? rest : target;
 }

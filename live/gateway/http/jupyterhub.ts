@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { AuthResult, Users } from '../users/users.ts';
+import type { AuthResult, UserTokenStore } from '../users/users.ts';
 import type { HttpLimits } from './limits.ts';
 import { forbiddenError, HttpError, unavailableError } from './responses.ts';
 
@@ -37,13 +37,13 @@ interface Remembered {
 /** Authenticates tokens against a JupyterHub, and caches the answers briefly. */
 export class JupyterHub {
   readonly #settings: HubSettings;
-  readonly #users: Users;
+  readonly #users: UserTokenStore;
   readonly #limits: HttpLimits;
   /** JupyterHub's cached answers by hash of the token, the oldest first */
   readonly #answers = new Map<string, Remembered>();
   #questions = 0;
 
-  constructor(settings: HubSettings, users: Users, limits: HttpLimits) {
+  constructor(settings: HubSettings, users: UserTokenStore, limits: HttpLimits) {
     this.#settings = settings;
     this.#users = users;
     this.#limits = limits;

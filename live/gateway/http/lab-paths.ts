@@ -1,16 +1,17 @@
-import { pageQuery } from '../../protocol/api/page-address.ts';
+import { dashboardQueryString } from '../../protocol/api/dashboard-query.ts';
 import { routingPath } from './secret-path.ts';
 
 /** Matches the path of a JupyterLab page, and captures its mode and its workspace. */
-export const LAB_PAGE = /^\/(lab|doc)(?:\/workspaces\/([\w%.~-]+))?(?:\/tree(?:\/[!-~]*)?)?$/;
+export const LAB_PAGE_PATTERN =
+  /^\/(lab|doc)(?:\/workspaces\/([\w%.~-]+))?(?:\/tree(?:\/[!-~]*)?)?$/;
 
 /** The same paths for the router. */
-export const LAB_PAGE_ROUTES = ['/lab', '/doc']
+export const LAB_PAGE_ROUTE_PATHS = ['/lab', '/doc']
   .flatMap((mode) => [mode, `${mode}/workspaces/:name`])
   .flatMap((page) => [page, `${page}/tree`, `${page}/tree/:path{.+}`]);
 
 /** The paths of nbgitpuller's links. Its generator writes the second. */
-export const COURSE_ROUTES = ['/git-pull', '/hub/user-redirect/git-pull'];
+export const NBGITPULLER_PATHS = ['/git-pull', '/hub/user-redirect/git-pull'];
 
 /**
  * The path and query of `target` if a login may lead there, and otherwise ''. Only some of the
@@ -20,12 +21,13 @@ export function pageAfterLogin(target: string): string {
   if (!URL.canParse(target, 'http://gateway')) return '';
   const { pathname, searchParams } = new URL(target, 'http://gateway');
   const path = routingPath(pathname);
-  if (LAB_PAGE.test(path)) return path;
-  if (path === '/' && pageQuery(searchParams) !== '') return `/${pageQuery(searchParams)}`;
+  if (LAB_PAGE_PATTERN.test(path)) return path;
+  if (path === '/' && dashboardQueryString(searchParams) !== '')
+    return `/${dashboardQueryString(searchParams)}`;
   // For an app's ticket request, return to the app's address, which restarts the app's sign-in.
   const app = path === '/nbos/apps/ticket' ? (searchParams.get('path') ?? '') : path;
   const [prefix] = /^\/proxy\/[\w-]+/.exec(app) ?? [];
   if (prefix !== undefined) return `${prefix}/`;
   const kept = [...searchParams].filter(([name]) => name.toLowerCase() !== 'token');
-  return COURSE_ROUTES.includes(path) ? `${path}?${new URLSearchParams(kept)}` : '';
+  return NBGITPULLER_PATHS.includes(path) ? `${path}?${new URLSearchParams(kept)}` : '';
 }

@@ -1,9 +1,9 @@
 import {
-  BEYOND_TIMER_BOUNDS,
+  LONG_DURATION_BOUNDS,
   limitDefaultsOf,
   limitsToOptions,
   ZERO_ALLOWED_BOUNDS,
-} from '../../protocol/limits.ts';
+} from '../../protocol/limit-definitions.ts';
 import { DEFAULT_MAX_NOTEBOOK_BYTES } from '../../protocol/notebook/json-size.ts';
 import { TOKEN_OPTION_SPECS } from '../users/limits.ts';
 
@@ -28,14 +28,14 @@ const HTTP = {
   guesses: [30, 'wrong tokens within guessesMs after which an address is throttled'],
   guessesMs: [600_000, 'window in which wrong tokens are counted'],
   hubAnswerMs: [60_000, "cache time of JupyterHub's answer about a token"],
-  signInMs: [43_200_000, 'lifetime of an OpenID login', BEYOND_TIMER_BOUNDS],
+  signInMs: [43_200_000, 'lifetime of an OpenID login', LONG_DURATION_BOUNDS],
   freshSignInMs: [600_000, 'time after an OpenID login in which its user may create tokens'],
   ownTokens: [10, 'most tokens that an OpenID user may create', ZERO_ALLOWED_BOUNDS],
   ...TOKEN_OPTION_SPECS,
   mostInvitationMs: [
     604_800_000,
     'longest lifetime of an invitation for hosts',
-    BEYOND_TIMER_BOUNDS,
+    LONG_DURATION_BOUNDS,
   ],
   connections: [8_192, 'most HTTP connections'],
   webSockets: [4_096, 'most WebSocket connections to kernels'],
@@ -104,4 +104,4 @@ const HTTP = {
 export const HTTP_LIMITS = limitDefaultsOf(HTTP);
 /** Size limits, counts and timeouts of the gateway's HTTP and WebSocket server. */
 export type HttpLimits = typeof HTTP_LIMITS;
-export const HTTP_OPTIONS = limitsToOptions('http', HTTP);
+export const HTTP_LIMIT_OPTIONS = limitsToOptions('http', HTTP);

@@ -12,7 +12,7 @@ const reserved = new Map<number, Server>();
  * before the gateway drops root. A gateway that later restarts within its process cannot bind the
  * port again, so it exits, and its service starts it anew as root. Throws as `listen`.
  */
-export async function reservePort(at: { host: string; port: number }): Promise<void> {
+export async function reservePrivilegedPort(at: { host: string; port: number }): Promise<void> {
   if (at.port === 0 || at.port >= FIRST_UNPRIVILEGED_PORT) return;
   const holder = createServer((early) => early.destroy());
   await listen(holder, at);

@@ -21,7 +21,7 @@ export type HttpRefusalReason =
   | 'garbage';
 
 /** Registers the Prometheus metrics for HTTP requests and WebSockets. */
-export function httpMetrics(registry: Registry): HttpMetrics {
+export function registerHttpMetrics(registry: Registry): HttpMetrics {
   const registers = [registry];
   return {
     requests: new Counter({

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
-import { type AuthResult, FIRST_USER } from '../users/users.ts';
+import { type AuthResult, FIRST_ADMIN_NAME } from '../users/users.ts';
 
 export const ONE_TIME_LINK_MINUTES = 15;
 
 /** A sign-in link for the first administrator that may be logged, unlike the lasting token. */
-export class OneTimeLink {
+export class OneTimeAdminLink {
   readonly secret = randomBytes(24).toString('hex');
   readonly #endsAt = Date.now() + ONE_TIME_LINK_MINUTES * 60_000;
   readonly #unspent = new Set([this.secret]);
@@ -15,6 +15,6 @@ export class OneTimeLink {
 
   /** Ends the link when a browser signs in as the first administrator. */
   spend({ user }: AuthResult): void {
-    if (user.id === FIRST_USER) this.#unspent.clear();
+    if (user.id === FIRST_ADMIN_NAME) this.#unspent.clear();
   }
 }

@@ -9,7 +9,7 @@ import type { AuthResult } from '../users/users.ts';
 import type { InboundByteCounter } from './inbound-limiter.ts';
 
 /** The types of the per-request values that Hono passes to the gateway's handlers. */
-export interface ApiEnvironment {
+export interface HonoRequestTypes {
   Bindings: HttpBindings;
   Variables: {
     user: User;
@@ -25,7 +25,7 @@ export interface ApiEnvironment {
   };
 }
 /** Hono's context of one HTTP request to the gateway. */
-export type ApiContext = Context<ApiEnvironment>;
+export type ApiContext = Context<HonoRequestTypes>;
 
 /** An HTTP endpoint that requires authentication, and its handler. */
 export interface Route {

@@ -1,13 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
-import { combineGpuTypes } from '../../../core/state/gpu-types.ts';
+import { combineGpuTypes } from '../../../core/state/gpu-type-matching.ts';
 import { gpusText } from '../../../core/text.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import { resourcesOfGpus } from '../control/kernels/execute-request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/known-users.ts';
-import { cpuAndMemoryText, fitsOn, hasGpusFor, machineSpecOf } from './host-capacity.ts';
+import { cpuAndMemoryText, hasGpusFor, jobFitsOnMachine, machineSpecOf } from './host-capacity.ts';
+import { jobRoleRulesOf } from './job-kind-rules.ts';
 import type { JobRecord, JobRequest } from './record.ts';
-import { jobRoleRulesOf } from './roles.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 
@@ -18,7 +18,7 @@ export function areJobsDisabledFor(limits: GatewayLimits, job: JobRecord): boole
 }
 
 /** The most unfinished jobs of a user, and the most finished ones that are kept. */
-export function maxJobs({ jobsPerUser }: GatewayLimits): number {
+export function maxJobsPerUser({ jobsPerUser }: GatewayLimits): number {
   return jobsPerUser || GATEWAY_LIMITS.jobsPerUser;
 }
 
@@ -69,7 +69,7 @@ export function assertJobAdmissible(
   const open = unfinished.filter((each) => jobRoleRulesOf(each).group === group).length;
   if (group === 'terminals' && open >= MAX_TERMINALS)
     throw new NbosError('quota', `${user} has ${open} terminals: close one first`);
-  if (group === 'jobs' && open >= maxJobs(limits))
+  if (group === 'jobs' && open >= maxJobsPerUser(limits))
     throw new NbosError(
       'quota',
       `${user} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,
@@ -103,7 +103,7 @@ function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): voi
   if (why !== '') throw new NbosError('request-invalid', why, 'Change --gpu-type or --gpus.');
   const machines = hosts.all().flatMap((host) => machineSpecOf(host) ?? []);
   const able = machines.filter((machine) => hasGpusFor(machine, job));
-  if (able.length === 0 || able.some((machine) => fitsOn(machine, job))) return;
+  if (able.length === 0 || able.some((machine) => jobFitsOnMachine(machine, job))) return;
   throw new NbosError(
     'request-invalid',
     `no host has ${cpuAndMemoryText(job)}`,

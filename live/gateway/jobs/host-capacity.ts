@@ -1,11 +1,11 @@
 import { isBackedOff } from '../../../core/hosts/start-failures.ts';
-import { hasGpuType } from '../../../core/state/gpu-types.ts';
+import { hasGpuType } from '../../../core/state/gpu-type-matching.ts';
 import { pluralize } from '../../../core/text.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
-import { type GpuList, gpuListOf } from '../control/hosts/host-type.ts';
-import type { LiveHost } from '../control/hosts/hosts.ts';
+import type { LiveHost } from '../control/hosts/host-registry.ts';
+import { gpuListOf, type HostGpuSpecs } from '../control/hosts/host-type.ts';
+import { type JobRoleFields, jobRoleRulesOf } from './job-kind-rules.ts';
 import type { JobRecord } from './record.ts';
-import { jobRoleRulesOf, type RoleFields } from './roles.ts';
 import type { JobPlacement, JobState } from './state.ts';
 
 /**
@@ -23,8 +23,11 @@ export interface CpuAndMemory {
   readonly memoryMb: number;
 }
 
-type Machine = CpuAndMemory & { readonly gpus: number; readonly gpuList?: GpuList | undefined };
-type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb' | 'gpuType'>;
+type Machine = CpuAndMemory & {
+  readonly gpus: number;
+  readonly gpuList?: HostGpuSpecs | undefined;
+};
+type Asked = JobRoleFields & Pick<JobRecord, 'cpus' | 'memoryMb' | 'gpuType'>;
 
 export function machineSpecOf(host: LiveHost | undefined): Machine | undefined {
   if (host?.hello === undefined) return undefined;
@@ -51,7 +54,7 @@ function booksDefaults(job: Asked): boolean {
   return job.gpus === 0 && !jobRoleRulesOf(job).isInteractive;
 }
 
-export function needsHostCapacity(job: Asked): boolean {
+export function reservesCpuOrMemory(job: Asked): boolean {
   return booksDefaults(job) || job.cpus !== undefined || job.memoryMb !== undefined;
 }
 
@@ -67,7 +70,11 @@ export function hasGpusFor({ gpus, gpuList }: Machine, job: Asked): boolean {
   return gpuList === undefined ? gpus > 0 : hasGpuType(gpuList, job.gpuType, job.gpus * 1000, true);
 }
 
-export function fitsOn(machine: Machine, job: Asked, free: CpuAndMemory = machine): boolean {
+export function jobFitsOnMachine(
+  machine: Machine,
+  job: Asked,
+  free: CpuAndMemory = machine,
+): boolean {
   const { cpus, memoryMb } = bookingOn(machine, job);
   return hasGpusFor(machine, job) && cpus <= free.cpus + ROUNDING && memoryMb <= free.memoryMb;
 }
@@ -127,7 +134,7 @@ export class FreeHostCapacity {
 
   /** Keeps other jobs from booking the emptiest host that could hold this one. */
   reserve(job: JobState): void {
-    const able = this.#hosts.filter(({ machine }) => fitsOn(machine, job.record));
+    const able = this.#hosts.filter(({ machine }) => jobFitsOnMachine(machine, job.record));
     const [host] = able.sort((a, b) => a.load - b.load);
     if (host !== undefined) host.reservedFor = job;
   }
@@ -151,7 +158,7 @@ export class FreeHostCapacity {
   #withRoom(job: JobState): HostRoom[] {
     return this.#hosts.filter(
       ({ machine, free, reservedFor = job }) =>
-        reservedFor === job && fitsOn(machine, job.record, free),
+        reservedFor === job && jobFitsOnMachine(machine, job.record, free),
     );
   }
 }

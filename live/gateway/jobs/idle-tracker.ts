@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { ShellCloseReason } from '../../protocol/api/job-types.ts';
+import { jobRoleRulesOf } from './job-kind-rules.ts';
 import type { JobRecord } from './record.ts';
-import { jobRoleRulesOf } from './roles.ts';
 
 /** A prompt counts as in use for this long after its last command or keystroke. */
 const QUIET_MS = 5_000;

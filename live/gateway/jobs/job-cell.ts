@@ -2,12 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { helperFolder } from '../../helper/helper-folder.ts';
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { parameterSweepKey } from './gpu-sharing.ts';
+import { jobRoleRulesOf } from './job-kind-rules.ts';
 import type { JobRecord } from './record.ts';
-import { jobRoleRulesOf } from './roles.ts';
 
 /**
  * The code of a job's cell. It runs a Python program from the request's metadata. The program is
@@ -44,7 +44,7 @@ export function jobExecuteRequest(record: JobRecord): JupyterMessage {
   });
   const call = `import IPython, json\nrun(IPython.get_ipython(), json.loads(${JSON.stringify(job)}))`;
   return buildMessage({
-    header: { ...newHeader('execute_request', JOB_SESSION), msg_id: JOB_SESSION },
+    header: { ...newHeader('execute_request', JOB_SESSION_ID), msg_id: JOB_SESSION_ID },
     metadata: {
       nbos: {
         gpus,

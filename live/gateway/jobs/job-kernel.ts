@@ -1,6 +1,6 @@
-import { JOB_SESSION } from '../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import type { AbortReason } from '../../protocol/log/entries.ts';
-import { isSuspended } from '../control/cells/scheduler-view.ts';
+import { isSuspended } from '../control/cells/scheduler-queries.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import { type GatewayCell, isUnstarted } from '../control/kernels/cell.ts';
 import { cellKey } from '../control/kernels/cell-queue.ts';
@@ -35,7 +35,7 @@ export function kernelOfJob({ table }: ControlPlane, record: JobRecord): LiveKer
 }
 
 function cellIn({ cellQueue: line }: LiveKernel): GatewayCell | undefined {
-  return line.known.get(cellKey(JOB_SESSION, JOB_SESSION));
+  return line.known.get(cellKey(JOB_SESSION_ID, JOB_SESSION_ID));
 }
 
 export function hasStartedCell(kernel: LiveKernel): boolean {

@@ -11,8 +11,8 @@ import {
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
-import type { JobLogPage, JobOutput } from '../../protocol/api/job-types.ts';
-import { noteContent } from '../../protocol/jupyter/user-notes.ts';
+import type { JobLogPage, JobOutputChunk } from '../../protocol/api/job-types.ts';
+import { stderrNoteContent } from '../../protocol/jupyter/user-notes.ts';
 
 const FORMAT = 1;
 /**
@@ -33,7 +33,7 @@ export interface JobLogPosition {
   outputs: number;
 }
 
-type Line = JobOutput & JobLogPosition;
+type Line = JobOutputChunk & JobLogPosition;
 
 /**
  * A job's output as NDJSON files, each named by the position of its first byte. Writes are
@@ -77,7 +77,7 @@ export class JobLog {
   }
 
   /** Appends one output to the job's log. Throws if the disk is full. */
-  append(stream: JobOutput['stream'], bytes: Uint8Array, progress: JobLogPosition): void {
+  append(stream: JobOutputChunk['stream'], bytes: Uint8Array, progress: JobLogPosition): void {
     const data = Buffer.from(bytes.subarray(0, OUTPUT_BYTES)).toString('base64');
     const line = `${JSON.stringify({ v: FORMAT, ...progress, stream, data })}\n`;
     const starts = this.#starts;
@@ -117,7 +117,7 @@ export class JobLog {
   async tail(bytes: number): Promise<Omit<JobLogPage, 'job'>> {
     const end = this.#end;
     const first = await this.positionAfter(end - bytes);
-    const all = { outputs: [] as JobOutput[], next: first, end, isCut: first > 0 };
+    const all = { outputs: [] as JobOutputChunk[], next: first, end, isCut: first > 0 };
     while (all.next < end) {
       const { outputs, next } = await this.read(all.next);
       all.outputs.push(...outputs);
@@ -151,7 +151,7 @@ export class JobLog {
       try {
         lines.push(JSON.parse(text) as Line);
       } catch {
-        const data = btoa(noteContent('a part of the log cannot be read here.').text);
+        const data = btoa(stderrNoteContent('a part of the log cannot be read here.').text);
         lines.push({ attempt: 0, outputs: 0, ...lines.at(-1), stream: 'note', data });
       }
       assertSupportedVersion(this.#folder, lines.at(-1), FORMAT);

@@ -1,8 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { END_CAUSES, JOB_ID_PATTERN, SHELL_CLOSE_REASONS } from '../../protocol/api/job-types.ts';
+import {
+  JOB_END_CAUSES,
+  JOB_ID_PATTERN,
+  SHELL_CLOSE_REASONS,
+} from '../../protocol/api/job-types.ts';
 import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
-import { GPU_TYPE } from '../control/kernels/execute-request.ts';
+import { GPU_TYPE_SCHEMA } from '../control/kernels/execute-request.ts';
 
 const COMMAND_CHARS = 16_384;
 const MAX_SHELL_ENV_CHARS = 131_072;
@@ -41,7 +45,7 @@ const FIELDS = z.strictObject({
   /** name of a kernelspec; '' for the default */
   environment: z.string().max(256).default(''),
   gpus: z.number().min(0).max(1024).optional(),
-  gpuType: GPU_TYPE.optional(),
+  gpuType: GPU_TYPE_SCHEMA.optional(),
   /** the cores and memory that the job requests; the defaults depend on its host */
   cpus: z.number().min(0.1).max(100_000).optional(),
   memoryMb: z.int().min(1).optional(),
@@ -128,7 +132,7 @@ const RECORD = z.object({
       at: z.number(),
       exitCode: z.int().nullable(),
       reason: z.string(),
-      cause: z.enum(END_CAUSES).optional(),
+      cause: z.enum(JOB_END_CAUSES).optional(),
     })
     .optional(),
 });

@@ -1,8 +1,8 @@
 import { statfsSync } from 'node:fs';
 import type { GatewayLimits } from '../limits.ts';
-import { maxJobs } from './admission.ts';
-import type { JobRunner } from './job.ts';
-import { jobRoleRulesOf } from './roles.ts';
+import { maxJobsPerUser } from './admission.ts';
+import { jobRoleRulesOf } from './job-kind-rules.ts';
+import type { JobRunner } from './job-runner.ts';
 
 const DAY_MS = 86_400_000;
 /** The logs of a whole site may be as large as those of this many users, and this much of a disk. */
@@ -24,7 +24,7 @@ export function expiredJobs(
 ): JobRunner[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
-  const max = maxJobs(limits);
+  const max = maxJobsPerUser(limits);
   return newestFirst.filter(({ record, output }) => {
     const { group, unseenMs } = jobRoleRulesOf(record);
     const key = `${group} ${record.user.id}`;

@@ -1,11 +1,11 @@
 import { z } from 'zod';
-import { machineId } from '../../../util/files/machine-id.ts';
+import { machineBootId } from '../../../util/files/machine-id.ts';
 import { type JobLogPage, MAX_JOB_INPUT_BYTES } from '../../protocol/api/job-types.ts';
 import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
-import type { JobRunner } from './job.ts';
-import type { JobControl } from './jobs.ts';
+import type { JobControl } from './job-control.ts';
+import type { JobRunner } from './job-runner.ts';
 import { JOB_REQUEST_SCHEMA, TERMINAL_SIZE_SCHEMA } from './record.ts';
 
 /** Longest wait for new output. It is below `closeMs`, so that it does not delay a shutdown. */
@@ -40,7 +40,7 @@ export function jobRoutes(jobs: JobControl | undefined, limits: HttpLimits): Rou
     {
       method: 'GET',
       path: '/nbos/machine',
-      handle: (context) => context.json({ id: machineId() }),
+      handle: (context) => context.json({ id: machineBootId() }),
     },
     {
       method: 'GET',

@@ -1,4 +1,4 @@
-import type { ShellCloseReason, WaitCause } from '../../protocol/api/job-types.ts';
+import type { JobWaitCause, ShellCloseReason } from '../../protocol/api/job-types.ts';
 import type { JobRecord } from './record.ts';
 
 /**
@@ -29,8 +29,8 @@ export type JobPhase =
   | { kind: 'ended' };
 
 /** Why a job waits. `detail` is only for people. */
-export interface JobWait {
-  readonly cause: WaitCause;
+export interface JobWaitReason {
+  readonly cause: JobWaitCause;
   readonly detail?: string;
 }
 
@@ -43,7 +43,7 @@ export interface JobPlacement {
 export interface JobState {
   readonly record: JobRecord;
   phase: JobPhase;
-  wait: (JobWait & { readonly since: number }) | undefined;
+  wait: (JobWaitReason & { readonly since: number }) | undefined;
   place: JobPlacement | undefined;
   /** the attempts in a row that could not start, and the host of the latest */
   failures: { readonly count: number; readonly host: string } | undefined;
@@ -94,11 +94,11 @@ export interface SilentJobHost {
 export type JobEvent =
   /** The queue lets a queued job go on, or says why not. */
   | { kind: 'admitted'; place: JobPlacement | undefined }
-  | { kind: 'deferred'; wait: JobWait }
+  | { kind: 'deferred'; wait: JobWaitReason }
   /** The host that was chosen for a waiting job no longer suits it. */
   | { kind: 'displaced' }
   | { kind: 'created' }
-  | { kind: 'not-created'; wait: JobWait }
+  | { kind: 'not-created'; wait: JobWaitReason }
   /** `maySubmit`: the user's earlier jobs are in the scheduler's queue. */
   | { kind: 'observed'; kernel: JobKernelFacts; maySubmit: boolean }
   /** A host has a kernel in which a held job has been started since the backup. */

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
-import type { EndCause } from '../../protocol/api/job-types.ts';
+import type { JobEndCause } from '../../protocol/api/job-types.ts';
 import {
   isJobHeld,
   type JobCellOutcome,
@@ -8,11 +8,11 @@ import {
   type JobEvent,
   type JobKernelFacts,
   type JobState,
-  type JobWait,
+  type JobWaitReason,
   mayBeRunning,
   type SilentJobHost,
 } from './state.ts';
-import { JOB_CLOSE_TEXTS } from './wording.ts';
+import { SHELL_CLOSE_TEXTS } from './wording.ts';
 
 const FIRST_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 30_000;
@@ -126,7 +126,7 @@ function handle(context: Context, event: JobEvent): void {
   }
 }
 
-function waitFor({ job, now }: Context, wait: JobWait): void {
+function waitFor({ job, now }: Context, wait: JobWaitReason): void {
   job.wait = { ...wait, since: job.wait?.cause === wait.cause ? job.wait.since : now };
 }
 
@@ -270,7 +270,11 @@ function lose(context: Context, why: string, exitCode: number | null = null): vo
 }
 
 /** Drops the attempt. The job keeps its place among its user's jobs. */
-function requeue(context: Context, wait: JobWait, isAtOnce = !context.job.record.isSent): void {
+function requeue(
+  context: Context,
+  wait: JobWaitReason,
+  isAtOnce = !context.job.record.isSent,
+): void {
   const { job, now, effects, newKernelId } = context;
   const { record } = job;
   if (record.isHungUp) record.cancelledAt ??= now;
@@ -296,7 +300,7 @@ function requeue(context: Context, wait: JobWait, isAtOnce = !context.job.record
 
 function end(
   { job, now, effects, intervened }: Context,
-  cause: EndCause,
+  cause: JobEndCause,
   reason: string,
   exitCode: number | null = null,
   isAtOnce = !job.record.isSent,
@@ -317,7 +321,7 @@ function end(
     record.end.reason = [byAdministrator, cause === 'cancelled' ? '' : record.end.reason]
       .join(' ')
       .trim();
-  if (record.closedFor) record.end.reason = JOB_CLOSE_TEXTS[record.closedFor];
+  if (record.closedFor) record.end.reason = SHELL_CLOSE_TEXTS[record.closedFor];
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;
   record.sealedShellEnv = undefined;

@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import { shellVariables } from '../../protocol/grants/shell-variables.ts';
+import { inheritableShellVariables } from '../../protocol/grants/shell-variables.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { JobRecord, JobRequest } from './record.ts';
 
@@ -33,7 +33,7 @@ export class JobVariableCipher {
       ...(envNames.length > 0 && { envNames, sealedEnv: seal(job, env) }),
       ...(shellEnv && {
         hasShellEnv: true,
-        sealedShellEnv: seal(`${job} shell`, shellVariables(shellEnv)),
+        sealedShellEnv: seal(`${job} shell`, inheritableShellVariables(shellEnv)),
       }),
     };
   }

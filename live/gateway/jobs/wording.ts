@@ -1,7 +1,7 @@
-import type { ShellCloseReason, WaitCause } from '../../protocol/api/job-types.ts';
-import type { JobWait } from './state.ts';
+import type { JobWaitCause, ShellCloseReason } from '../../protocol/api/job-types.ts';
+import type { JobWaitReason } from './state.ts';
 
-const WAITS: Record<WaitCause, (detail: string) => string> = {
+const WAITS: Record<JobWaitCause, (detail: string) => string> = {
   held: (lost) =>
     'held, because it comes from a backup and may have run since. ' +
     (lost
@@ -22,12 +22,12 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
     `${host} does not answer. The job may still be running there, so it waits until the host is back. To give it up, cancel it.`,
 };
 
-export const JOB_CLOSE_TEXTS: Record<ShellCloseReason, string> = {
+export const SHELL_CLOSE_TEXTS: Record<ShellCloseReason, string> = {
   idleness: 'it was closed, because nothing ran in it and no page showed it',
   drain: 'it was closed at its prompt, because its host is being taken out of service',
 };
 
-export function jobWaitText({ cause, detail = '' }: JobWait): string {
+export function jobWaitText({ cause, detail = '' }: JobWaitReason): string {
   return WAITS[cause](detail);
 }
 

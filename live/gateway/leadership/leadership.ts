@@ -6,22 +6,22 @@ import { runInBackground } from '../../../util/async/background.ts';
 import { loadOrCreateKeyPair } from '../../protocol/keys/keys.ts';
 import type { AgentLinks } from '../../protocol/wire/agent-links.ts';
 import {
+  type GatewayStateVersion,
   isNewer,
   type LeadershipRequest,
   type LeaderVoteAnswer,
   NO_STATE_VERSION,
   type SealedGatewayState,
   STANDBY_HEADER,
-  type StateVersion,
-} from '../../protocol/wire/leadership.ts';
+} from '../../protocol/wire/gateway-leadership.ts';
 import { HttpError, unavailableError } from '../http/responses.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { applySharedFiles, GatewayStateCipher, readSharedFiles } from './shared-state.ts';
 import { StandbyGateway, type StandbyOptions } from './standby.ts';
-import { Voters } from './voters.ts';
+import { VoterPromiseTracker } from './voters.ts';
 
 /** Settings of the leader election between two gateways. */
-export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> {
+export interface LeaderElectionOptions extends Pick<StandbyOptions, 'data' | 'log'> {
   /** ids of the hosts that elect the leading gateway and store its state */
   voters: readonly string[];
   /** URL of the other gateway, if known */
@@ -59,9 +59,9 @@ const KEEP_MS = 2_000;
  * Leader election between two gateways. A gateway leads while a majority of the voters follow it.
  * The voters also store the state that hosts do not report, so that the standby can take over.
  */
-export class Leadership {
-  readonly #options: LeadershipOptions;
-  readonly #voters: Voters;
+export class LeaderElection {
+  readonly #options: LeaderElectionOptions;
+  readonly #voters: VoterPromiseTracker;
   readonly #refusal: HttpError;
   /** identifies this process to the voters */
   readonly #by = randomUUID();
@@ -84,10 +84,10 @@ export class Leadership {
   #campaignUntil = 0;
   #isClosed = false;
 
-  constructor(options: LeadershipOptions) {
+  constructor(options: LeaderElectionOptions) {
     this.#options = options;
     const { voters, followMs, other, log } = options;
-    this.#voters = new Voters(voters, followMs);
+    this.#voters = new VoterPromiseTracker(voters, followMs);
     const where = other === undefined ? 'The other one serves' : `The other one serves at ${other}`;
     const why = `This gateway stands by. ${where}, or this one will in a moment`;
     this.#refusal = new HttpError(503, why, {
@@ -214,7 +214,11 @@ export class Leadership {
   }
 
   /** Sends the current state to a voter that missed a change. */
-  async #bringUpToDate(host: string, kept: StateVersion, links: ElectionLinks): Promise<void> {
+  async #bringUpToDate(
+    host: string,
+    kept: GatewayStateVersion,
+    links: ElectionLinks,
+  ): Promise<void> {
     if (!this.#voters.includes(host) || !isNewer(this.#state, kept)) return;
     if (this.#sending.has(host)) return;
     this.#sending.add(host);

@@ -6,8 +6,11 @@ import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 import type { KeyPair } from '../../protocol/keys/keys.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
-import type { SealedGatewayState, StateVersion } from '../../protocol/wire/leadership.ts';
-import { backedUpFiles, USAGE_FOLDER } from '../backup.ts';
+import type {
+  GatewayStateVersion,
+  SealedGatewayState,
+} from '../../protocol/wire/gateway-leadership.ts';
+import { readFilesForBackup, USAGE_FOLDER } from '../backup.ts';
 
 /**
  * Matches the files that both gateways share: those of a backup, except each gateway's own
@@ -21,7 +24,7 @@ type Files = z.infer<typeof FILES>;
 
 /** Reads the files that both gateways must have from a data directory. */
 export function readSharedFiles(data: string): Promise<Files> {
-  return backedUpFiles(data, (name) => SHARED.test(name));
+  return readFilesForBackup(data, (name) => SHARED.test(name));
 }
 
 /** Makes the data directory's shared files match `files`, which come from the other gateway. */
@@ -48,7 +51,7 @@ export class GatewayStateCipher {
     );
   }
 
-  close(version: StateVersion, files: Files): SealedGatewayState {
+  close(version: GatewayStateVersion, files: Files): SealedGatewayState {
     const pieces = this.#seal.close(nameOf(version), [Buffer.from(JSON.stringify(files))]);
     return { ...version, sealed: Buffer.concat([...pieces]).toString('base64') };
   }
@@ -66,6 +69,6 @@ export class GatewayStateCipher {
 }
 
 /** Binds the version to the ciphertext, so that a host cannot pass off an old state as new. */
-function nameOf({ term, change }: StateVersion): string {
+function nameOf({ term, change }: GatewayStateVersion): string {
   return `gateway ${term}.${change}`;
 }

@@ -5,7 +5,7 @@ const SURE_SHARE = 0.75;
  * Tracks which voters have a valid promise to follow this gateway. A voter follows one gateway at a
  * time and leading takes a majority, so two gateways never lead at once.
  */
-export class Voters {
+export class VoterPromiseTracker {
   readonly #ids: readonly string[];
   readonly #sureMs: number;
   readonly #now: () => number;

@@ -1,8 +1,8 @@
 import { statfs } from 'node:fs/promises';
 import type { Registry } from 'prom-client';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
-import { DiskReserve } from '../../../util/files/disk-reserve.ts';
-import type { FullDisk } from '../../protocol/api/disks.ts';
+import { DiskBallast } from '../../../util/files/disk-ballast.ts';
+import type { FullDisk } from '../../protocol/api/full-disks.ts';
 import { registerLabelledMetric } from './scraped-metrics.ts';
 
 const POLL_MS = 10_000;
@@ -19,12 +19,12 @@ export class DiskSpaceMonitor {
   /** A hung network file system must not occupy more than one thread. */
   readonly #polling = new Set<Disk>();
   readonly #timer: PeriodicTimer;
-  readonly #reserve: DiskReserve;
+  readonly #reserve: DiskBallast;
 
   constructor(folders: Record<Disk, string>, registry: Registry, measure = freeBytesAt) {
     const help = 'Free space of the workspace and of the data directory of the gateway';
     registerLabelledMetric(registry, 'disk', ['nbos_disk_free_bytes', help], () => this.#freeBytes);
-    this.#reserve = new DiskReserve(folders.gateway, RESERVE_BYTES);
+    this.#reserve = new DiskBallast(folders.gateway, RESERVE_BYTES);
     const poll = (): void => {
       void this.#reserve.refill();
       for (const disk of ['gateway', 'workspace'] as const) {

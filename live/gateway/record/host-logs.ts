@@ -1,13 +1,13 @@
 import type { Logger } from 'pino';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
-import { MAX_LOG_BYTES } from '../../protocol/wire/messages.ts';
-import type { AgentConnections } from '../control/links.ts';
+import { MAX_LOG_ANSWER_BYTES } from '../../protocol/wire/messages.ts';
+import type { AgentConnections } from '../control/agent-connections.ts';
 
 const POLL_MS = 5_000;
-/** With `MAX_LOG_BYTES`, limits what one host can write to the gateway's disk in each poll. */
+/** With `MAX_LOG_ANSWER_BYTES`, limits what one host can write to the gateway's disk in each poll. */
 const MAX_READS = 4;
 /** Limits the time to parse one answer. An agent's lines are longer than 50 bytes. */
-const MAX_LINES = Math.ceil(MAX_LOG_BYTES / 50);
+const MAX_LINES = Math.ceil(MAX_LOG_ANSWER_BYTES / 50);
 
 export interface HostLogsOptions {
   links: Pick<AgentConnections, 'request'>;
@@ -52,7 +52,7 @@ export class HostLogCollector {
         const { text, next, hasGap } = await links.request(host, { t: 'read-log', received });
         if (next === received) return;
         this.#received.set(host, next);
-        const lines = text.slice(0, MAX_LOG_BYTES).split('\n', MAX_LINES).filter(Boolean);
+        const lines = text.slice(0, MAX_LOG_ANSWER_BYTES).split('\n', MAX_LINES).filter(Boolean);
         const copies = lines.map((line) => copyOf(line, host));
         file.write(copies.join(''));
         if (hasGap || copies.includes(''))

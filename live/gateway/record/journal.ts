@@ -8,15 +8,15 @@ import type { Logger } from 'pino';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import {
+  buildJournalEventLine,
   effectsTextForHash,
-  eventLine,
   JOURNAL_VERSION,
-  type JournalEffects,
-  type JournalHost,
-  type JournalKernel,
+  type JournalEffectsHash,
+  type JournalHostIdLine,
+  type JournalKernelFactsLine,
   type JournalLine,
   type JournalOutcome,
-  type JournalSession,
+  type JournalSessionLine,
   type JournalStart,
 } from '../../../core/record/journal.ts';
 import type { SchedulerCore } from '../../../core/scheduler.ts';
@@ -76,11 +76,11 @@ export class JournalRecorder {
    * Journal lines that map the scheduler's open session numbers to kernels and users; repeated at
    * the start of each journal file.
    */
-  readonly #sessions = new Map<number, JournalSession>();
+  readonly #sessions = new Map<number, JournalSessionLine>();
   /** the latest facts of each open session, repeated at the start of each journal file */
-  readonly #kernels = new Map<number, JournalKernel>();
+  readonly #kernels = new Map<number, JournalKernelFactsLine>();
   /** lines that name the hosts in use, repeated at the start of each journal file */
-  readonly #hosts = new Map<number, JournalHost>();
+  readonly #hosts = new Map<number, JournalHostIdLine>();
   readonly parts: JournalChunkReader;
   /** name of the journal file being written, without its extension */
   #part: string;
@@ -180,7 +180,7 @@ export class JournalRecorder {
       if (now > this.#brokenUntil) this.#next();
       return;
     }
-    this.#line(eventLine(event, effects));
+    this.#line(buildJournalEventLine(event, effects));
     this.#hash.update(effectsTextForHash(effects));
     if (++this.#events % HASH_EVERY === 0) this.#hashLine();
     const { partEvents, partBytes, partMs } = this.#limits;
@@ -191,16 +191,16 @@ export class JournalRecorder {
     if (isFull || now - this.#since > partMs) this.#next();
   }
 
-  session(line: JournalSession): void {
+  session(line: JournalSessionLine): void {
     this.#sessions.set(line.session, line);
     this.#line(line);
   }
 
   /** Records a kernel's facts. Does nothing before its `session` line. */
-  kernel(known: Omit<JournalKernel, 't' | 'user'>): void {
+  kernel(known: Omit<JournalKernelFactsLine, 't' | 'user'>): void {
     const user = this.#sessions.get(known.session)?.user;
     if (user === undefined) return;
-    const line: JournalKernel = { t: 'kernel', user, ...known };
+    const line: JournalKernelFactsLine = { t: 'kernel', user, ...known };
     this.#kernels.set(line.session, line);
     this.#line(line);
   }
@@ -211,12 +211,12 @@ export class JournalRecorder {
   }
 
   /** Records a host's id. Must be called before the host's `host-up` event is appended. */
-  host(line: JournalHost): void {
+  host(line: JournalHostIdLine): void {
     this.#hosts.set(line.host, line);
     this.#line(line);
   }
 
-  #hashLine(end: Pick<JournalEffects, 'stoppedAt'> = {}): void {
+  #hashLine(end: Pick<JournalEffectsHash, 'stoppedAt'> = {}): void {
     const hash = this.#hash.copy().digest('hex');
     this.#line({ t: 'effects', events: this.#events, hash, ...end });
   }

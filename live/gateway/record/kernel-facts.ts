@@ -1,5 +1,5 @@
-import type { JournalKernel } from '../../../core/record/journal.ts';
-import type { KernelStates } from '../control/cells/states.ts';
+import type { JournalKernelFactsLine } from '../../../core/record/journal.ts';
+import type { NotebookStateResolver } from '../control/cells/notebook-state.ts';
 import type { PickDependencies } from '../control/dependencies.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { JournalRecorder } from './journal.ts';
@@ -9,7 +9,7 @@ const SAMPLE_MS = 500;
 const MIN_PREPARING_MS = 1_000;
 
 interface FactsRecorderOptions extends PickDependencies<'loop' | 'table'> {
-  states: KernelStates;
+  states: NotebookStateResolver;
   journal: Pick<JournalRecorder, 'kernel'>;
 }
 
@@ -39,7 +39,7 @@ export class KernelFactsRecorder {
   record(kernel: LiveKernel): void {
     const { states, loop, journal } = this.#options;
     const members = kernel.isPerCell ? [] : [...kernel.members.values()];
-    const known: Pick<JournalKernel, 'facts' | 'hosts'> = {
+    const known: Pick<JournalKernelFactsLine, 'facts' | 'hosts'> = {
       facts: states.factsOf(kernel, MIN_PREPARING_MS),
       hosts: members.flatMap(({ host, joined }) => (joined ? host : [])).sort(),
     };

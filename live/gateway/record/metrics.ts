@@ -2,23 +2,23 @@ import { createHistogram, type Histogram as NodeHistogram } from 'node:perf_hook
 import { Counter, Histogram, type Registry } from 'prom-client';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
-import { failsToStart } from '../../../core/hosts/start-failures.ts';
+import { hasRepeatedStartFailures } from '../../../core/hosts/start-failures.ts';
 import { taskCompletionMs } from '../../../core/record/cell-row.ts';
 import { startDelayMs } from '../../../core/state/execution.ts';
 import { existingGpuMillis } from '../../../core/state/totals.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import { SAVING_LABELS } from '../../protocol/api/saving-status.ts';
-import { loopIterationHistogram } from '../../protocol/wire/loop-iterations.ts';
+import { loopIterationHistogram } from '../../protocol/wire/event-loop-timing.ts';
 import type { HostVitals } from '../../protocol/wire/messages.ts';
-import type { HostRegistry, LiveHost } from '../control/hosts/hosts.ts';
+import type { HostRegistry, LiveHost } from '../control/hosts/host-registry.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
-import { storeMetrics } from '../control/kernels/save-status.ts';
+import { storeLagMetrics } from '../control/kernels/save-status.ts';
 import type { KernelTable } from '../control/kernels/table.ts';
 import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import { BYTES_PER_MB, gpuMetrics } from './gpu-metrics.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 import { registerUsageMetrics } from './usage-metrics.ts';
-import { waitMetrics } from './wait-metrics.ts';
+import { registerPendingCellMetrics } from './wait-metrics.ts';
 
 export interface MetricsOptions {
   registry: Registry;
@@ -40,7 +40,7 @@ const LOOP_RESOLUTION_MS = 250;
  * Registers the Prometheus metrics for kernels, cells, hosts and the event loop. The returned
  * `observe` must be called after every event of the scheduler.
  */
-export function gatewayMetrics(options: MetricsOptions) {
+export function registerGatewayMetrics(options: MetricsOptions) {
   const { registry, table } = options;
   const registers = [registry];
   const cells = new Counter({
@@ -80,9 +80,9 @@ export function gatewayMetrics(options: MetricsOptions) {
   };
   gauges(options);
   hostGauges(options);
-  registerScrapedMetrics(registry, storeMetrics(table));
+  registerScrapedMetrics(registry, storeLagMetrics(table));
   registerUsageMetrics(registry, options.loop, table);
-  waitMetrics(registry, table);
+  registerPendingCellMetrics(registry, table);
   return { observe, end: watchLoop(registry) };
 }
 
@@ -162,7 +162,7 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
   for (const [name, help, value] of vitals)
     gauge(name, help, (host) => (host.vitals === undefined ? -1 : value(host.vitals)));
   gauge('failing', '1 for a host on which several kernels in a row failed to start', ({ number }) =>
-    Number(failsToStart(loop.core.state.hosts[number]!)),
+    Number(hasRepeatedStartFailures(loop.core.state.hosts[number]!)),
   );
   gauge('memory_bytes', 'RAM of the host', ({ memory }) => (memory?.totalMb ?? -1) * BYTES_PER_MB);
   gauge(

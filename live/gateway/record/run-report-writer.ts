@@ -4,18 +4,18 @@ import type { Logger } from 'pino';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import {
-  type CellFacts,
+  type CellRowExtraFields,
   type CsvField,
-  cellRow,
+  fillCellRow,
   taskCompletionMs,
 } from '../../../core/record/cell-row.ts';
-import { CellGpuTracker, GpuSamples } from '../../../core/record/gpu-rows.ts';
+import { CellGpuTracker, GpuUsageSampler } from '../../../core/record/gpu-rows.ts';
 import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { CELL_STEP_INDEX, type Execution, startDelayMs } from '../../../core/state/execution.ts';
 import { RunFolder } from '../../../traces/runs/run-folder.ts';
 import type { CsvWriter } from '../../../util/files/csv.ts';
-import type { OutputFile } from '../../../util/files/output.ts';
+import type { AtomicOutputFile } from '../../../util/files/output.ts';
 import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import type { JournalRecorder } from './journal.ts';
 
@@ -60,7 +60,7 @@ export class RunReportWriter {
   #run: RunFolder | undefined;
   #cells: CsvWriter | undefined;
   #gpus: CsvWriter | undefined;
-  readonly #samples = new GpuSamples((row) => this.#gpus?.row(row), SAMPLE_MS, 0);
+  readonly #samples = new GpuUsageSampler((row) => this.#gpus?.row(row), SAMPLE_MS, 0);
   readonly #cellGpus = new CellGpuTracker();
   readonly #row: CsvField[] = [];
   readonly #sessions = new Map<number, SessionSums>();
@@ -129,7 +129,7 @@ export class RunReportWriter {
     }
   }
 
-  #replied(execution: Readonly<Execution>, status: CellFacts['status']): void {
+  #replied(execution: Readonly<Execution>, status: CellRowExtraFields['status']): void {
     const session = this.#sessions.get(execution.session);
     if (session === undefined) return;
     const { need, steps } = execution;
@@ -148,7 +148,7 @@ export class RunReportWriter {
     const names = { sessionId: session.id, userId: session.user, jobId: '' };
     const gpuIds = this.#cellGpus.textOf(execution);
     const facts = { ...names, gpuIds, durationMs: runMs, ...need, status, warmup: false };
-    this.#attempt(() => this.#cells?.row(cellRow(this.#row, execution, facts)));
+    this.#attempt(() => this.#cells?.row(fillCellRow(this.#row, execution, facts)));
   }
 
   /** Finishes the CSV reports and moves them to the directory `run`. Called once, at shutdown. */
@@ -225,7 +225,7 @@ export class RunReportWriter {
  * Copies the journal without parsing it. Speed matters, because this runs during shutdown while
  * clients wait for the next gateway.
  */
-async function copyJournal(journal: JournalRecorder, file: OutputFile): Promise<void> {
+async function copyJournal(journal: JournalRecorder, file: AtomicOutputFile): Promise<void> {
   for await (const lines of journal.pieces()) file.write(lines);
   file.close();
 }

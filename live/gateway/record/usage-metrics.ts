@@ -56,7 +56,7 @@ export function registerUsageMetrics(
  * not used because it falls a little after a crash. Prometheus would take that for a counter reset,
  * and count the whole total again.
  */
-export function usageCounter(
+export function registerGpuSecondsCounter(
   registry: Registry,
   table: KernelTable,
   used: () => ReadonlyMap<string, number>,

@@ -6,7 +6,10 @@ const REASONS = ['earlier-cell', 'no-majority', 'start-failed', 'starting', 'sch
 type Reason = (typeof REASONS)[number];
 
 /** Counts every cell that has not started, whatever it waits for. */
-export function waitMetrics(registry: Registry, kernels: Iterable<LiveKernel>): void {
+export function registerPendingCellMetrics(
+  registry: Registry,
+  kernels: Iterable<LiveKernel>,
+): void {
   const metric = ['nbos_cells_pending', 'Cells that have not started, by reason'] as const;
   registerLabelledMetric(registry, 'reason', metric, () => [
     ...REASONS.map((reason) => [reason, 0] as const),

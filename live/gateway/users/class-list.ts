@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { ClassTable, ClassTableRow } from './class-table.ts';
+import type { ClassTable, ClassTableRow } from './class-list-table.ts';
 import { assertValidUserName, lowerCaseUserName } from './names.ts';
 
 /** A student number that a spreadsheet has formatted, such as 2.02E+07, 1234.0 or 1.234.567. */

@@ -14,7 +14,7 @@ export interface User {
 
 /** A person's stable id at an identity provider. Some providers issue ids per client. */
 const SUBJECT = z.object({ issuer: z.string(), client: z.string(), id: z.string() });
-export type ProviderAccount = z.infer<typeof SUBJECT>;
+export type IdentityProviderAccount = z.infer<typeof SUBJECT>;
 
 export const KNOWN_USER_SCHEMA = z.object({
   name: z.string(),
@@ -45,14 +45,14 @@ export function withUser(
  * A copy of `people` that records a login as `user` by the provider account `subject`.
  * @throws NbosError request-invalid if the user was removed, or the name is another account's
  */
-export function withLogin(
+export function withLoginRecorded(
   people: readonly KnownUser[],
   user: string,
-  subject: ProviderAccount | undefined,
+  subject: IdentityProviderAccount | undefined,
 ): KnownUser[] {
-  const isOfProvider = ({ issuer, client }: ProviderAccount): boolean =>
+  const isOfProvider = ({ issuer, client }: IdentityProviderAccount): boolean =>
     issuer === subject?.issuer && client === subject.client;
-  const isThisAccount = (login: ProviderAccount): boolean =>
+  const isThisAccount = (login: IdentityProviderAccount): boolean =>
     isOfProvider(login) && login.id === subject?.id;
   // Match the provider account too, so that a removed user cannot return with a new email address.
   const gone = people.find(

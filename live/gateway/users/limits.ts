@@ -1,4 +1,4 @@
-import { BEYOND_TIMER_BOUNDS, limitDefaultsOf } from '../../protocol/limits.ts';
+import { LONG_DURATION_BOUNDS, limitDefaultsOf } from '../../protocol/limit-definitions.ts';
 
 const TOKEN_LIFE = { type: 'integer', max: 36_500 } as const;
 
@@ -10,7 +10,7 @@ export const TOKEN_OPTION_SPECS = {
   cookieMs: [
     604_800_000,
     'lifetime of the cookie that replaces a token in a browser',
-    BEYOND_TIMER_BOUNDS,
+    LONG_DURATION_BOUNDS,
   ],
 } as const;
 

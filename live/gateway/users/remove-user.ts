@@ -1,12 +1,12 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { QuotaChange } from '../../protocol/api/admin-types.ts';
-import { perQuota } from '../../protocol/api/quotas.ts';
+import { mapQuotaKinds } from '../../protocol/api/quotas.ts';
 import type { AdminService } from '../admin.ts';
 import type { User } from './known-users.ts';
-import { noSuchTokenError, type Users } from './users.ts';
+import { noSuchTokenError, type UserTokenStore } from './users.ts';
 
 const DEFAULT_QUOTAS: Required<QuotaChange> = {
-  ...perQuota(() => null),
+  ...mapQuotaKinds(() => null),
   weight: null,
   priority: null,
 };
@@ -14,7 +14,7 @@ const DEFAULT_QUOTAS: Required<QuotaChange> = {
 /** Everything that holds something of a user, and must give it up when the user leaves. */
 export interface RemoveUserDependencies {
   admin: AdminService;
-  users: Users;
+  users: UserTokenStore;
   service: { remove(kernel: string, isFinal: false, successor: '', by?: User): Promise<void> };
   files: { hasOwnFiles(user: string): Promise<boolean | undefined> };
   accounts?: { forget(user: string): void } | undefined;
@@ -119,7 +119,7 @@ export async function releaseUserName(
  * the gateway cannot tell whether the token is for the same person.
  * @throws NbosError user-exists
  */
-export async function refuseUncleanedName(
+export async function refuseNameWithLeftoverData(
   parts: RemoveUserDependencies,
   name: string,
 ): Promise<void> {

@@ -6,13 +6,13 @@ import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 import { parseVersionedJson } from '../../../util/files/format-version.ts';
 import type { TokenRecord } from '../../protocol/api/admin-types.ts';
-import { usersExposedError } from '../isolation-errors.ts';
+import { usersNotIsolatedError } from '../isolation-errors.ts';
 import {
+  type IdentityProviderAccount,
   KNOWN_USER_SCHEMA,
   type KnownUser,
-  type ProviderAccount,
   type User,
-  withLogin,
+  withLoginRecorded,
   withMergedUsers,
   withUser,
 } from './known-users.ts';
@@ -26,14 +26,14 @@ import { assertValidUserName } from './names.ts';
 const TOKENS_FORMAT = 2;
 const TOKEN_BYTES = 24;
 /** name of the first admin */
-export const FIRST_USER = 'admin';
+export const FIRST_ADMIN_NAME = 'admin';
 /** Tokens of at least this length are safe from brute force. */
 const SAFE_CHARS = 24;
 const DAY_MS = 86_400_000;
 /** The label of a login that the server's operating system has vouched for. */
-export const UNIX_LOGIN = 'Unix account';
+export const UNIX_LOGIN_LABEL = 'Unix account';
 /** Labels of logins authenticated by an external service; see `vouched`. */
-const VOUCHERS: readonly string[] = ['jupyterhub', 'openid', UNIX_LOGIN];
+const VOUCHERS: readonly string[] = ['jupyterhub', 'openid', UNIX_LOGIN_LABEL];
 const COOKIE = /^([^~]+)~(\d{1,16})~([0-9a-f]{64})$/;
 
 interface StoredToken {
@@ -46,7 +46,7 @@ interface StoredToken {
   endsAt?: string;
   /** hex HMAC-SHA256 of the token under the file's salt */
   hash: string;
-  /** salted hex HMAC-SHA256 of the URL secret that can replace the token; see `pathSecret` */
+  /** salted hex HMAC-SHA256 of the URL secret that can replace the token; see `pathSecretOfToken` */
   path: string;
   /** for an OpenID login: when the provider last confirmed the account */
   confirmedAt?: string;
@@ -78,7 +78,7 @@ interface TokensFile extends Records {
  * holds the hashes. `admin.token` next to it holds the first admin's token in clear, so that a
  * restarted system prints the same token. The gateway is the only writer.
  */
-export class Users {
+export class UserTokenStore {
   readonly #file: string;
   readonly #salt: string;
   readonly #settings: UsersSettings;
@@ -102,10 +102,10 @@ export class Users {
 
   /** The pass that the first administrator's token gives. */
   firstAdmin(): AuthResult {
-    return this.#passOf(this.#tokens.find((each) => isToken(each, FIRST_USER, ''))!);
+    return this.#passOf(this.#tokens.find((each) => isToken(each, FIRST_ADMIN_NAME, ''))!);
   }
 
-  /** Authenticates a secret path; see `pathSecret`. */
+  /** Authenticates a secret path; see `pathSecretOfToken`. */
   withPath(secret: string): AuthResult | undefined {
     return this.#find('path', secret);
   }
@@ -143,7 +143,7 @@ export class Users {
       user: { id: user, admin },
       label,
       endsAt: endsAt === undefined ? Number.MAX_SAFE_INTEGER : Date.parse(endsAt),
-      isGuessable: user === FIRST_USER && label === '' && this.#settings.isGuessable,
+      isGuessable: user === FIRST_ADMIN_NAME && label === '' && this.#settings.isGuessable,
     };
   }
 
@@ -216,8 +216,8 @@ export class Users {
           'Remove it first, or give the new one a --label of its own.',
         );
       const { exposureOf, maySeveral } = this.#settings;
-      const exposure = exposureOf(name) ?? (maySeveral ? undefined : usersExposedError([name]));
-      if (exposure !== undefined && name !== FIRST_USER) throw exposure;
+      const exposure = exposureOf(name) ?? (maySeveral ? undefined : usersNotIsolatedError([name]));
+      if (exposure !== undefined && name !== FIRST_ADMIN_NAME) throw exposure;
       const own = storedToken(this.#salt, name, admin, token, endAfter(days));
       stored = label === '' ? own : { ...own, label };
       return {
@@ -255,10 +255,10 @@ export class Users {
     admin: boolean,
     by: string,
     days: number,
-    subject?: ProviderAccount,
+    subject?: IdentityProviderAccount,
   ): Promise<AuthResult> {
     assertValidUserName(told);
-    if (told === FIRST_USER)
+    if (told === FIRST_ADMIN_NAME)
       throw new NbosError(
         'request-invalid',
         `${told} owns this system, and can sign in only with its own token`,
@@ -275,7 +275,7 @@ export class Users {
         record = { ...before, label: by, admin, endsAt: endAfter(days), ...confirmed };
         return {
           tokens: [...tokens.filter((each) => each !== before), record],
-          people: withLogin(people, name, subject),
+          people: withLoginRecorded(people, name, subject),
         };
       });
     return this.#passOf(record!);
@@ -370,7 +370,7 @@ export class Users {
 }
 
 /** Settings and lookups that `Users` needs from the rest of the gateway. */
-export interface UsersDependencies {
+export interface UserTokenStoreDependencies {
   /** The other name of the same person, if there is one: NAME for NAME@domain, and the reverse. */
   twinOf: (name: string) => string | undefined;
   /** Why the connected hosts cannot keep this user apart from others, unless users are trusted. */
@@ -378,7 +378,7 @@ export interface UsersDependencies {
   mostUsers: number;
 }
 
-interface UsersSettings extends UsersDependencies {
+interface UsersSettings extends UserTokenStoreDependencies {
   /** several users are allowed: hosts isolate kernels, or all users trust each other */
   maySeveral: boolean;
   /** the first admin's token was chosen by a person, and is short */
@@ -391,13 +391,13 @@ interface UsersSettings extends UsersDependencies {
  * NBOS_TOKEN) replaces the first admin's token. Returns the one in force as `adminToken`.
  * @throws NbosError file-corrupt, format-version, file-unwritable, request-invalid, users-exposed
  */
-export async function openUsers(
+export async function openUserTokenStore(
   keys: string,
   token = '',
   maySeveral = true,
   mostTokens = TOKEN_LIMITS.mostTokens,
-  site: Partial<UsersDependencies> = {},
-): Promise<{ users: Users; adminToken: string }> {
+  site: Partial<UserTokenStoreDependencies> = {},
+): Promise<{ users: UserTokenStore; adminToken: string }> {
   if (token !== '' && !/^[\x21-\x7e]{8,256}$/.test(token))
     throw new NbosError(
       'request-invalid',
@@ -410,16 +410,16 @@ export async function openUsers(
     v: TOKENS_FORMAT,
     salt: randomBytes(16).toString('hex'),
     tokens: [],
-    people: [{ name: FIRST_USER, logins: [] }],
+    people: [{ name: FIRST_ADMIN_NAME, logins: [] }],
   };
   const tokenFile = join(keys, 'admin.token');
   const kept = await readFile(tokenFile, 'utf8').catch(() => '');
   const adminToken = token || kept.trim() || newToken();
-  const first = storedToken(stored.salt, FIRST_USER, true, adminToken);
-  const known = stored.tokens.find((each) => isToken(each, FIRST_USER, ''));
+  const first = storedToken(stored.salt, FIRST_ADMIN_NAME, true, adminToken);
+  const known = stored.tokens.find((each) => isToken(each, FIRST_ADMIN_NAME, ''));
   const others = stored.tokens.filter((each) => each !== known);
-  const names = new Set(others.map(({ user }) => user).filter((user) => user !== FIRST_USER));
-  if (names.size > 0 && !maySeveral) throw usersExposedError([...names]);
+  const names = new Set(others.map(({ user }) => user).filter((user) => user !== FIRST_ADMIN_NAME));
+  if (names.size > 0 && !maySeveral) throw usersNotIsolatedError([...names]);
   const endless = others.filter(({ endsAt }) => endsAt === undefined);
   for (const each of endless) each.endsAt = endAfter(TOKEN_LIMITS.tokenDays);
   if (known?.hash !== first.hash || endless.length > 0) {
@@ -434,7 +434,7 @@ export async function openUsers(
     mostUsers = TOKEN_LIMITS.mostUsers,
   } = site;
   const settings = { maySeveral, isGuessable, mostTokens, twinOf, exposureOf, mostUsers };
-  return { users: new Users(file, stored, settings), adminToken };
+  return { users: new UserTokenStore(file, stored, settings), adminToken };
 }
 
 /** Names of the users who have a token or a login in the text of a tokens.json. */
@@ -449,7 +449,7 @@ export function noSuchTokenError(name: string, label?: string): NbosError {
 }
 
 function refuseFirstUser(name: string): void {
-  if (name !== FIRST_USER) return;
+  if (name !== FIRST_ADMIN_NAME) return;
   throw new NbosError(
     'request-invalid',
     `${name} owns this system`,
@@ -483,7 +483,7 @@ function cookieCode({ user, hash }: StoredToken, endsAt: number): Buffer {
  * The lower-case SECRET of `http://HOST/t/SECRET/`, which stands in for a token in clients that
  * cannot send one. The token cannot be derived from it.
  */
-export function pathSecret(token: string): string {
+export function pathSecretOfToken(token: string): string {
   return createHash('sha256').update(`nbos path ${token}`).digest('hex').slice(0, 40);
 }
 
@@ -508,7 +508,7 @@ function storedToken(
     createdAt: new Date().toISOString(),
     ...(endsAt === undefined ? {} : { endsAt }),
     hash: hashed(salt, token).toString('hex'),
-    path: hashed(salt, pathSecret(token)).toString('hex'),
+    path: hashed(salt, pathSecretOfToken(token)).toString('hex'),
   };
 }
 
@@ -546,7 +546,7 @@ function parseTokens(file: string, text: string): TokensFile {
 function fromVersion1({ salt, tokens: stored }: TokensFile): TokensFile {
   const people = new Map<string, KnownUser>();
   const tokens = stored.map(
-    ({ subject, ...token }: StoredToken & { subject?: ProviderAccount }) => {
+    ({ subject, ...token }: StoredToken & { subject?: IdentityProviderAccount }) => {
       const { user: name } = token;
       const logins = [...(people.get(name)?.logins ?? []), ...(subject ? [subject] : [])];
       people.set(name, { name, logins });

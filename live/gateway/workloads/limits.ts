@@ -1,4 +1,4 @@
-import { limitDefaultsOf, limitsToOptions } from '../../protocol/limits.ts';
+import { limitDefaultsOf, limitsToOptions } from '../../protocol/limit-definitions.ts';
 
 const MIB = 1024 * 1024;
 
@@ -17,4 +17,4 @@ const WORKLOADS = {
 /** Limits of trace replays (workloads), with their defaults. */
 export const WORKLOAD_LIMITS = limitDefaultsOf(WORKLOADS);
 export type WorkloadLimits = typeof WORKLOAD_LIMITS;
-export const WORKLOAD_OPTIONS = limitsToOptions('gateway', WORKLOADS);
+export const WORKLOAD_LIMIT_OPTIONS = limitsToOptions('gateway', WORKLOADS);

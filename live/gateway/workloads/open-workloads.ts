@@ -16,7 +16,7 @@ export interface WorkloadDependencies {
 }
 
 /** Creates the manager of trace replays for the data directory `data`. */
-export function openWorkloads(
+export function createWorkloadControl(
   { data, log, policyName, workloads = { program: [], folders: [] } }: OpenedFor,
   controlPlane: ControlPlane,
   address: () => readonly [url: string, token: string],

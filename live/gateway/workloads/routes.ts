@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { z } from 'zod';
-import { CHART_COLUMNS, type PlayerReport } from '../../protocol/api/workload-types.ts';
+import { CHART_COLUMNS, type ReplayProgressReport } from '../../protocol/api/workload-types.ts';
 import { readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
@@ -39,7 +39,7 @@ const ROW = z.object({
   reason: TEXT,
   host: TEXT,
 });
-export const PLAYER_REPORT_BODY: z.ZodType<PlayerReport> = z.object({
+export const PLAYER_REPORT_BODY: z.ZodType<ReplayProgressReport> = z.object({
   player: TEXT,
   isFirst: z.boolean(),
   trace: TEXT,

@@ -2,13 +2,13 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:f
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
-import { writeWholeFile } from '../../../util/files/output.ts';
-import type { SessionRow, Workload } from '../../protocol/api/workload-types.ts';
+import { writeFileAtomicallySync } from '../../../util/files/output.ts';
+import type { SessionTimelineRow, Workload } from '../../protocol/api/workload-types.ts';
 
 /** The gateway's state for one workload, which is a replay of a usage trace against this system. */
 export interface WorkloadEntry {
   readonly workload: Workload;
-  rows: Record<string, SessionRow>;
+  rows: Record<string, SessionTimelineRow>;
   /** a gateway of this system, not a user, started the process that replays the workload */
   readonly isOurs: boolean;
   /** performance.now() of the last report from the process that replays the workload */
@@ -57,7 +57,10 @@ export class WorkloadStore {
     const folder = this.folderOf(workload.name);
     try {
       mkdirSync(folder, { recursive: true, mode: 0o700 });
-      writeWholeFile(join(folder, FILE), JSON.stringify({ v: FORMAT, workload, rows, isOurs }));
+      writeFileAtomicallySync(
+        join(folder, FILE),
+        JSON.stringify({ v: FORMAT, workload, rows, isOurs }),
+      );
     } catch (error) {
       this.#log.warn({ err: error, name: workload.name }, 'a workload could not be written down');
     }

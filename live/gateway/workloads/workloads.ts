@@ -9,12 +9,12 @@ import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import type {
   ChangeWorkloadRequest,
   PlayerOrders,
-  PlayerReport,
+  ReplayProgressReport,
   StartWorkloadRequest,
   Workload,
   WorkloadOutcome,
 } from '../../protocol/api/workload-types.ts';
-import type { KernelService } from '../control/kernels/service.ts';
+import type { KernelService } from '../control/kernels/service-interface.ts';
 import { ConditionWaiters } from '../waiters.ts';
 import { lastLogLine, type NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';
@@ -192,7 +192,7 @@ export class WorkloadControl {
    * Handles a progress report from a replay process, and returns its instructions, such as speed.
    * @throws NbosError change-refused if the sender is not the workload's active replay process
    */
-  report(name: string, report: PlayerReport): PlayerOrders {
+  report(name: string, report: ReplayProgressReport): PlayerOrders {
     const entry = report.isFirst ? this.#joined(name, report) : this.#entries.get(name);
     if (entry === undefined || !isActive(entry.workload) || entry.workload.player !== report.player)
       throw new NbosError('change-refused', `this gateway has given up the workload ${name}`);
@@ -242,7 +242,7 @@ export class WorkloadControl {
   }
 
   /** Handles the first report of a replay process, started by this gateway or by `nbos replay`. */
-  #joined(name: string, { player, speed, trace }: PlayerReport): WorkloadEntry {
+  #joined(name: string, { player, speed, trace }: ReplayProgressReport): WorkloadEntry {
     const known = this.#entries.get(name);
     if (known !== undefined && isActive(known.workload)) {
       if (known.workload.player === player) return known;

@@ -9,7 +9,7 @@ import time
 
 PACKAGE_FOLDERS = ('site-packages', 'dist-packages')
 INSTALLED_AS = re.compile(r'([^-]+)-([^-]+)(?:-.*)?\.(?:dist|egg)-info')
-# Held by a pip to its end; see kernel/environment/packages.ts.
+# Held by a pip to its end; see kernel/environment/package-environment.ts.
 PIP_LOCK = os.path.join(sys.prefix, '.lock')
 PIP_PATIENCE_S = 20
 

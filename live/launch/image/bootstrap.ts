@@ -7,7 +7,7 @@ import type { ContainerEngineClient } from '../../agent/index.ts';
 import { followBuildProgress } from './engine-progress.ts';
 
 /** Name of the Debian base image that `nbos image build --bootstrap` creates with debootstrap. */
-export const BOOTSTRAPPED_BASE = 'notebookos/base:bookworm';
+export const BOOTSTRAP_BASE_IMAGE = 'notebookos/base:bookworm';
 
 const RELEASE = 'bookworm';
 const MIRROR = 'http://deb.debian.org/debian';
@@ -17,12 +17,12 @@ const STEP_MS = 20 * 60_000;
  * Builds the base image without a registry: runs debootstrap into a folder, and imports that. Needs
  * root on Linux. Rejects with `image-failed`.
  */
-export async function bootstrapBase(
+export async function bootstrapBaseImage(
   engine: ContainerEngineClient,
   note: (text: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  const [repo, tag] = BOOTSTRAPPED_BASE.split(':') as [string, string];
+  const [repo, tag] = BOOTSTRAP_BASE_IMAGE.split(':') as [string, string];
   if (process.platform !== 'linux' || process.getuid?.() !== 0)
     throw new NbosError(
       'image-failed',
@@ -38,7 +38,7 @@ export async function bootstrapBase(
       if (/^[IWE]: (Retrieving|Validating|Extracting|Unpacking|Configuring) /.test(line)) return;
       note(line);
     });
-    note(`import as ${BOOTSTRAPPED_BASE}`);
+    note(`import as ${BOOTSTRAP_BASE_IMAGE}`);
     await importFolder(engine, folder, { repo, tag }, signal);
   } finally {
     await run('umount', ['--lazy', ...(await mountsBelow(folder))], undefined).catch(

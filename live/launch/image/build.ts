@@ -10,7 +10,7 @@ import {
   engineErrorStatus,
   inheritedEnvironment,
 } from '../../agent/index.ts';
-import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE, bootstrapBaseImage } from './bootstrap.ts';
 import { followBuildProgress } from './engine-progress.ts';
 
 /** The image label that holds the hash of its Dockerfile and build arguments. */
@@ -24,7 +24,7 @@ const PIP_CERT = 'pip-cert.pem';
 export const TORCH_IMAGE = 'notebookos/torch:1';
 
 /** The options of one build of the Docker image in which kernels run. */
-export interface ImageBuild {
+export interface ImageBuildOptions {
   readonly engine: ContainerEngineClient;
   /** NAME:TAG of the image to build */
   readonly tag: string;
@@ -52,11 +52,11 @@ export interface BuiltImage {
  * from the same Dockerfile and build options. Rejects with `image-failed`, or with the errors of
  * `ContainerEngineClient.ask`.
  */
-export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
+export async function buildImage(build: ImageBuildOptions): Promise<BuiltImage> {
   const { engine, tag, note } = build;
   const signal = AbortSignal.any([build.signal, AbortSignal.timeout(BUILD_MS)]);
   const folder = recipeFolder();
-  const base = build.bootstrap ? BOOTSTRAPPED_BASE : build.base;
+  const base = build.bootstrap ? BOOTSTRAP_BASE_IMAGE : build.base;
   const chosen = {
     ...(base === undefined ? {} : { BASE: base }),
     ...(build.slim ? { COMPILER: '' } : {}),
@@ -68,8 +68,8 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
     .digest('hex');
   const before = await findImage(engine, tag);
   if (before?.recipe === recipe) return { id: before.id, built: false };
-  if (build.bootstrap && (await findImage(engine, BOOTSTRAPPED_BASE)) === undefined)
-    await bootstrapBase(engine, note, signal);
+  if (build.bootstrap && (await findImage(engine, BOOTSTRAP_BASE_IMAGE)) === undefined)
+    await bootstrapBaseImage(engine, note, signal);
   const from = base === undefined ? '' : ` from ${base}`;
   const what = `container engine ${engine.place}: build of ${tag}${from}`;
   const context = await mkdtemp(join(tmpdir(), 'nbos-build-'));
@@ -102,7 +102,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   return { id: after.id, built: true };
 }
 
-function hintFor({ bootstrap, base }: ImageBuild): string {
+function hintFor({ bootstrap, base }: ImageBuildOptions): string {
   if (bootstrap || base !== undefined)
     return 'The last lines say what failed; run it again after that.';
   return 'Where no registry can be reached: --bootstrap, or --base with an image that is there.';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { JUPYTERLAB_VENV_FOLDER } from '../../site/jupyterlab-paths.ts';
-import type { MachineChanger } from './machine.ts';
+import type { InstallActionRunner } from './install-action-runner.ts';
 
 /** Packages of which only static files are used, with their folders in `share/jupyter`. */
 const STATIC_FILES = {
@@ -27,7 +27,7 @@ export const LAB_PACKAGES = Object.keys(STATIC_FILES);
  * Returns why it failed, or ''.
  */
 export function installJupyterLab(
-  machine: Pick<MachineChanger, 'run'>,
+  machine: Pick<InstallActionRunner, 'run'>,
   folder = JUPYTERLAB_VENV_FOLDER,
 ): string {
   const pip = join(folder, 'bin/pip');

@@ -104,7 +104,7 @@ WantedBy=multi-user.target
 }
 
 /** The data directory in the installed unit, if this machine is a host of another server. */
-export function installedHostData(): string | undefined {
+export function installedHostDataFolder(): string | undefined {
   const unit = existsSync(UNIT_FILE) ? readFileSync(UNIT_FILE, 'utf8') : '';
   const quoted = /^ExecStart=.* agent --quiet --data ("[^"]*")/m.exec(unit)?.[1];
   return quoted && JSON.parse(quoted.replaceAll('%%', '%'));

@@ -7,8 +7,8 @@ import { NbosError } from '../../../core/errors.ts';
 import { findPython } from '../../agent/index.ts';
 import { isCertificateFor } from '../../doctor/checks/certificate.ts';
 import { unbracketIpv6 } from '../../protocol/wire/addresses.ts';
+import { commandSucceeds, type InstallActionRunner } from './install-action-runner.ts';
 import { KERNEL_VENV_FOLDER, SELF_SIGNED_TLS_PATHS, SERVICE_NAME } from './layout.ts';
-import { commandSucceeds, type MachineChanger } from './machine.ts';
 
 /** Checks and makes what the service needs: programs that everybody can run, and a certificate. */
 
@@ -41,7 +41,10 @@ export function serviceCommandLine(): string[] {
  * The kernels' Python: the wanted one, or the first with ipykernel, or that of a new environment.
  * @throws NbosError python-missing, child-failed
  */
-export async function prepareKernelPython(machine: MachineChanger, wanted = ''): Promise<string> {
+export async function prepareKernelPython(
+  machine: InstallActionRunner,
+  wanted = '',
+): Promise<string> {
   const isShared = (path: string): boolean =>
     commandSucceeds([path, '-s', '-c', 'import ipykernel'], ANYBODY);
   const search = findPython({ python: wanted, outer: process.env, cwd: '/' });
@@ -88,7 +91,10 @@ export async function checkHostnameResolves(url: string): Promise<void> {
  * Makes the self-signed certificate for `url`, and renews it when its name or its time requires.
  * Returns false, and changes nothing, if the operator has put another certificate in its place.
  */
-export async function ensureSelfSignedCert(machine: MachineChanger, url: string): Promise<boolean> {
+export async function ensureSelfSignedCert(
+  machine: InstallActionRunner,
+  url: string,
+): Promise<boolean> {
   const { tlsCert, tlsKey } = SELF_SIGNED_TLS_PATHS;
   const name = unbracketIpv6(new URL(url).hostname);
   const names = new Set([`${isIP(name) ? 'IP' : 'DNS'}:${name}`]);

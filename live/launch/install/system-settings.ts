@@ -2,8 +2,8 @@ import { existsSync, lstatSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { SHARED_FOLDER } from '../../gateway/index.ts';
+import { commandSucceeds, type InstallActionRunner } from './install-action-runner.ts';
 import { CGROUP_DELEGATION_LINE, UNIT_FILE } from './layout.ts';
-import { commandSucceeds, type MachineChanger } from './machine.ts';
 
 /** The changes that `nbos install` makes to the machine outside NotebookOS's own directories. */
 
@@ -49,7 +49,7 @@ const DROP_INS: readonly DropIn[] = [
 
 /** Makes the changes that are missing. `program` is the command line of `nbos`. */
 export async function applySystemSettings(
-  machine: MachineChanger,
+  machine: InstallActionRunner,
   program: readonly string[],
 ): Promise<void> {
   for (const { path, text, risk, service } of DROP_INS) {
@@ -61,7 +61,7 @@ export async function applySystemSettings(
   if (await machine.write(SUDO_COMMAND, script)) machine.run(['chmod', '755', SUDO_COMMAND]);
 }
 
-export function revertSystemSettings(machine: MachineChanger): void {
+export function revertSystemSettings(machine: InstallActionRunner): void {
   for (const { path, service } of DROP_INS.filter((each) => existsSync(each.path))) {
     machine.remove(path);
     reload(machine, service);
@@ -83,12 +83,12 @@ export function missingSystemSettings(): string[] {
 }
 
 /** Makes `shared/`, where everybody may add files and only a file's owner may delete it. */
-export function createSharedFolder(machine: MachineChanger, workspace: string): void {
+export function createSharedFolder(machine: InstallActionRunner, workspace: string): void {
   const path = join(workspace, SHARED_FOLDER);
   if (!lstatSync(path, { throwIfNoEntry: false })) machine.run(['mkdir', '--mode=1777', path]);
 }
 
-function reload(machine: MachineChanger, service: string | undefined): void {
+function reload(machine: InstallActionRunner, service: string | undefined): void {
   if (service !== undefined && commandSucceeds(['systemctl', 'is-active', service]))
     machine.run(['systemctl', 'kill', '--signal=HUP', service]);
 }

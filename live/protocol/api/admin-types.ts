@@ -1,13 +1,13 @@
 import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { NotebookState, StateCounts } from '../../../core/status/notebook-state.ts';
-import type { WorkOutcome } from '../../../core/status/outcome.ts';
-import type { GuestReply } from '../jupyter/guest.ts';
+import type { CellOrJobOutcome } from '../../../core/status/outcome.ts';
+import type { GuestReplyMetadata } from '../jupyter/guest-client.ts';
 import type { CellSender } from '../log/cell-sender.ts';
 import type { PinKind } from '../log/process-pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ReplicaProcessState } from '../wire/messages.ts';
-import type { FullDisk } from './disks.ts';
-import type { NamedGpuUsage } from './gpu-usage.ts';
+import type { FullDisk } from './full-disks.ts';
+import type { NamedClusterGpuUsage } from './gpu-usage.ts';
 import type { QuotaKind } from './quotas.ts';
 import type { SavingStatus } from './saving-status.ts';
 
@@ -30,7 +30,7 @@ export interface SystemStatus {
   keptKernels?: number;
   hosts: HostStatus[];
   /** who is on each GPU, who is parked and who waits; absent before 0.7.0 */
-  gpuUsage?: NamedGpuUsage;
+  gpuUsage?: NamedClusterGpuUsage;
   /** the waiting jobs that the caller may see; most have no kernel yet */
   waitingJobs?: number;
   /** those of `waitingJobs` that have no row in `kernels` */
@@ -296,7 +296,7 @@ export interface CellRecord {
   count: number;
   state: 'waiting' | 'running' | 'ok' | 'error' | 'aborted';
   /** present once the cell has ended */
-  outcome?: WorkOutcome;
+  outcome?: CellOrJobOutcome;
   /** the cell's source code, which `nbos output` uses to find the cell in a notebook file */
   code?: string;
   /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */
@@ -304,7 +304,7 @@ export interface CellRecord {
   /** the kind of client that sent the cell; `other` if that is not known */
   sender?: CellSender['kind'];
   /** present for a `%undo` or `%restore` that has changed the variables */
-  undo?: GuestReply;
+  undo?: GuestReplyMetadata;
   /** why the cell took GPUs or none; absent if that is not known, as after a gateway's restart */
   gpuReason?: string;
   /** present if `exit()` has ended the cell, which it does only in a cell from `nbos exec` */

@@ -1,5 +1,5 @@
 /** A port on which one of a user's processes listens, as GET /nbos/apps lists it. */
-export interface OpenPort {
+export interface ListeningPort {
   port: number;
   /** the name of the listening program, such as `tensorboard` */
   program: string;

@@ -1,13 +1,18 @@
 import { formatDuration } from '../../../core/config/duration.ts';
-import type { ClusterUsage, GpuHolder, GpuHolding, GpuUsage } from '../../../core/gpus/usage.ts';
+import type {
+  ClusterUsage,
+  GpuHolder,
+  GpuHolderUsage,
+  GpuUsage,
+} from '../../../core/gpus/usage.ts';
 import { isNotebookStalled, type NotebookState } from '../../../core/status/notebook-state.ts';
 import { notebookStateText, STATE_LABELS } from '../../../core/status/state-labels.ts';
-import { withoutVsCodeIds } from './session-path.ts';
+import { withoutVsCodeIds } from './vscode-session-path.ts';
 
 /** The usage of the GPUs with names, and its wording, which the pages and the terminal share. */
 
 /** A holder of GPU memory. It has no names if the caller may not see them. */
-export interface NamedGpuHolder extends GpuHolding {
+export interface NamedGpuHolder extends GpuHolderUsage {
   readonly kernel?: string;
   /** the kernel's owner, or the Unix account of a program outside NotebookOS */
   readonly user?: string;
@@ -19,13 +24,13 @@ export interface NamedGpuHolder extends GpuHolding {
   readonly notebookState?: NotebookState;
 }
 
-export type NamedGpu = GpuUsage<NamedGpuHolder, string>;
-export interface NamedGpuUsage extends ClusterUsage<NamedGpuHolder, string> {
+export type GpuWithNamedHolders = GpuUsage<NamedGpuHolder, string>;
+export interface NamedClusterGpuUsage extends ClusterUsage<NamedGpuHolder, string> {
   /** notebooks that wait outside the queue for GPUs, as for a quota or during a handover */
   readonly heldUp?: readonly NamedGpuHolder[];
 }
 
-export const NO_USAGE: NamedGpuUsage = { gpus: [], parked: [], waiting: [] };
+export const EMPTY_GPU_USAGE: NamedClusterGpuUsage = { gpus: [], parked: [], waiting: [] };
 
 export interface UsageNameLookup {
   host(host: number): string;
@@ -38,7 +43,7 @@ export function addNamesToUsage(
   { gpus, parked, waiting }: ClusterUsage,
   names: UsageNameLookup,
   states: ReadonlyMap<number, NotebookState>,
-): NamedGpuUsage {
+): NamedClusterGpuUsage {
   const named = ({ session, ...holding }: GpuHolder): NamedGpuHolder => {
     const notebookState = states.get(session);
     const saysMore =
@@ -99,7 +104,7 @@ export function holderActivityText({
 }
 
 /** What a parked holder does. Its cell counts as running from the moment that it gets its GPU. */
-export function parkedText(holder: NamedGpuHolder): string {
+export function parkedHolderText(holder: NamedGpuHolder): string {
   if (holder.notebookState?.is === 'idle') return 'still leaving its GPU';
   return holder.state === 'running' ? 'returning to its GPU' : holderActivityText(holder);
 }

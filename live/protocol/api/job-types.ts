@@ -10,7 +10,7 @@ export interface TerminalSize {
 }
 
 /** Why an unfinished job makes no progress. */
-export type WaitCause =
+export type JobWaitCause =
   | 'held'
   | 'switched-off'
   | 'earlier-jobs'
@@ -26,7 +26,7 @@ export type WaitCause =
   | 'workspace-full'
   | 'host-silent';
 
-export const END_CAUSES = [
+export const JOB_END_CAUSES = [
   'exit',
   'cancelled',
   'time-limit',
@@ -34,7 +34,7 @@ export const END_CAUSES = [
   'host-lost',
   'error',
 ] as const;
-export type EndCause = (typeof END_CAUSES)[number];
+export type JobEndCause = (typeof JOB_END_CAUSES)[number];
 
 /**
  * `shell` is `nbos shell`, and the terminals are JupyterLab's. A `tool` job serves a browser's
@@ -74,7 +74,7 @@ export interface JobStatus {
   background: boolean;
   state: 'waiting' | 'running' | 'suspended' | 'succeeded' | 'failed' | 'cancelled';
   /** `reason` for programs; null while the job runs, or if it ended before version 0.4.0 */
-  cause: WaitCause | EndCause | null;
+  cause: JobWaitCause | JobEndCause | null;
   /** why the job waits, is suspended or has ended without an exit code of its own; else '' */
   reason: string;
   /** the command's exit code, or 128 + N if signal N killed it; null if the command did not exit */
@@ -92,7 +92,7 @@ export interface JobStatus {
 }
 
 /** One chunk of a job's output. */
-export interface JobOutput {
+export interface JobOutputChunk {
   /** source of the output: the job's stdout or stderr, or `note` for a message from NotebookOS */
   stream: 'stdout' | 'stderr' | 'note';
   /** the bytes of output, encoded in base64 */
@@ -102,7 +102,7 @@ export interface JobOutput {
 /** One page of a job's output log, with the job's current status. */
 export interface JobLogPage {
   job: JobStatus;
-  outputs: JobOutput[];
+  outputs: JobOutputChunk[];
   /** log position to pass as `from` when requesting the next page */
   next: number;
   /** position at which the job's output log currently ends */
@@ -126,9 +126,9 @@ export interface JobInput {
  * Marks a kernel as running a job: used as the kernel's Jupyter session id and session type, and as
  * the msg_id of the job's cell.
  */
-export const JOB_SESSION = 'nbos-job';
+export const JOB_SESSION_ID = 'nbos-job';
 
 /** What messages to a kernel's user call the work that the kernel runs. */
 export function cellOrJobNoun(meta: { readonly sessionType?: string } | undefined): 'job' | 'cell' {
-  return meta?.sessionType === JOB_SESSION ? 'job' : 'cell';
+  return meta?.sessionType === JOB_SESSION_ID ? 'job' : 'cell';
 }

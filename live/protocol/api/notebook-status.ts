@@ -1,27 +1,27 @@
 import type { NotebookState } from '../../../core/status/notebook-state.ts';
 import type { NoteKind } from '../jupyter/user-notes.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
+import type { AdminIntervention } from './admin-interventions.ts';
 import type { HibernationReason } from './admin-types.ts';
-import type { AdminIntervention } from './interventions.ts';
 import type { SavingStatus } from './saving-status.ts';
 
 /** What the gateway tells a notebook about its own kernel; see docs/reference/clients.md. */
 
 /**
  * Listed in `supported_features` of a kernel_info_reply to tell clients that they can send
- * `NOTEBOOK_REQUEST` messages.
+ * `NOTEBOOK_REQUEST_MSG_TYPE` messages.
  */
-export const KERNEL_INFO_FEATURE = 'notebookos';
-export const NOTEBOOK_REQUEST = 'nbos_notebook_request';
-export const NOTEBOOK_REPLY = 'nbos_notebook_reply';
+export const NBOS_SUPPORTED_FEATURE = 'notebookos';
+export const NOTEBOOK_REQUEST_MSG_TYPE = 'nbos_notebook_request';
+export const NOTEBOOK_REPLY_MSG_TYPE = 'nbos_notebook_reply';
 /** Type of the iopub message in which the gateway sends all outputs of one cell so far. */
-export const CELL_OUTPUTS = 'nbos_cell_outputs';
+export const CELL_OUTPUTS_MSG_TYPE = 'nbos_cell_outputs';
 
 /**
  * A notebook's request to read its kernel's status or change the kernel. An empty request only
  * reads the status, and does not count as use of the kernel.
  */
-export interface NotebookRequest {
+export interface NotebookControlRequest {
   /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
   /**
@@ -79,8 +79,8 @@ export interface CellOutputs {
   lacksStart?: true;
 }
 
-/** The gateway's reply to a `NotebookRequest`: the kernel's status, or an error. */
-export type NotebookReply =
+/** The gateway's reply to a `NotebookControlRequest`: the kernel's status, or an error. */
+export type NotebookControlReply =
   | ({ status: 'ok'; cells?: RecentCell[]; fork?: ForkAnswer } & NotebookStatus)
   | { status: 'error'; ename: string; evalue: string; traceback: string[] };
 

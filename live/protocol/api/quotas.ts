@@ -14,7 +14,7 @@ interface Quota {
  * Every per-user quota. The API, the stored file and the commands derive from this table. For a new
  * entry, the compiler asks for its option in gateway/limits.ts and its use in users/quotas.ts.
  */
-export const QUOTAS = {
+export const QUOTA_DEFINITIONS = {
   kernels: {
     option: 'kernelsPerUser',
     flag: 'kernels',
@@ -59,8 +59,8 @@ export const QUOTAS = {
   },
 } as const satisfies Record<string, Quota>;
 
-export type QuotaKind = keyof typeof QUOTAS;
-export const QUOTA_KINDS = Object.keys(QUOTAS) as QuotaKind[];
+export type QuotaKind = keyof typeof QUOTA_DEFINITIONS;
+export const QUOTA_KINDS = Object.keys(QUOTA_DEFINITIONS) as QuotaKind[];
 
 /** Whether to show a quota. Only hosts that give each user a cgroup measure memory and CPUs. */
 export function isQuotaShown(
@@ -72,7 +72,7 @@ export function isQuotaShown(
 }
 
 /** An object with one value for each quota. */
-export function perQuota<Value>(of: (kind: QuotaKind) => Value): Record<QuotaKind, Value> {
+export function mapQuotaKinds<Value>(of: (kind: QuotaKind) => Value): Record<QuotaKind, Value> {
   const entries = QUOTA_KINDS.map((kind) => [kind, of(kind)]);
   return Object.fromEntries(entries) as Record<QuotaKind, Value>;
 }

@@ -1,6 +1,6 @@
-import { unsavedForShortageText } from '../log/losses.ts';
 import { caveatsOf, pinReason, unsavedCellsText, unsavedStateText } from '../log/process-pins.ts';
-import type { StateReport } from '../wire/messages.ts';
+import { unsavedForShortageText } from '../log/state-loss-texts.ts';
+import type { SavedStateReport } from '../wire/messages.ts';
 
 /**
  * Whether a kernel's variables are safe. The toolbar, the dashboard, `nbos kernels`,
@@ -29,7 +29,7 @@ export const SAVING_LABELS = {
 export type SavingState = keyof typeof SAVING_LABELS;
 
 /** Derives a kernel's saving status from its report. If several states apply, the worst wins. */
-export function savingStatus(language: string, report: StateReport): SavingStatus {
+export function savingStatus(language: string, report: SavedStateReport): SavingStatus {
   const { verification } = report;
   const lag = unsavedCellsText(report);
   const check = report.verificationLacksMemory
@@ -56,7 +56,7 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
 }
 
 /** Whether a kernel's saving state appears in lists and the toolbar, and not only in its details. */
-export function needsAttention({ state }: SavingStatus): boolean {
+export function savingNeedsAttention({ state }: SavingStatus): boolean {
   return !['saved', 'caveats', 'verifying', 'unverified', 'unsupported'].includes(state);
 }
 
@@ -68,6 +68,6 @@ export function savingBadge(
   saving: SavingStatus,
   caveats: readonly string[],
 ): SavingStatus | undefined {
-  if (needsAttention(saving)) return saving;
+  if (savingNeedsAttention(saving)) return saving;
   return caveats.length > 0 ? { state: 'caveats', reason: caveats[0]! } : undefined;
 }

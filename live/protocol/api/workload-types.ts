@@ -8,7 +8,7 @@
 export const CHART_COLUMNS = 240;
 
 /** One session's row in the timeline chart of a replayed workload. */
-export interface SessionRow {
+export interface SessionTimelineRow {
   /** the session's state in each time slice of the chart so far, one letter of `SESSION_STATE_LETTERS` each */
   letters: string;
   /** id of the session's kernel; '' until the kernel is created */
@@ -29,7 +29,7 @@ export const SESSION_STATE_LETTERS = {
   moved: 'm',
 } as const;
 
-export interface CellCounts {
+export interface CellOutcomeCounts {
   ok: number;
   error: number;
   /** number of cells that never got a reply */
@@ -37,7 +37,7 @@ export interface CellCounts {
 }
 
 /** The comparison of a finished workload with its simulation. */
-export interface WorkloadComparison {
+export interface SimulationComparison {
   /** a prose summary of the table that compares the live run with its simulation */
   words: string;
   heads: readonly string[];
@@ -47,7 +47,7 @@ export interface WorkloadComparison {
 export type WorkloadOutcome = 'done' | 'stopped' | 'failed';
 
 /** A progress report to the gateway from a player, the process that replays a workload. */
-export interface PlayerReport {
+export interface ReplayProgressReport {
   /** identifies the process that replays the workload, as HOSTNAME/PID */
   player: string;
   /** true in the first report, which claims the workload's name */
@@ -63,17 +63,17 @@ export interface PlayerReport {
   notes?: readonly string[] | undefined;
   /** time on the workload's clock at which the charts' time axis ends */
   endMs: number;
-  cells: CellCounts & { total: number };
+  cells: CellOutcomeCounts & { total: number };
   sessions: { total: number; open: number };
   /** mean number of GPUs running this workload's cells, in each time slice of the chart so far */
   live: readonly number[];
   /** busy GPUs per time slice in a simulation of this trace on this cluster; empty without one */
   simulated: readonly number[];
   /** timeline rows that have changed since the previous report, by session id */
-  rows: Readonly<Record<string, SessionRow>>;
+  rows: Readonly<Record<string, SessionTimelineRow>>;
   /** how the replay ended; present only in the final report */
   outcome?:
-    | { state: WorkloadOutcome; reason: string; comparison?: WorkloadComparison | undefined }
+    | { state: WorkloadOutcome; reason: string; comparison?: SimulationComparison | undefined }
     | undefined;
 }
 
@@ -100,7 +100,7 @@ export interface PlayerOrders {
 }
 
 /** The state and progress of one replay of a trace, as the gateway lists it. */
-export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outcome'> {
+export interface Workload extends Omit<ReplayProgressReport, 'rows' | 'isFirst' | 'outcome'> {
   name: string;
   /** `starting`: the replay process has not reported yet; `stopping`: notebooks are being closed */
   state: 'starting' | 'running' | 'stopping' | WorkloadOutcome;
@@ -108,9 +108,9 @@ export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outco
   /** why the workload has failed, or '' */
   reason: string;
   startedAt: string;
-  comparison?: WorkloadComparison | undefined;
+  comparison?: SimulationComparison | undefined;
   /** timeline rows by session id; included only when a single workload is requested */
-  rows?: Readonly<Record<string, SessionRow>>;
+  rows?: Readonly<Record<string, SessionTimelineRow>>;
   /** the report and CSV files that can be downloaded; included like `rows` */
   files?: readonly string[];
 }

@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
  * before each process start. So they are never in a log or on a host's disk, and a withdrawn right
  * lasts only until the process ends.
  */
-export interface KernelGrant extends KernelRights {
+export interface KernelRightsAndSecrets extends KernelRights {
   /** the user's secrets by name, which the kernel process gets as environment variables */
   secrets?: Readonly<Record<string, string>>;
 }
@@ -72,7 +72,7 @@ export interface GrantRequest {
 /**
  * What a host needs to pull the image of a site's kernel environment and to prewarm its processes.
  */
-export interface HostEnvironment {
+export interface HostPrewarmEnvironment {
   spec: string;
   argv: readonly string[];
   env: Readonly<Record<string, string>>;
@@ -83,9 +83,9 @@ export interface HostEnvironment {
 /**
  * The smallest value that a site may set for `accounts.minUid`, the lowest uid that runs kernels.
  */
-export const LOWEST_UID = 100;
+export const MIN_KERNEL_UID = 100;
 /** The highest uid or gid that Docker accepts. */
-export const HIGHEST_ID = 2 ** 31 - 1;
+export const MAX_DOCKER_UID_OR_GID = 2 ** 31 - 1;
 export const VARIABLE_NAME_PATTERN = /^[A-Za-z_]\w{0,127}$/;
 /** Variables that only NotebookOS sets: they decide what runs, or which GPUs are seen. */
 export const RESERVED_VARIABLES =
@@ -97,9 +97,10 @@ export const RESERVED_VARIABLES =
  */
 export function assertUnprivilegedAccount(
   { name, uid, gid, groups }: UnixAccount,
-  minUid = LOWEST_UID,
+  minUid = MIN_KERNEL_UID,
 ): void {
-  const isId = (id: number): boolean => Number.isInteger(id) && id >= 1 && id <= HIGHEST_ID;
+  const isId = (id: number): boolean =>
+    Number.isInteger(id) && id >= 1 && id <= MAX_DOCKER_UID_OR_GID;
   if (uid >= minUid && [uid, gid, ...groups].every(isId)) return;
   throw new NbosError(
     'account-refused',

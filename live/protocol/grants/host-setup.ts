@@ -1,6 +1,6 @@
 /** What a host of plain processes reports about its machine, so that the gateway can compare hosts. */
 
-export interface HostSetup {
+export interface HostSetupReport {
   readonly accounts: readonly AccountMismatch[];
   readonly pythons: readonly PythonSetup[];
 }

@@ -1,13 +1,18 @@
 import { isAbsolute, normalize } from 'node:path';
 import { z } from 'zod';
-import { HIGHEST_ID, LOWEST_UID, RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from './grant.ts';
+import {
+  MAX_DOCKER_UID_OR_GID,
+  MIN_KERNEL_UID,
+  RESERVED_VARIABLES,
+  VARIABLE_NAME_PATTERN,
+} from './grant.ts';
 
 /**
  * This file has the schemas of the site file's `accounts`, `environments` and `datasets` sections.
  * docs/users.md explains them.
  */
 
-const ID = z.int().min(1).max(HIGHEST_ID);
+const ID = z.int().min(1).max(MAX_DOCKER_UID_OR_GID);
 const TEXT = z.string().regex(/^[^\0]+$/, 'expected a non-empty string');
 const NAME = z
   .string()
@@ -52,7 +57,7 @@ export const ACCOUNTS_SCHEMA = z.strictObject({
     .record(TEXT, z.union([ACCOUNT, NUMBERS]))
     .default({})
     .describe('by user: the name of an account, or `{"uid", "gid", "groups", "name"}`'),
-  minUid: ID.min(LOWEST_UID).default(1000).describe('lower uids are refused (default 1000)'),
+  minUid: ID.min(MIN_KERNEL_UID).default(1000).describe('lower uids are refused (default 1000)'),
   minGid: ID.default(1000).describe('lower groups are dropped (default 1000)'),
   systemGroups: z
     .array(ID)
@@ -112,7 +117,7 @@ const DATASET = z.strictObject({
   variable: VARIABLE.optional().describe('a variable that is set to its place, such as `HF_HOME`'),
 });
 
-export const GRANT_SECTIONS = {
+export const GRANT_SECTION_SCHEMAS = {
   accounts: z
     .union([z.literal(false), ACCOUNTS_SCHEMA])
     .optional()

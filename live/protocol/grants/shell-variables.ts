@@ -10,7 +10,7 @@ const PROXY = /^(https?|ftp|all)_proxy$/i;
 const LOOPBACK = /^(\w+:\/\/)?([^/@]*@)?(localhost|127\.[\d.]+|\[::1\])(:|\/|$)/i;
 
 /** All variables of a shell but those that NotebookOS sets or keeps secret, such as its token. */
-export function shellVariables(all: Variables): Record<string, string> {
+export function inheritableShellVariables(all: Variables): Record<string, string> {
   const isPassed = (name: string): boolean =>
     VARIABLE_NAME_PATTERN.test(name) && !RESERVED_VARIABLES.test(name) && !OF_PROCESS.test(name);
   const pairs = Object.entries(all).filter(

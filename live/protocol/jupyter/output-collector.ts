@@ -1,8 +1,8 @@
-import { hasTooManyValues, parseObject, readField } from './fields.ts';
+import { hasTooManyValues, parseObject, readField } from './json-fields.ts';
 import type { JupyterMessage } from './message.ts';
-import { TerminalText } from './terminal-text.ts';
-import { type NoteKind, noteContent, noteKindOf } from './user-notes.ts';
-import { WidgetProgressBars } from './widget-progress-bars.ts';
+import { TerminalTextBuffer } from './terminal-text.ts';
+import { type NoteKind, noteKindOf, stderrNoteContent } from './user-notes.ts';
+import { WidgetProgressBarTracker } from './widget-progress-bars.ts';
 
 /** A cell output in nbformat 4. */
 export type NotebookOutput =
@@ -24,7 +24,7 @@ export type NotebookOutput =
  * An output with its display id, which no file stores. The type `update_display_data` stands for an
  * update of an earlier cell's display.
  */
-export type OutputForFile = (
+export type OutputWithDisplayId = (
   | NotebookOutput
   | { output_type: 'update_display_data'; data: object; metadata: object }
 ) & { display_id?: string };
@@ -33,7 +33,7 @@ interface Shown {
   output: NotebookOutput;
   displayId: string;
   /** The text of a stream output, which may still grow. */
-  text: TerminalText | undefined;
+  text: TerminalTextBuffer | undefined;
   /** Undefined for the user's own output. */
   note: NoteKind | undefined;
   bytes: number;
@@ -78,7 +78,7 @@ export class CellOutputCollector {
    * comm_ids of the Output widgets that are capturing. Captured output shows only in the widget.
    */
   readonly #taking = new Set<string>();
-  #bars = new WidgetProgressBars();
+  #bars = new WidgetProgressBarTracker();
 
   /** Adds an iopub message of the cell. Messages that do not affect outputs are ignored. */
   add(message: JupyterMessage): void {
@@ -174,15 +174,15 @@ export class CellOutputCollector {
     );
     if (this.#leftOut === 0) return all;
     const note = `${this.#leftOut} later outputs of this cell were too large to be kept.`;
-    return [...all, { output_type: 'stream', ...noteContent(note) }];
+    return [...all, { output_type: 'stream', ...stderrNoteContent(note) }];
   }
 
   /**
    * The outputs that belong in a notebook file. Notes concern a single run, so they are left out,
    * except those which stand for lost output.
    */
-  outputsForFile(): OutputForFile[] {
-    const outputs = this.outputs().flatMap((output, at): OutputForFile | never[] => {
+  outputsForFile(): OutputWithDisplayId[] {
+    const outputs = this.outputs().flatMap((output, at): OutputWithDisplayId | never[] => {
       const { note = 'output-lost', displayId = '' } = this.#shown[at] ?? {};
       if (note !== 'output-lost') return [];
       return displayId === '' ? output : { ...output, display_id: displayId };
@@ -253,7 +253,7 @@ export class CellOutputCollector {
       this.#bytes += last.text.length - before;
       return;
     }
-    const written = new TerminalText();
+    const written = new TerminalTextBuffer();
     written.write(text);
     this.#keep(
       { output_type: 'stream', name, text: '' },
@@ -297,7 +297,7 @@ export class CellOutputCollector {
     output: NotebookOutput,
     displayId: string,
     bytes: number,
-    text?: TerminalText,
+    text?: TerminalTextBuffer,
     note?: NoteKind,
   ): void {
     if (this.#bytes + bytes > MAX_BYTES) {

@@ -12,7 +12,7 @@ const MAX_BAR_CHARS = 1_000;
  * character, ESC[A goes up one line, and later text overwrites. The current line is kept in a
  * buffer, because overwriting part of a string would copy all of it.
  */
-export class TerminalText {
+export class TerminalTextBuffer {
   #done: string[] = [];
   #doneLength = 0;
   /** The current line in UTF-16, with spare capacity. */

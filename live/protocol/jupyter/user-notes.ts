@@ -1,5 +1,5 @@
-import { parseObject, readField } from './fields.ts';
 import { buildMessage, newHeader } from './headers.ts';
+import { parseObject, readField } from './json-fields.ts';
 import type { JupyterMessage } from './message.ts';
 
 /**
@@ -37,18 +37,18 @@ export function withSenderPrefix(text: string): string {
 }
 
 /** The content of a `stream` message that shows each of the texts as a line on stderr. */
-export function noteContent(...texts: string[]): { name: 'stderr'; text: string } {
+export function stderrNoteContent(...texts: string[]): { name: 'stderr'; text: string } {
   return { name: 'stderr', text: texts.map((text) => `${withSenderPrefix(text)}\n`).join('') };
 }
 
 /** One note, or several of one kind, on stderr of the request with the header `parent`. */
-export function streamNote(
+export function buildStreamNote(
   kind: NoteKind,
   texts: string | readonly string[],
   parent: Uint8Array,
   session: string,
 ): JupyterMessage {
-  const content = noteContent(...[texts].flat());
+  const content = stderrNoteContent(...[texts].flat());
   const header = newHeader('stream', session);
   return buildMessage({ header, parent, metadata: { nbos_note: kind }, content });
 }
@@ -63,7 +63,7 @@ interface Display {
 }
 
 /** A note that can be updated in place. */
-export function displayNote(
+export function buildDisplayNote(
   { kind, text }: UserNote,
   { parent, session, id, isUpdate }: Display,
 ): JupyterMessage {
@@ -85,8 +85,8 @@ export function noteKindOf({ metadata }: JupyterMessage): NoteKind | undefined {
   return metadata.length > 2 ? (readField(metadata, 'nbos_note') as NoteKind) : undefined;
 }
 
-/** The note of a message that `displayNote` has made; undefined for any other message. */
-export function displayedNote(message: JupyterMessage): UserNote | undefined {
+/** The note of a message that `buildDisplayNote` has made; undefined for any other message. */
+export function parseDisplayNote(message: JupyterMessage): UserNote | undefined {
   const kind = noteKindOf(message);
   const text = kind && parseObject(message.metadata)?.['nbos_text'];
   return kind && typeof text === 'string' ? { kind, text } : undefined;

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { hasTooManyValues, MAX_JSON_VALUES, parseObject } from './fields.ts';
+import { hasTooManyValues, MAX_JSON_VALUES, parseObject } from './json-fields.ts';
 import { splitJsonMembers } from './json-members.ts';
 import { CHANNELS, type Channel, type JupyterMessage, type MessageHeader } from './message.ts';
 import type { FramedMessage } from './websocket-v1.ts';

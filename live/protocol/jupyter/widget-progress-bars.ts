@@ -1,4 +1,4 @@
-import { parseObject } from './fields.ts';
+import { parseObject } from './json-fields.ts';
 
 type Content = Readonly<Record<string, unknown>>;
 
@@ -41,7 +41,7 @@ export function isWidgetProgressBar(data: Content): boolean {
  * text of its first state, and tqdm sends later states to two label widgets. This class turns the
  * label changes into display updates.
  */
-export class WidgetProgressBars {
+export class WidgetProgressBarTracker {
   /** by the comm id of the box around the bar */
   #bars = new Map<string, Bar>();
 
@@ -94,8 +94,8 @@ export class WidgetProgressBars {
     return { update, ...(end && { end }) };
   }
 
-  copy(): WidgetProgressBars {
-    const copy = new WidgetProgressBars();
+  copy(): WidgetProgressBarTracker {
+    const copy = new WidgetProgressBarTracker();
     copy.#bars = structuredClone(this.#bars);
     return copy;
   }

@@ -58,7 +58,7 @@ export function encodeInvitation(invitation: Invitation): string {
  * Decodes and validates the value of NBOS_INVITATION.
  * @throws NbosError usage
  */
-export function readInvitation(text: string): Invitation {
+export function decodeInvitation(text: string): Invitation {
   try {
     return INVITATION_SCHEMA.parse(JSON.parse(Buffer.from(text.trim(), 'base64url').toString()));
   } catch {

@@ -54,7 +54,7 @@ export async function saveKeyPairIfAbsent(
 }
 
 /** Reads the public key `name` that another process has stored. Throws `key-invalid`. */
-export async function publicKeyOf(folder: string, name: string): Promise<string> {
+export async function readPublicKey(folder: string, name: string): Promise<string> {
   assertName(name);
   const path = join(folder, `${name}.pub`);
   const text = await readFile(path, 'utf8').catch(() => '');

@@ -11,7 +11,7 @@ export interface KeyAuthorizer {
 }
 
 /** One server's registration with the process's ZeroMQ authentication (ZAP) handler. */
-export interface ZapDomain {
+export interface ZapRegistration {
   /** number of connection handshakes that were refused for this server */
   readonly refused: number;
   release(): void;
@@ -40,7 +40,7 @@ let made = 0;
 export async function registerZapDomain(
   gatekeeper: KeyAuthorizer,
   log: Logger,
-): Promise<ZapDomain & { name: string }> {
+): Promise<ZapRegistration & { name: string }> {
   const name = `nbos-${++made}`;
   const registered: Registered = { gatekeeper, log, refused: 0 };
   domains.set(name, registered);

@@ -1,6 +1,6 @@
-import { parseObject } from '../jupyter/fields.ts';
-import { isFromGuestClient } from '../jupyter/guest.ts';
+import { isFromGuestClient } from '../jupyter/guest-client.ts';
 import { encodeUtf8 } from '../jupyter/headers.ts';
+import { parseObject } from '../jupyter/json-fields.ts';
 import type { SubmitEntry } from './entries.ts';
 
 /** The client that has sent a cell. */
@@ -38,6 +38,6 @@ export function senderOf(submit: SubmitEntry): CellSender {
 }
 
 /** A notebook gets a new session with each page load, and `nbos exec` with each command. */
-export function isSameClient(a: CellSender, b: CellSender): boolean {
+export function isSameCellSender(a: CellSender, b: CellSender): boolean {
   return a.kind === b.kind && a.kind !== 'other' ? true : a.session === b.session;
 }

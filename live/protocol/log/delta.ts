@@ -119,7 +119,7 @@ const KINDS = ['definition', 'ambient', 'modules', 'names'];
 /** Id of the saved state that says in which directories the user's own modules are. */
 export const IMPORT_FOLDERS_UNIT_ID = 'ambient:import-folders';
 
-export function inLoadingOrder(units: readonly StateUnit[]): StateUnit[] {
+export function sortInLoadingOrder(units: readonly StateUnit[]): StateUnit[] {
   const rank = ({ id, kind }: StateUnit): number =>
     id === IMPORT_FOLDERS_UNIT_ID ? -2 : KINDS.indexOf(kind);
   return [...units].sort((a, b) => rank(a) - rank(b));
@@ -148,6 +148,6 @@ export function isIPythonResultName(name: string): boolean {
  * Whether a name in the saved state is a user's variable, rather than an IPython result such as
  * `Out[3]` or a description of process state such as "log handlers".
  */
-export function isVariable(name: string): boolean {
+export function isUserVariableName(name: string): boolean {
   return !isIPythonResultName(name) && !name.includes(' ');
 }

@@ -1,5 +1,5 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuHandoverWork } from '../../../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import type { ResourceVector } from '../../../core/state/resources.ts';
 import type { GracePeriod } from './grace-period.ts';
 
@@ -10,7 +10,7 @@ export const ENTRY_FORMAT = 1;
  * PYTHONHASHSEED of the Python processes that are started ahead of demand. A kernel must have this
  * seed to be able to use such a process.
  */
-export const POOLED_HASH_SEED = 0;
+export const PREWARM_PYTHON_HASH_SEED = 0;
 
 /** An entry of a kernel's Raft log. Comments name the types in capitals, such as START. */
 export type LogEntry =
@@ -21,9 +21,9 @@ export type LogEntry =
   | StateEntry
   | EndEntry
   | AbortEntry
-  | SavedEntry
+  | SavedToStoreEntry
   | ResetEntry
-  | AnnotateEntry;
+  | MetaUpdateEntry;
 
 export type LogEntryType = LogEntry['type'];
 
@@ -67,7 +67,7 @@ export interface KernelMeta {
   /** True if the gateway has shut the kernel down unasked. It then reopens with its variables. */
   wasAbandoned?: boolean;
   /** The named state that has the variables from before the kernel's last shutdown. */
-  shutdownState?: ShutdownState;
+  shutdownState?: ShutdownStateRef;
   /**
    * When the kernel's client left while cells kept running, in ms since the epoch. 0 or absent once
    * a client has reattached.
@@ -145,7 +145,7 @@ export interface KernelMeta {
 }
 
 /** Names the variables that a kernel had when it was shut down. */
-export interface ShutdownState {
+export interface ShutdownStateRef {
   /** Counts the kernel's shutdowns, from 1. */
   readonly number: number;
   /** When the state is deleted, in ms since the epoch. */
@@ -153,7 +153,7 @@ export interface ShutdownState {
 }
 
 /** The name by which `%undo` finds the state. */
-export function shutdownStateName({ number }: ShutdownState): string {
+export function shutdownStateName({ number }: ShutdownStateRef): string {
   return `shutdown-${number}`;
 }
 
@@ -256,11 +256,11 @@ export interface StartEntry {
    * How long the gateway waits for the executor's unresponsive host before giving up on the cell.
    */
   patience?: GracePeriod;
-  losses?: StartLosses;
+  losses?: LossesBeforeCellStart;
 }
 
 /** What the gateway knows of losses since the user's last cell. A new loss stops the cell. */
-export interface StartLosses {
+export interface LossesBeforeCellStart {
   /** Sentences on the losses that no host knows of, such as cells that the store lacked. */
   texts: readonly string[];
   /**
@@ -374,7 +374,7 @@ export interface CellTimings {
    * Work needed to give the cell its GPUs. Absent if no process was parked (moved off its GPUs),
    * restored or rebuilt.
    */
-  cards?: GpuHandoverWork;
+  cards?: GpuHandoverReport;
 }
 
 /** Why a cell was ended without a result. */
@@ -406,7 +406,7 @@ export interface AbortEntry {
 }
 
 /** Records that the kernel's variables as of log index `index` are saved in the object store. */
-export interface SavedEntry {
+export interface SavedToStoreEntry {
   v: 1;
   type: 'saved';
   index: number;
@@ -436,11 +436,11 @@ export interface ResetEntry {
   type: 'reset';
   epoch: number;
   /** Keeps the present variables as this state. Set when a notebook is reopened. */
-  keeps?: ShutdownState;
+  keeps?: ShutdownStateRef;
 }
 
 /** Updates KernelMeta, as when the notebook is renamed or the kernel is shut down or reopened. */
-export interface AnnotateEntry extends MutableKernelMeta {
+export interface MetaUpdateEntry extends MutableKernelMeta {
   v: 1;
   type: 'annotate';
 }
@@ -462,7 +462,7 @@ export interface MutableKernelMeta {
   replicas?: number;
   removedAt?: number;
   wasAbandoned?: boolean;
-  shutdownState?: ShutdownState;
+  shutdownState?: ShutdownStateRef;
   detachedAt?: number;
   keepsRunning?: boolean;
   followers?: readonly string[];
@@ -490,10 +490,10 @@ const OPTIONAL = [
 ] as const;
 
 /** The session type of a fork until it has its variables and its notebook. */
-export const UNFINISHED_FORK = 'unfinished-fork';
+export const UNFINISHED_FORK_SESSION_TYPE = 'unfinished-fork';
 
 /** An ANNOTATE entry that sets all mutable fields to their values in `meta`. */
-export function annotationOf(meta: KernelMeta): AnnotateEntry {
+export function metaUpdateEntryOf(meta: KernelMeta): MetaUpdateEntry {
   const { path, cwd, name, sessionType, jupyterSession, removedAt = 0, annotatedAt = 0 } = meta;
   const names = { path, cwd, name, sessionType, jupyterSession, removedAt, annotatedAt };
   const set = OPTIONAL.filter((key) => meta[key] !== undefined).map((key) => [key, meta[key]]);
@@ -583,6 +583,6 @@ export interface Blob {
 }
 
 /** The name under which a kernel takes turns and appears in reports. No real name has a slash. */
-export function scheduledUser({ userId, replayedUser }: KernelMeta): string {
+export function schedulingUserName({ userId, replayedUser }: KernelMeta): string {
   return replayedUser === undefined ? userId : `${userId}/${replayedUser}`;
 }

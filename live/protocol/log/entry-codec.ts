@@ -3,7 +3,7 @@ import type { Payload } from '../../../core/raft/index.ts';
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 import { parseInChunks, stringifyInChunks } from './chunked-json.ts';
 import { ENTRY_FORMAT, type LogEntry } from './entries.ts';
-import { firstInvalidField } from './entry-shapes.ts';
+import { firstInvalidField } from './entry-validation.ts';
 
 /** Serializes a kernel's log entry as the JSON payload of a Raft entry. */
 export function encodeEntry(entry: LogEntry): string {

@@ -6,14 +6,14 @@ export interface GracePeriod {
   readonly share: number;
 }
 
-export function gracePeriodOf(ms: number): GracePeriod {
+export function fixedGracePeriod(ms: number): GracePeriod {
   return { leastMs: ms, mostMs: ms, share: 0 };
 }
 
-export const GRACE_PERIOD = gracePeriodOf(3_000);
+export const DEFAULT_GRACE_PERIOD = fixedGracePeriod(3_000);
 
 /** For a cell that nothing could take over. Its host never pauses it. */
-export const ENDLESS_GRACE = gracePeriodOf(Number.MAX_SAFE_INTEGER);
+export const ENDLESS_GRACE = fixedGracePeriod(Number.MAX_SAFE_INTEGER);
 
 export function isEndless(gracePeriod: GracePeriod | undefined): boolean {
   return gracePeriod?.leastMs === ENDLESS_GRACE.leastMs;

@@ -7,7 +7,7 @@ type Table = ReadonlyMap<string, StateUnit>;
  * Most bytes that the undo history's inline blobs and file lists may add to a Raft snapshot. They
  * are limited because a snapshot is written in one piece.
  */
-export const HISTORY_TABLE_BYTES = 8 * 2 ** 20;
+export const MAX_HISTORY_SNAPSHOT_BYTES = 8 * 2 ** 20;
 
 /**
  * The byte budget for the undo history's past states. Data that a state shares with a state that is
@@ -17,7 +17,7 @@ export class HistoryBudget {
   readonly #units: Set<StateUnit>;
   readonly #hashes: Set<string>;
   #fileBytes: number;
-  #tableBytes = HISTORY_TABLE_BYTES;
+  #tableBytes = MAX_HISTORY_SNAPSHOT_BYTES;
 
   constructor({ bytes }: HistoryLimits, kept: readonly Table[]) {
     this.#fileBytes = bytes;

@@ -7,7 +7,7 @@ export interface HistoryCommand {
   readonly words: readonly string[];
 }
 
-export const HISTORY_MAGIC = /^%(undo|restore|states|keep)(?=$|[\s?])([^#]*)/;
+export const HISTORY_MAGIC_PATTERN = /^%(undo|restore|states|keep)(?=$|[\s?])([^#]*)/;
 /** A cheap pre-check, which works on a cell's code and on the JSON of an execute_request. */
 export const HISTORY_COMMAND_PRECHECK = /%(undo|restore|states|keep)/;
 
@@ -18,7 +18,7 @@ export function historyCommandOf(code: string): HistoryCommand | undefined {
     .split('\n')
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'));
-  const found = lines.length === 1 ? HISTORY_MAGIC.exec(lines[0]!) : null;
+  const found = lines.length === 1 ? HISTORY_MAGIC_PATTERN.exec(lines[0]!) : null;
   if (found === null) return undefined;
   return { name: found[1] as HistoryCommand['name'], words: found[2]!.match(/\S+/g) ?? [] };
 }

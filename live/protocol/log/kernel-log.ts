@@ -6,7 +6,7 @@ import type {
   KernelMeta,
   LogEntry,
   ResetEntry,
-  ShutdownState,
+  ShutdownStateRef,
   StartEntry,
   StateEntry,
   StateUnit,
@@ -14,16 +14,16 @@ import type {
   UnreplicatedVariable,
   YieldEntry,
 } from './entries.ts';
-import { type KernelLogState, readState, STATE_FORMAT } from './log-state.ts';
+import { type KernelLogState, STATE_FORMAT, validateSnapshotState } from './log-state.ts';
 import { pickPinFields } from './process-pins.ts';
 import { RecentRequests } from './recent-requests.ts';
-import { stopsLateArrivingCell, stopsQueue } from './stop-on-error.ts';
-import type { AppliedEntry, DecidedCell, OpenCell } from './summaries.ts';
+import { abortsQueuedCells, stopsLateArrivingCell } from './stop-on-error.ts';
+import type { AppliedEntrySummary, EndedCellSummary, UnfinishedCellSummary } from './summaries.ts';
 import { UndoHistory } from './undo-history.ts';
 import type { StateMetadata } from './undo-history-format.ts';
 
 /** How many finished or aborted cells the log remembers. */
-export const MAX_DECIDED_CELLS = 64;
+export const MAX_REMEMBERED_ENDED_CELLS = 64;
 /** How many recent requests the log remembers, to detect duplicates. */
 export const MAX_RECENT_REQUESTS = 4096;
 
@@ -35,7 +35,7 @@ const GOES_ON = /"stop_on_error"\s*:\s*false/;
 const UNCOUNTED = /"silent"\s*:\s*true|"store_history"\s*:\s*false/;
 
 /** A cell that is recorded in the kernel's log and has neither finished nor been aborted. */
-export interface LoggedCell {
+export interface UnfinishedLogCell {
   readonly submit: SubmitEntry;
   /** The START entry under which the cell is running, or undefined while the cell waits. */
   start: StartEntry | undefined;
@@ -55,7 +55,7 @@ export interface EntryApplyResult {
   /** False if the entry was ignored as conflicting, stale or duplicate. */
   readonly changed: boolean;
   /** Summary of the applied entry, to be sent to the gateway. */
-  readonly notice: AppliedEntry;
+  readonly notice: AppliedEntrySummary;
 }
 
 /**
@@ -79,11 +79,11 @@ export class KernelLogStateMachine {
   /** Highest sequence number of any finished cell's output messages, or -1 if there is none yet. */
   lastOutput = -1;
   /** The started cell, if any. */
-  running: LoggedCell | undefined;
+  running: UnfinishedLogCell | undefined;
   /** Waiting and running cells by cell number, in the order in which they were accepted. */
-  readonly open = new Map<number, LoggedCell>();
+  readonly open = new Map<number, UnfinishedLogCell>();
   /** The most recently finished or aborted cells, oldest first. */
-  decided: DecidedCell[] = [];
+  decided: EndedCellSummary[] = [];
   readonly history = new UndoHistory();
   readonly units: ReadonlyMap<string, StateUnit> = this.history.units;
   unreplicated: readonly UnreplicatedVariable[] = [];
@@ -124,7 +124,7 @@ export class KernelLogStateMachine {
   /** Applies the next committed entry. Never throws: an inapplicable entry is ignored. */
   apply(index: number, entry: LogEntry): EntryApplyResult {
     this.applied = index;
-    const done = (changed: boolean, notice: AppliedEntry): EntryApplyResult => {
+    const done = (changed: boolean, notice: AppliedEntrySummary): EntryApplyResult => {
       return { index, entry, changed, notice };
     };
     switch (entry.type) {
@@ -292,7 +292,7 @@ export class KernelLogStateMachine {
     }
     const isFirst = start !== undefined || this.open.keys().next().value === cell;
     this.#close(cell, submit, start, notice);
-    if (isFirst && stopsQueue(this.decided.at(-1)!))
+    if (isFirst && abortsQueuedCells(this.decided.at(-1)!))
       for (const behind of this.open.values()) behind.isStopped = true;
     // A kernel that has a process only while a cell runs (`visits`) resumes from the object store.
     // Mark its state as unsaved, so that the store learns that this cell has run.
@@ -330,7 +330,7 @@ export class KernelLogStateMachine {
     cell: number,
     { index, session, msgId, header, content }: SubmitEntry,
     start: StartEntry | undefined,
-    entry: DecidedCell['entry'],
+    entry: EndedCellSummary['entry'],
   ): void {
     this.open.delete(cell);
     if (this.running?.submit.cell === cell) this.running = undefined;
@@ -339,7 +339,7 @@ export class KernelLogStateMachine {
     const { applied: at } = this;
     const shown = index === undefined ? {} : { index };
     this.decided.push({ cell, ...shown, session, msgId, header, count, at, ...how, entry });
-    if (this.decided.length > MAX_DECIDED_CELLS) this.decided.shift();
+    if (this.decided.length > MAX_REMEMBERED_ENDED_CELLS) this.decided.shift();
   }
 
   #changeState({ epoch, executor, n, delta, history, count }: StateEntry): boolean {
@@ -396,7 +396,7 @@ export class KernelLogStateMachine {
   }
 
   /** Clears the variables and unnamed states. With `keeps`, the variables become that state. */
-  resetHistory(keeps: ShutdownState | undefined): void {
+  resetHistory(keeps: ShutdownStateRef | undefined): void {
     if (keeps && this.count > 0) this.history.keepForShutdown(keeps, this.count, this.condition);
     this.history.reset();
   }
@@ -407,7 +407,7 @@ export class KernelLogStateMachine {
   }
 
   /** Lists the waiting and running cells, oldest first, for reports to the gateway. */
-  openCells(): OpenCell[] {
+  openCells(): UnfinishedCellSummary[] {
     return [...this.open.values()].map(({ submit, start, isStopped }) => ({
       submit,
       isStopped,
@@ -458,7 +458,7 @@ export class KernelLogStateMachine {
 
   /** Rebuilds a log from any member's `state()`. Throws `format-version` or `log-corrupt`. */
   static from(value: unknown): KernelLogStateMachine {
-    const state = readState(value);
+    const state = validateSnapshotState(value);
     const log = new KernelLogStateMachine();
     const { meta, v: _v, open, requests, units, stateSeq, decided, history, ...plain } = state;
     Object.assign(log, { nextIndex: state.nextCell }, plain);
@@ -466,7 +466,7 @@ export class KernelLogStateMachine {
     log.decided = [...decided];
     log.#stateSeq = stateSeq;
     for (const { submit, start, yields = 0, isStopped = false } of open) {
-      const cell: LoggedCell = { submit, start: start ?? undefined, yields, isStopped };
+      const cell: UnfinishedLogCell = { submit, start: start ?? undefined, yields, isStopped };
       log.open.set(submit.cell, cell);
       if (start !== null) log.running = cell;
     }
@@ -488,7 +488,10 @@ function sameStart(a: StartEntry | undefined, b: StartEntry): boolean {
  * Whether `entry` is a retry of the END or ABORT that already ended the cell (`before`). Such a
  * retry is reported as successful.
  */
-function isRepeat(entry: EndEntry | AbortEntry, before: DecidedCell['entry'] | undefined): boolean {
+function isRepeat(
+  entry: EndEntry | AbortEntry,
+  before: EndedCellSummary['entry'] | undefined,
+): boolean {
   if (before === undefined || before.type !== entry.type) return false;
   if (before.type === 'end') return before.attempt === entry.attempt;
   return before.entry.attempt === entry.attempt && before.entry.epoch === entry.epoch;
@@ -498,7 +501,7 @@ function noticeOf(
   entry: EndEntry | AbortEntry,
   executor: number,
   won: boolean,
-): DecidedCell['entry'] {
+): EndedCellSummary['entry'] {
   if (entry.type === 'abort') return { type: 'abort', won, entry };
   const { cell, attempt, reply, lastOutput, timings } = entry;
   return { type: 'end', cell, attempt, won, executor, reply, lastOutput, timings };

@@ -7,9 +7,9 @@ import type {
   SubmitEntry,
   UnreplicatedVariable,
 } from './entries.ts';
-import { isDelta, isEntry, isKernelMeta } from './entry-shapes.ts';
+import { isDelta, isEntry, isKernelMeta } from './entry-validation.ts';
 import type { PinFields } from './process-pins.ts';
-import type { DecidedCell } from './summaries.ts';
+import type { EndedCellSummary } from './summaries.ts';
 import { isHistory, type StoredHistory } from './undo-history-format.ts';
 import { isArrayOf, isCount, isObject, isText, optional } from './value-checks.ts';
 
@@ -44,7 +44,7 @@ export interface KernelLogState extends PinFields {
     yields?: number;
     isStopped?: boolean;
   }[];
-  decided: readonly DecidedCell[];
+  decided: readonly EndedCellSummary[];
   requests: readonly (readonly [string, number])[];
   units: readonly StateUnit[];
   unreplicated: readonly UnreplicatedVariable[];
@@ -65,7 +65,7 @@ const COUNTS = [
 ];
 
 /** Validates the state from a snapshot. Throws `format-version` or `log-corrupt`. */
-export function readState(value: unknown): KernelLogState {
+export function validateSnapshotState(value: unknown): KernelLogState {
   if (!isObject(value)) throw corrupt('it is no object');
   assertSupportedVersion('the state of a kernel', value, STATE_FORMAT);
   if (value['v'] !== STATE_FORMAT) throw corrupt('it has no format version');

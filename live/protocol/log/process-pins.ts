@@ -172,7 +172,7 @@ export function isPinned(state: PinFields): boolean {
 }
 
 /** The highest `keepLevel` of the kernel's pins. */
-export function keepLevelOf(state: PinFields): number {
+export function maxPinKeepLevel(state: PinFields): number {
   return pinsOf(state).reduce((max, pin) => Math.max(max, rulesOf(pin).keepLevel ?? 0), 0);
 }
 
@@ -192,7 +192,7 @@ export function unsavedStateText(state: Held): string {
 }
 
 /** Describes everything that keeps the process: `unsavedStateReasons`, and then the caveats. */
-export function knownLosses(state: Held): string[] {
+export function lossesAndCaveats(state: Held): string[] {
   return [...unsavedStateReasons(state), ...caveatsOf(state)];
 }
 

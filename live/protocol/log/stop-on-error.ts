@@ -1,7 +1,7 @@
-import { readField } from '../jupyter/fields.ts';
 import { encodeUtf8 } from '../jupyter/headers.ts';
+import { readField } from '../jupyter/json-fields.ts';
 import type { AbortReason } from './entries.ts';
-import type { DecidedCell } from './summaries.ts';
+import type { EndedCellSummary } from './summaries.ts';
 
 /** ABORT reasons that do not stop the cells queued behind. */
 export const NON_STOPPING_ABORTS: ReadonlySet<AbortReason> = new Set([
@@ -10,7 +10,7 @@ export const NON_STOPPING_ABORTS: ReadonlySet<AbortReason> = new Set([
   'kernel-closed',
 ]);
 
-type Outcome = Pick<DecidedCell, 'entry' | 'goesOn'>;
+type Outcome = Pick<EndedCellSummary, 'entry' | 'goesOn'>;
 
 /** Whether the content of an execute_reply says that the cell failed. */
 export function isErrorReply(content: string): boolean {
@@ -32,7 +32,7 @@ export function isStoppedByLoss(content: string): boolean {
 }
 
 /** Whether this outcome of a kernel's first cell keeps the waiting cells from running. */
-export function stopsQueue({ entry, goesOn }: Outcome): boolean {
+export function abortsQueuedCells({ entry, goesOn }: Outcome): boolean {
   // `stop_on_error: false` is about the cell's own errors. The cells behind would meet the loss.
   if (goesOn) return entry.type === 'end' && isStoppedByLoss(entry.reply.content);
   return entry.type === 'end'
@@ -43,5 +43,7 @@ export function stopsQueue({ entry, goesOn }: Outcome): boolean {
 /** Whether a cell must not run that was sent behind this one, and arrives only after its end. */
 export function stopsLateArrivingCell(outcome: Outcome): boolean {
   const { entry } = outcome;
-  return stopsQueue(outcome) || (entry.type === 'abort' && entry.entry.reason === 'stop-on-error');
+  return (
+    abortsQueuedCells(outcome) || (entry.type === 'abort' && entry.entry.reason === 'stop-on-error')
+  );
 }

@@ -2,7 +2,7 @@ import type { AbortEntry, CellTimings, KernelMeta, SubmitEntry } from './entries
 import type { GracePeriod } from './grace-period.ts';
 
 /** A log entry summarized for the gateway, without state and request bodies. */
-export type AppliedEntry =
+export type AppliedEntrySummary =
   /** Summarizes a CREATE or ANNOTATE entry, with the kernel's resulting metadata. */
   | { type: 'create'; meta: KernelMeta }
   | { type: 'submit'; cell: number; session: string; msgId: string; duplicate: boolean }
@@ -38,7 +38,7 @@ export type AppliedEntry =
   | { type: 'other' };
 
 /** A waiting or running cell in a kernel's log, as reported to the gateway. */
-export interface OpenCell {
+export interface UnfinishedCellSummary {
   submit: SubmitEntry;
   /** Attempt number in the cell's START entry, or 0 while the cell waits. */
   attempt: number;
@@ -54,7 +54,7 @@ export interface OpenCell {
 }
 
 /** A finished or aborted cell, remembered so that a client that missed the reply can get it. */
-export interface DecidedCell extends Pick<SubmitEntry, 'cell' | 'index'> {
+export interface EndedCellSummary extends Pick<SubmitEntry, 'cell' | 'index'> {
   session: string;
   msgId: string;
   /**
@@ -66,11 +66,11 @@ export interface DecidedCell extends Pick<SubmitEntry, 'cell' | 'index'> {
   goesOn?: boolean;
   /** Log index of the entry that finished or aborted the cell. */
   at?: number;
-  entry: Extract<AppliedEntry, { type: 'end' | 'abort' }>;
+  entry: Extract<AppliedEntrySummary, { type: 'end' | 'abort' }>;
 }
 
 /** What the gateway knows of a kernel's undo history. */
-export interface HistoryReport {
+export interface UndoHistorySizeReport {
   /** Total size of the variable files that only the undo history needs, not the current state. */
   historyBytes?: number | undefined;
   hasNamedStates?: boolean | undefined;
@@ -79,11 +79,11 @@ export interface HistoryReport {
 }
 
 /** Picks the history's fields out of a larger report. */
-export function pickHistoryReport({
+export function pickUndoHistorySizeReport({
   historyBytes,
   hasNamedStates,
   unnamedBytes,
-}: HistoryReport): HistoryReport {
+}: UndoHistorySizeReport): UndoHistorySizeReport {
   return {
     ...(historyBytes && { historyBytes }),
     ...(hasNamedStates && { hasNamedStates }),

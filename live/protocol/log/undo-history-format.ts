@@ -1,7 +1,7 @@
 import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 import { type CellSender, SENDER_KINDS } from './cell-sender.ts';
 import type { Delta, HistoryLimits, StateUnit } from './entries.ts';
-import { isDelta, isHistoryLimits } from './entry-shapes.ts';
+import { isDelta, isHistoryLimits } from './entry-validation.ts';
 import { hasShape, isArrayOf, isCount, isText, optional } from './value-checks.ts';
 
 /**
@@ -84,7 +84,7 @@ export function isHistory(value: unknown): value is StoredHistory {
 }
 
 /** All groups of variables in a snapshot: the current groups, then those kept for `%undo`. */
-export function allUnits(state: {
+export function currentAndHistoryUnits(state: {
   readonly units: readonly StateUnit[];
   readonly history?: StoredHistory | undefined;
 }): StateUnit[] {

@@ -1,16 +1,16 @@
-import { BlobCounts } from './blob-counts.ts';
+import { BlobRefCounter } from './blob-ref-counter.ts';
 import { senderOf } from './cell-sender.ts';
-import { fileBlobsOf, isVariable } from './delta.ts';
+import { fileBlobsOf, isUserVariableName } from './delta.ts';
 import {
   type Delta,
   type HistoryLimits,
-  type SavedEntry,
-  type ShutdownState,
+  type SavedToStoreEntry,
+  type ShutdownStateRef,
   type StateUnit,
   type SubmitEntry,
   shutdownStateName,
 } from './entries.ts';
-import { HISTORY_TABLE_BYTES, HistoryBudget } from './history-budget.ts';
+import { HistoryBudget, MAX_HISTORY_SNAPSHOT_BYTES } from './history-budget.ts';
 import { pickPinFields } from './process-pins.ts';
 import {
   HISTORY_FORMAT,
@@ -52,7 +52,7 @@ export class UndoHistory {
   /** The cell that led to the current state. */
   head = EMPTY;
   limits: HistoryLimits = { states: 0, bytes: 0 };
-  readonly #counts = new BlobCounts();
+  readonly #counts = new BlobRefCounter();
 
   /** Total size of the variable files that only the undo history needs, not the current state. */
   get bytes(): number {
@@ -120,7 +120,7 @@ export class UndoHistory {
   }
 
   /** Keeps the current state for a notebook that is reopened after a shutdown. */
-  keepForShutdown(state: ShutdownState, count: number, condition: StateMetadata): void {
+  keepForShutdown(state: ShutdownStateRef, count: number, condition: StateMetadata): void {
     this.keep(shutdownStateName(state), count, condition);
     const kept = this.states.at(-1)!;
     kept.label = { ...kept.label, until: state.until };
@@ -164,7 +164,7 @@ export class UndoHistory {
     this.head = { ...this.head, changed };
     for (const id of dropped) this.#set(id, undefined);
     for (const unit of units) this.#set(unit.id, unit);
-    if (this.bytes > this.limits.bytes || this.#counts.pastTableBytes > HISTORY_TABLE_BYTES)
+    if (this.bytes > this.limits.bytes || this.#counts.pastTableBytes > MAX_HISTORY_SNAPSHOT_BYTES)
       this.trim(this.limits.bytes);
     this.#evictByNumber();
   }
@@ -299,7 +299,7 @@ export function changedNames(before: readonly StateUnit[], after: readonly State
   const namesOf = (units: readonly StateUnit[]): string[] =>
     units
       .flatMap(({ names }) => names)
-      .filter((name) => isVariable(name) && !/^__.*__$/.test(name));
+      .filter((name) => isUserVariableName(name) && !/^__.*__$/.test(name));
   const [old, now] = [new Set(namesOf(before)), new Set(namesOf(after))];
   const modules = new Set(namesOf(after.filter(({ kind }) => kind === 'modules')));
   const stays = (name: string): boolean => old.has(name) && now.has(name);
@@ -339,8 +339,8 @@ function valuesOf(
 export function planHistoryTrims<Kernel>(
   kernels: readonly (readonly [Kernel, number])[],
   bytes: number,
-): [Kernel, SavedEntry][] {
-  const trims: [Kernel, SavedEntry][] = [];
+): [Kernel, SavedToStoreEntry][] {
+  const trims: [Kernel, SavedToStoreEntry][] = [];
   let left = Math.ceil(bytes);
   for (const [kernel, has] of kernels) {
     if (left > 0 && has > 0)

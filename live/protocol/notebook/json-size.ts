@@ -71,7 +71,7 @@ export function fitsWhenIndented({ indented }: JsonSize, maxBytes: number): bool
  * Refuses a text whose parsing could exhaust the stack or the memory.
  * @throws NbosError file-too-large
  */
-export function checkParsable(json: Uint8Array): JsonSize {
+export function assertJsonSafeToParse(json: Uint8Array): JsonSize {
   const size = measureJson(json);
   if (size.depth > MAX_DEPTH)
     throw notebookTooLargeError(

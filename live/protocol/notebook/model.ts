@@ -67,11 +67,11 @@ function changeTexts(cells: unknown, change: (text: unknown) => unknown): void {
 }
 
 /** Turns the cells' texts into lists of lines, which keep the diffs of a file small. */
-export function splitTexts(cells: unknown): void {
+export function splitCellTextsIntoLines(cells: unknown): void {
   changeTexts(cells, (text) => (typeof text === 'string' ? splitIntoLines(text) : text));
 }
 
-export function joinTexts(cells: unknown): void {
+export function joinCellTextLines(cells: unknown): void {
   changeTexts(cells, (text) => (Array.isArray(text) ? text.join('') : text));
 }
 

@@ -42,14 +42,14 @@ export function fileIdAt(path: string): Promise<string> {
 }
 
 /** The file ids of a folder's first notebooks. */
-export async function notebookIdsIn(folder: string): Promise<string[]> {
+export async function notebookFileIdsIn(folder: string): Promise<string[]> {
   const names = await readdir(folder).catch(() => []);
   const notebooks = names.filter((name) => name.endsWith('.ipynb')).slice(0, MAX_BESIDE);
   return Promise.all(notebooks.map((name) => fileIdAt(join(folder, name))));
 }
 
 /** The ids of a notebook's first cells. Reads only the start, because outputs can be very large. */
-export async function cellIdsAt(path: string): Promise<string[]> {
+export async function readFirstCellIds(path: string): Promise<string[]> {
   const start = await text(createReadStream(path, { end: CELL_IDS_BYTES })).catch(none);
   return [...start.matchAll(/"id":\s*"([\w-]{1,64})"/g)].map(([, id]) => id!);
 }

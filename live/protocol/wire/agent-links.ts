@@ -1,10 +1,10 @@
 import type { Logger } from 'pino';
 import type { KeyPair } from '../keys/keys.ts';
 import type { KeyAuthorizer } from '../keys/zap-authentication.ts';
-import { HOST_ANSWER_TIMEOUT_MS } from '../limits.ts';
+import { HOST_ANSWER_TIMEOUT_MS } from '../limit-definitions.ts';
 import type { WireMessageHead } from './codec.ts';
 import type { InProcessTransport } from './in-process-transport.ts';
-import { type DeferredEndpoint, type LinkCounts, LinkServer } from './link-server.ts';
+import { type DeferredEndpoint, type LinkRejectionCounts, LinkServer } from './link-server.ts';
 import { agentMessageValidator } from './message-fields.ts';
 import type {
   AgentHello,
@@ -127,7 +127,7 @@ export class AgentLinks {
     return this.#server?.endpoint ?? this.#options.endpoint;
   }
 
-  get counts(): LinkCounts {
+  get counts(): LinkRejectionCounts {
     return this.#server?.counts ?? { refused: 0, dropped: 0 };
   }
 

@@ -1,6 +1,6 @@
-import { compactMessage } from '../jupyter/compact.ts';
 import { decodeUtf8 } from '../jupyter/headers.ts';
 import type { JupyterMessage } from '../jupyter/message.ts';
+import { packIntoOneBuffer } from '../jupyter/pack-message.ts';
 
 /** A message's JSON part. `t` names its kind, `rq` numbers a request and its answer. */
 export interface WireMessageHead {
@@ -88,5 +88,5 @@ export function framesToJupyterMessage(frames: readonly Uint8Array[]): JupyterMe
   const [header, parent, metadata, content] = frames;
   if (header === undefined || parent === undefined) return undefined;
   if (metadata === undefined || content === undefined) return undefined;
-  return compactMessage({ header, parent, metadata, content, buffers: frames.slice(4) });
+  return packIntoOneBuffer({ header, parent, metadata, content, buffers: frames.slice(4) });
 }

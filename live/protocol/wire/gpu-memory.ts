@@ -41,7 +41,7 @@ export type ParkingStatus =
 export const CUDA_SHIM_PENDING_TEXT = 'its trial has not ended yet';
 
 /** What a heartbeat says about the memory of a host's real GPUs. */
-export interface GpuReport {
+export interface HostGpuMemoryReport {
   readonly gpus: readonly GpuMemoryUse[];
   /** the largest outside programs of each GPU */
   readonly outsiders?: readonly (readonly ForeignGpuProcess[])[];

@@ -11,10 +11,10 @@ import {
   splitMessage,
 } from './chunking.ts';
 import type { MessageValidator, WireMessageHead } from './codec.ts';
+import { startIterationTimer } from './event-loop-timing.ts';
 import type { InProcessChannel, InProcessTransport } from './in-process-transport.ts';
-import { startIterationTimer } from './loop-iterations.ts';
 import { Outbox } from './outbox.ts';
-import { LINK_SLICE_MS, receiveAll } from './receive.ts';
+import { LINK_SLICE_MS, runReceiveLoop } from './receive-loop.ts';
 
 /** Settings and callbacks for an encrypted connection to the gateway or to another agent. */
 export interface LinkClientOptions {
@@ -142,7 +142,7 @@ export class LinkClient {
     });
     socket.events.on('connect:retry', () => void this.#checkFamily(current));
     socket.connect(this.#endpoint);
-    void receiveAll(
+    void runReceiveLoop(
       socket,
       (frames) => current() && this.#take(frames),
       log,

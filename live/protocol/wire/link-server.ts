@@ -6,7 +6,7 @@ import type { KeyPair } from '../keys/keys.ts';
 import {
   type KeyAuthorizer,
   registerZapDomain,
-  type ZapDomain,
+  type ZapRegistration,
 } from '../keys/zap-authentication.ts';
 import { needsIpv6 } from './addresses.ts';
 import {
@@ -16,15 +16,15 @@ import {
   splitMessage,
 } from './chunking.ts';
 import type { MessageValidator, WireMessageHead } from './codec.ts';
+import { startIterationTimer } from './event-loop-timing.ts';
 import type {
   InProcessChannel,
   InProcessReceiver,
   InProcessTransport,
 } from './in-process-transport.ts';
-import { startIterationTimer } from './loop-iterations.ts';
 import { WIRE_FORMAT } from './messages.ts';
 import { Outbox } from './outbox.ts';
-import { LINK_SLICE_MS, receiveAll } from './receive.ts';
+import { LINK_SLICE_MS, runReceiveLoop } from './receive-loop.ts';
 
 /** A further endpoint of a server, which stays closed until `isDue` first returns true. */
 export interface DeferredEndpoint {
@@ -58,7 +58,7 @@ export interface LinkServerOptions {
 }
 
 /** Counters of the connections and messages that a server has rejected. */
-export interface LinkCounts {
+export interface LinkRejectionCounts {
   /** Number of connections refused because the key was not allowed or the identity was false. */
   refused: number;
   /** Number of messages dropped, as when malformed or sent before the client's opening `hello`. */
@@ -83,7 +83,7 @@ export class LinkServer {
   readonly #deferredPoll: PeriodicTimer | undefined;
   readonly #socket: Router;
   readonly #options: LinkServerOptions;
-  readonly #domain: ZapDomain;
+  readonly #domain: ZapRegistration;
   readonly #outbox: Outbox;
   readonly #greeted = new Set<string>();
   readonly #takePieces = new Set<string>();
@@ -97,7 +97,7 @@ export class LinkServer {
   #closed = false;
   #hasDeferredFailed = false;
 
-  private constructor(options: LinkServerOptions, socket: Router, domain: ZapDomain) {
+  private constructor(options: LinkServerOptions, socket: Router, domain: ZapRegistration) {
     this.#options = options;
     this.#socket = socket;
     this.#domain = domain;
@@ -149,7 +149,7 @@ export class LinkServer {
       );
     }
     const server = new LinkServer(options, socket, domain);
-    void receiveAll(
+    void runReceiveLoop(
       socket,
       ([id, ...frames]) => server.#take(id!.toString('latin1'), frames),
       options.log,
@@ -175,7 +175,7 @@ export class LinkServer {
     }
   }
 
-  get counts(): LinkCounts {
+  get counts(): LinkRejectionCounts {
     const refused = this.#domain.refused + this.#refusedNear + this.#refusedHellos;
     return { refused, dropped: this.#dropped };
   }

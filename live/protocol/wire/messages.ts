@@ -1,8 +1,12 @@
 import type { RaftMessage } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
-import type { GpuHandoverWork, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
-import type { GrantRequest, HostEnvironment, KernelGrant } from '../grants/grant.ts';
-import type { HostSetup } from '../grants/host-setup.ts';
+import type { GpuHandoverReport, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type {
+  GrantRequest,
+  HostPrewarmEnvironment,
+  KernelRightsAndSecrets,
+} from '../grants/grant.ts';
+import type { HostSetupReport } from '../grants/host-setup.ts';
 import type {
   Delta,
   KernelMeta,
@@ -11,18 +15,27 @@ import type {
   UnreplicatedVariable,
 } from '../log/entries.ts';
 import type { PinFields } from '../log/process-pins.ts';
-import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
+import type {
+  AppliedEntrySummary,
+  EndedCellSummary,
+  UndoHistorySizeReport,
+  UnfinishedCellSummary,
+} from '../log/summaries.ts';
 import type { StateMetadata } from '../log/undo-history-format.ts';
 import type { BetweenCellGpuReason } from './between-cell-gpu.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
-import type { GpuReport } from './gpu-memory.ts';
-import type { LeadershipRequest, LeaderVoteAnswer, SealedGatewayState } from './leadership.ts';
+import type {
+  LeadershipRequest,
+  LeaderVoteAnswer,
+  SealedGatewayState,
+} from './gateway-leadership.ts';
+import type { HostGpuMemoryReport } from './gpu-memory.ts';
 import type { PortForwardAnswer, PortForwardOperation } from './port-forward.ts';
 import type { HelperProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
-import type { UserLimits, UserLoad } from './user-load.ts';
+import type { UserLimits, UserResourceUsage } from './user-load.ts';
 
-export type { AppliedEntry, DecidedCell, OpenCell };
+export type { AppliedEntrySummary, EndedCellSummary, UnfinishedCellSummary };
 
 /**
  * Version of the protocol between gateway and agents, and among agents. A message is a JSON head,
@@ -90,9 +103,15 @@ export type GatewayRequest =
       member: number;
       to: string;
       hosts: readonly string[];
-    } & ForkSource)
+    } & ForkPointOptions)
   /** Gives a replica another notebook's variables, for the `%restore` in the cell that it runs next. */
-  | { t: 'lend-variables'; kernel: string; member: number; cell: number; state: BorrowedVariables }
+  | {
+      t: 'lend-variables';
+      kernel: string;
+      member: number;
+      cell: number;
+      state: OtherNotebookVariables;
+    }
   /**
    * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
    * the whole kernel has ended, not just this replica. The only log of a kernel that goes on
@@ -165,18 +184,18 @@ interface Answers {
   follow: LeaderVoteAnswer;
   'kept-state': SealedGatewayState | undefined;
   /** undefined from agents of version 0.1 */
-  'save-replica': SaveAnswer | undefined;
+  'save-replica': SaveCheckAnswer | undefined;
   /** undefined from agents of version 0.2 */
-  'flush-replica': StateReport | undefined;
+  'flush-replica': SavedStateReport | undefined;
   /** a report if the process stays because of `keepLevel` */
-  'rest-replica': StateReport | undefined;
+  'rest-replica': SavedStateReport | undefined;
   'fork-replica': ForkedState;
   'lend-variables': undefined;
   'restore-replica': RestoreAnswer;
   /** undefined if the store lacks the kernel */
-  'stored-kernel': StoredKernel | undefined;
+  'stored-kernel': StoredKernelSummary | undefined;
   'see-workspace': WorkspaceProbeAnswer;
-  'describe-setup': HostSetup;
+  'describe-setup': HostSetupReport;
   'read-log': LogLines;
   'suspend-cell': SuspendAnswer;
   'resume-cell': ResumeAnswer;
@@ -191,7 +210,7 @@ export type RequestOf<Kind extends RequestKind> = GatewayRequest & { t: Kind };
 export type AnswerTo<Kind extends RequestKind> = (Answers &
   Record<Exclude<RequestKind, keyof Answers>, void>)[Kind];
 
-export type ForkSource = Pick<ForkRequest, 'at' | 'force'>;
+export type ForkPointOptions = Pick<ForkRequest, 'at' | 'force'>;
 
 /** A fork's variables, and the execution count that it continues from. */
 export interface ForkedState extends Pick<ForkAnswer, 'when' | 'lastCell' | 'notes'> {
@@ -204,7 +223,7 @@ export interface ForkedState extends Pick<ForkAnswer, 'when' | 'lastCell' | 'not
 }
 
 /** Another notebook's variables. Their blobs are on the hosts of the kernel that borrows them. */
-export interface BorrowedVariables extends Pick<ForkedState, 'when' | 'runningCell'> {
+export interface OtherNotebookVariables extends Pick<ForkedState, 'when' | 'runningCell'> {
   units: readonly StateUnit[];
   condition: StateMetadata;
 }
@@ -226,7 +245,7 @@ export interface ResumeAnswer {
   isResumed: boolean;
   /** Neighbours keep the memory that the cell needs on its shared GPU, so it stays suspended. */
   lacksRoom?: true;
-  cards?: GpuHandoverWork | undefined;
+  cards?: GpuHandoverReport | undefined;
 }
 
 /** Parameters for recreating a kernel's log from the store. */
@@ -265,7 +284,7 @@ export interface RestoreAnswer extends RestoreOrigin {
 }
 
 /** The facts about a kernel that are known even when only the store has it. */
-export type StoredKernel = Pick<
+export type StoredKernelSummary = Pick<
   KernelReport,
   'meta' | 'applied' | 'epoch' | 'executor' | 'nextCell' | 'nextIndex' | 'nextAttempt' | 'count'
 > &
@@ -315,7 +334,7 @@ export type AgentFault =
 // Gateway → agent, without an answer.
 
 /** Values of the options that hosts read, by name. */
-export type HostOptions = Readonly<Record<string, number>>;
+export type HostOptionValues = Readonly<Record<string, number>>;
 
 /** A one-way message from the gateway to a host's agent. */
 export type GatewayNotification =
@@ -329,18 +348,18 @@ export type GatewayNotification =
       hosts: readonly HostAddress[];
       revoked?: readonly string[];
       grants?: true;
-      options?: HostOptions;
+      options?: HostOptionValues;
     }
   /**
    * The answer to `want-grant`: either the rights and secrets for a new kernel process (`grant`),
    * or the reason why the process may not start (`refusal`).
    */
-  | { t: 'grant'; id: number; grant?: KernelGrant; refusal?: string }
+  | { t: 'grant'; id: number; grant?: KernelRightsAndSecrets; refusal?: string }
   /**
    * Lists the kernel environments for which the host should pull images and start processes in
    * advance. Sent when the agent connects, and on every change.
    */
-  | { t: 'environments'; all: readonly HostEnvironment[] }
+  | { t: 'environments'; all: readonly HostPrewarmEnvironment[] }
   /** Sets a user's limits on a host that has reported that user's load. */
   | { t: 'user-limits'; user: string; limits: UserLimits }
   /**
@@ -387,7 +406,7 @@ export type OutputFlowMark = { t: 'output-mark'; bytes: number };
 /** The memory that a host's kernels draw on: the machine's, or a cgroup's if that has less left. */
 export interface HostMemoryReport {
   /** The users who have processes. Absent unless the host gives each user a cgroup. */
-  users?: readonly UserLoad[];
+  users?: readonly UserResourceUsage[];
   /** Identifies the machine or cgroup. Hosts that share its memory report the same value. */
   pool: string;
   totalMb: number;
@@ -396,14 +415,14 @@ export interface HostMemoryReport {
 }
 
 /** The most bytes of an agent's log in one answer. */
-export const MAX_LOG_BYTES = 1 << 17;
+export const MAX_LOG_ANSWER_BYTES = 1 << 17;
 
 /** Whole lines of an agent's log. */
 export interface LogLines {
   text: string;
   /** The position after these lines. Only the agent interprets it. */
   next: string;
-  /** Lines were skipped, because their file is gone or one exceeds `MAX_LOG_BYTES`. */
+  /** Lines were skipped, because their file is gone or one exceeds `MAX_LOG_ANSWER_BYTES`. */
   hasGap?: true;
 }
 
@@ -444,7 +463,7 @@ export type AgentNotification =
       /** The host's GPUs that should get no new cells. Absent when all GPUs are healthy. */
       unfitGpus?: readonly UnfitGpu[];
       /** Sent by hosts with real GPUs. */
-      gpuReport?: GpuReport;
+      gpuReport?: HostGpuMemoryReport;
       /** the GPU driver's error while the agent cannot query it; absent before 0.8.0 */
       driverError?: string;
       /** The hosts from which this one gets no messages. Absent if none. */
@@ -472,7 +491,7 @@ export type AgentNotification =
    * cell's SUBMIT and START entries usually travel in the answer to their proposal, so only the END
    * entry needs a separate message.
    */
-  | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntry }
+  | { t: 'applied'; kernel: string; member: number; index: number; entry: AppliedEntrySummary }
   /**
    * The replica chosen to run a cell declined before running any code, for example for lack of a
    * GPU. Every replica sends this once the YIELD entry commits, and the gateway uses the first.
@@ -507,7 +526,7 @@ export type AgentNotification =
    */
   | { t: 'from-kernel'; kernel: string; member: number; channel: 'shell' | 'control' | 'stdin' }
   | { t: 'lost-quorum'; kernel: string; member: number }
-  | ({ t: 'kernel-state'; kernel: string; savedMs: number } & StateReport);
+  | ({ t: 'kernel-state'; kernel: string; savedMs: number } & SavedStateReport);
 
 /**
  * The result of comparing a kernel's variables with a copy loaded in another process. `skipped`: no
@@ -519,7 +538,7 @@ export type VerificationStatus = 'pending' | 'passed' | 'skipped' | 'failed';
  * How much of a kernel's state is saved. Only the replica that runs the cells knows `unloaded`,
  * `verification` and the facts about its process.
  */
-export interface StateReport extends PinFields, HistoryReport, HelperProcessFacts {
+export interface SavedStateReport extends PinFields, UndoHistorySizeReport, HelperProcessFacts {
   unreplicated: readonly UnreplicatedVariable[];
   stateBytes: number;
   /** a saved variable that the process could not load, with the error */
@@ -561,7 +580,7 @@ export interface AgentHello {
   /** The agent answers `read-log`. Only joined hosts with a log file do. */
   offersLog?: boolean;
   /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */
-  gpuReport?: GpuReport;
+  gpuReport?: HostGpuMemoryReport;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */
   workspace?: string;
   /** URL of the agent's object store without secrets, or 'none'. */
@@ -657,12 +676,12 @@ export interface ReplicaHeartbeat {
  * The answer to `save-replica`: whether the agent verified the saved state by listing its objects
  * or by reading them back.
  */
-export interface SaveAnswer {
+export interface SaveCheckAnswer {
   checked: 'listed' | 'read-back';
 }
 
 /** All that an agent knows of a kernel. A restarted gateway rebuilds its state from these. */
-export interface KernelReport extends ReplicaHeartbeat, StateReport {
+export interface KernelReport extends ReplicaHeartbeat, SavedStateReport {
   meta: KernelMeta;
   members: readonly MemberAddress[];
   leader: number;
@@ -680,9 +699,9 @@ export interface KernelReport extends ReplicaHeartbeat, StateReport {
   /** When the kernel's latest cell started, in ms since the epoch. */
   activeAt?: number;
   /** Cells that are in the Raft log but have neither ended nor been aborted, oldest first. */
-  open: readonly OpenCell[];
+  open: readonly UnfinishedCellSummary[];
   /** The latest cells that ended or were aborted, at most 64, for clients that missed the reply. */
-  decided: readonly DecidedCell[];
+  decided: readonly EndedCellSummary[];
   outputs: { first: number; next: number; seen: number; replied?: number };
 }
 

@@ -22,4 +22,4 @@ export interface PortForwardAnswer {
 export const PORT_FORWARD_TIMEOUT_MS = 20_000;
 
 /** A connection to this port yields the kernel's listening ports as JSON; see `port_bridge.py`. */
-export const LISTING_PORT = 0;
+export const LIST_PORTS_PSEUDO_PORT = 0;

@@ -5,7 +5,7 @@ export interface UserLimits {
 }
 
 /** What one user's processes take of a host. */
-export interface UserLoad {
+export interface UserResourceUsage {
   readonly user: string;
   /** Without cached files and parked GPU memory. */
   readonly memoryMb: number;

@@ -6,7 +6,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostsText } from '../../../cli/live/inspect/status-text.ts';
 import { installSuccessText } from '../../../cli/live/install/actions.ts';
-import { registerRunningSystem, runningSystems } from '../../../live/client/running-systems.ts';
+import {
+  listRunningGateways,
+  registerRunningGateway,
+} from '../../../live/client/running-systems.ts';
 import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/protocol/exit-diagnosis.ts';
 import { FakeGateway, kernelStatus, TOKEN } from '../../live/client/fake-gateway.ts';
 import { inFolder } from '../nbos.ts';
@@ -268,25 +271,25 @@ test('without NBOS_URL the newest running system of the user is found', () =>
     writeFileSync(join(folder, 'dead.json'), JSON.stringify(dead));
     writeFileSync(join(folder, 'damaged.json'), '{');
     const system = { v: 1 as const, url: gateway.url, token: TOKEN, pid: process.pid, data: dir };
-    const withdraw = registerRunningSystem(
+    const withdraw = registerRunningGateway(
       folder,
       system.pid,
     )({ ...system, startedAt: Date.now() });
     assert.is(statSync(join(folder, `${process.pid}.json`)).mode & 0o777, 0o600);
     assert.match(await works(['hosts'], env), /^h1\s+up/m);
     assert.equal(
-      runningSystems(folder).map(({ url }) => url),
+      listRunningGateways(folder).map(({ url }) => url),
       [gateway.url],
     );
     const other = { ...system, url: 'http://127.0.0.1:1', pid: process.ppid, startedAt: 1 };
-    const withdrawOther = registerRunningSystem(folder, other.pid)(other);
+    const withdrawOther = registerRunningGateway(folder, other.pid)(other);
     const { status, stderr } = await runNbos(['hosts'], env);
     assert.is(status, 0);
     assert.match(stderr, `${gateway.url} was started last and is used;`);
     assert.match(stderr, 'set NBOS_URL for another: http://127.0.0.1:1');
     withdrawOther();
     withdraw();
-    assert.equal(runningSystems(folder), []);
+    assert.equal(listRunningGateways(folder), []);
   }));
 
 test('explain and recover report a shortage of hosts', async () => {

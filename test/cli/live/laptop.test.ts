@@ -7,8 +7,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findKernelByName } from '../../../live/client/admin-client.ts';
-import { findSystem } from '../../../live/client/running-systems.ts';
-import { ServedJupyterLab } from '../../../live/gateway/server/lab/lab.ts';
+import { findGatewayAddress } from '../../../live/client/running-systems.ts';
+import { ServedJupyterLab } from '../../../live/gateway/server/lab/served-jupyterlab.ts';
 import type { KernelStatus } from '../../../live/protocol/api/admin-types.ts';
 import { type Served, served } from '../../live/gateway/server/http-server.ts';
 import { PROGRAM } from '../../support/program.ts';
@@ -36,15 +36,15 @@ test('a login is stored privately, outlives a wrong one, and serves only its own
   assert.match((await logIn(http.token)).stdout, 'as admin');
   assert.match((await logIn('wrong')).stderr, 'does not accept this token');
   assert.is(statSync(join(HOME, 'nbos/login.json')).mode & 0o777, 0o600);
-  assert.equal(findSystem(env), { url: http.server.url, token: http.token });
-  assert.is(findSystem({ ...env, NBOS_URL: http.server.url }).token, http.token);
-  assert.is(findSystem({ ...env, NBOS_URL: `${http.server.url}/other` }).token, '');
+  assert.equal(findGatewayAddress(env), { url: http.server.url, token: http.token });
+  assert.is(findGatewayAddress({ ...env, NBOS_URL: http.server.url }).token, http.token);
+  assert.is(findGatewayAddress({ ...env, NBOS_URL: `${http.server.url}/other` }).token, '');
 });
 
 test("a login takes the address from JupyterLab's page", async () => {
   for (const path of ['lab', 'lab/workspaces/auto-x/tree/ann/lab/a.ipynb?reset']) {
     assert.match((await logIn(http.token, path)).stdout, `logged in to ${http.server.url} as`);
-    assert.is(findSystem(env).url, http.server.url);
+    assert.is(findGatewayAddress(env).url, http.server.url);
   }
 });
 

@@ -4,8 +4,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { startupMessage } from '../../../live/launch/startup-message.ts';
 import { writeClusterFile } from '../../../live/site/cluster-file.ts';
+import { buildClusterFile } from '../../../live/site/resolve-cluster-settings.ts';
 import type { Settings } from '../../../live/site/settings.ts';
-import { buildClusterFile } from '../../../live/site/system-options.ts';
 import { nbosHere, works } from '../../cli/here.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 

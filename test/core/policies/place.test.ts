@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { batchFcfsPolicy } from '../../../core/policies/batch-fcfs.ts';
 import type { Place, Policy } from '../../../core/policies/policy.ts';
-import { vectorForGpus } from '../../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
 import bestFit from '../../../experiments/examples/policies/best-fit.ts';
 import fgd from '../../../experiments/examples/policies/fgd.ts';
 import tiresias from '../../../experiments/examples/policies/tiresias.ts';
@@ -21,7 +21,7 @@ const HOUR_MS = 3_600_000;
 /** Runs jobs of two hours, which arrive together, on one host of each type. */
 async function run(policy: Policy, gpuMillis: number[], ...types: object[]): Promise<RunSummary> {
   const builder = new TraceBuilder();
-  for (const [at, shape] of gpuMillis.map(vectorForGpus).entries()) {
+  for (const [at, shape] of gpuMillis.map(defaultResourcesForGpus).entries()) {
     const session = builder.addSession({ id: `j${at}`, startMs: 0, endMs: 2 * HOUR_MS });
     builder.addCell({ session, submitMs: 0, durationMs: 2 * HOUR_MS, shape });
   }

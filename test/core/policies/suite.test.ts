@@ -5,7 +5,11 @@ import { POLICIES } from '../../../core/policies/index.ts';
 import type { Policy, PolicyParts } from '../../../core/policies/policy.ts';
 import { reservationPolicy } from '../../../core/policies/reservation.ts';
 import { sharedPolicy } from '../../../core/policies/shared.ts';
-import { policyChecks, runPolicyCheck, runPolicySuite } from '../../../sim/policy-suite.ts';
+import {
+  policyCheckNames,
+  runPolicyCheck,
+  runPolicySuite,
+} from '../../../sim/policy-conformance.ts';
 
 for (const policy of Object.values(POLICIES))
   test(`${policy.name} passes the shared suite`, async () => {
@@ -68,7 +72,7 @@ test('the suite finds defaults under which nothing can run', async () => {
 });
 
 test('the suite finds thresholds that a heavy cell can never meet', async () => {
-  const check = policyChecks().find((name) => name.includes('starves'))!;
+  const check = policyCheckNames().find((name) => name.includes('starves'))!;
   const faultOf = async (gpu: NonNullable<Policy['gpu']>) =>
     (await runPolicyCheck({ ...sharedPolicy, gpu }, check)).fault;
   assert.match(

@@ -8,8 +8,8 @@ import { startAgent } from '../../../live/agent/agent.ts';
 import type {
   Agent,
   AgentOptions,
+  AgentReplicaDependencies,
   NewReplicaOptions,
-  ReplicaParts,
 } from '../../../live/agent/agent-options.ts';
 import type { ReplicaHandle } from '../../../live/agent/interfaces.ts';
 import type { KernelRuntime, RuntimeFactory } from '../../../live/agent/kernel/runtime.ts';
@@ -57,13 +57,13 @@ export class PaperReplica implements ReplicaHandle {
   resume = async () => ({ isResumed: false });
   readonly kernel: string;
   readonly member: number;
-  readonly parts: ReplicaParts;
+  readonly parts: AgentReplicaDependencies;
   readonly said: string[] = [];
   readonly runtime: KernelRuntime;
   ticks = 0;
   isBusy = false;
 
-  constructor(parts: ReplicaParts, member: number, meta: KernelMeta) {
+  constructor(parts: AgentReplicaDependencies, member: number, meta: KernelMeta) {
     this.parts = parts;
     this.kernel = parts.kernel;
     this.member = member;
@@ -71,7 +71,7 @@ export class PaperReplica implements ReplicaHandle {
   }
 
   static async open(
-    parts: ReplicaParts,
+    parts: AgentReplicaDependencies,
     fresh: NewReplicaOptions | undefined,
   ): Promise<PaperReplica> {
     if (fresh === undefined) {

@@ -4,20 +4,20 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
-import { spillInlineBlobs } from '../../../live/agent/kernel/state/state-files.ts';
+import { ReplicatedBlobStore } from '../../../live/agent/blobs/blobs.ts';
+import { spillInlineBlobs } from '../../../live/agent/kernel/state/state-update-blobs.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
+import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
 import {
   type SaveSchedulerDependencies,
   StoreSaveScheduler,
-} from '../../../live/agent/replica/saving.ts';
-import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
+} from '../../../live/agent/replica/store-save-scheduler.ts';
 import type { StateUnit } from '../../../live/protocol/log/entries.ts';
 import { beginCell, NO_CHANGE } from '../protocol/log/logged-cells.ts';
 
 const HASH = 'a'.repeat(64);
 const root = mkdtempSync(join(tmpdir(), 'nbos-collect-'));
-const blobs = new PeerBlobs('h1', root, () => false, pino({ level: 'silent' }));
+const blobs = new ReplicatedBlobStore('h1', root, () => false, pino({ level: 'silent' }));
 test.after(() => rmSync(root, { recursive: true }));
 
 async function tableOf(kernel: string): Promise<[ReplicaStateTable, string]> {

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
-import { CHUNK_BYTES, type SendToPeer } from '../../../live/agent/blobs/sender.ts';
+import { ReplicatedBlobStore } from '../../../live/agent/blobs/blobs.ts';
+import { BLOB_CHUNK_BYTES, type SendToPeer } from '../../../live/agent/blobs/sender.ts';
 import { eventually } from '../protocol/wire/eventually.ts';
 
 test("a kernel's file is sent while the many files of its neighbour are under way", async () => {
@@ -20,7 +20,7 @@ test("a kernel's file is sent while the many files of its neighbour are under wa
     return true;
   };
   const limits = { link: false, blobStallMs: 600_000 };
-  const blobs = new PeerBlobs('h1', root, carry, pino({ level: 'silent' }), limits);
+  const blobs = new ReplicatedBlobStore('h1', root, carry, pino({ level: 'silent' }), limits);
   const replicate = async (kernel: string, length: number): Promise<void> => {
     await blobs.prepare(kernel);
     const hashes = Array.from({ length }, (_, at) => String(at).padStart(64, '0'));
@@ -46,7 +46,7 @@ for (const [short, away, copied] of [
 ] as [string[], string, string[]][])
   test(`with ${short} short of disk and ${away || 'none'} away, copies go to ${copied}`, async () => {
     const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
-    const file = { hash: '0'.repeat(64), bytes: 2 * CHUNK_BYTES, mac: '' };
+    const file = { hash: '0'.repeat(64), bytes: 2 * BLOB_CHUNK_BYTES, mac: '' };
     const sentTo = new Set<string>();
     const carry: SendToPeer = (host, message) => {
       if (host === away) return false;
@@ -57,7 +57,9 @@ for (const [short, away, copied] of [
       setImmediate(() => blobs.take(host, { t: 'wanted-blobs', id, missing, spareBytes }, []));
       return true;
     };
-    const blobs = new PeerBlobs('h1', root, carry, pino({ level: 'silent' }), { link: false });
+    const blobs = new ReplicatedBlobStore('h1', root, carry, pino({ level: 'silent' }), {
+      link: false,
+    });
     try {
       await blobs.prepare('k');
       writeFileSync(join(blobs.directory('k'), file.hash), Buffer.alloc(file.bytes, 1));

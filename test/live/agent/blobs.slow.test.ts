@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { moveSpooledBlobs } from '../../../live/agent/kernel/state/spooled-blobs.ts';
-import { markVerifiedBlobs } from '../../../live/agent/kernel/state/state-files.ts';
+import { markVerifiedBlobs } from '../../../live/agent/kernel/state/state-update-blobs.ts';
 import type { Blob } from '../../../live/protocol/log/entries.ts';
 import { eventually } from '../protocol/wire/eventually.ts';
 import { type LinkedHost, type LinkedHosts, linkedHosts } from './linked-hosts.ts';

@@ -5,9 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { HostBlobStore, LogStore, StoredGroup } from '../../../live/agent/interfaces.ts';
-import { restoreGroup } from '../../../live/agent/raft/restore.ts';
-import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
+import type {
+  HostBlobStore,
+  RaftLogStore,
+  StoredRaftGroup,
+} from '../../../live/agent/interfaces.ts';
+import { restoreGroupFromStore } from '../../../live/agent/raft/restore-from-store.ts';
+import { HostStoreSaver } from '../../../live/agent/saving/host-saver.ts';
 import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import { fileBlobsOf } from '../../../live/protocol/log/delta.ts';
@@ -29,7 +33,7 @@ class Host implements SavableReplica {
   readonly name: string;
   readonly steps: SteppedStore;
   readonly store: KernelStore;
-  readonly saver: HostSaver;
+  readonly saver: HostStoreSaver;
   log = new KernelLogStateMachine();
   /** indexes that its saver has told its log of, by generation */
   readonly told: { generation: number; index: number }[] = [];
@@ -46,7 +50,7 @@ class Host implements SavableReplica {
       ensure: async () => undefined,
     };
     const say = (): void => undefined;
-    this.saver = new HostSaver({
+    this.saver = new HostStoreSaver({
       store: this.store,
       blobs: blobs as HostBlobStore,
       log: { info: say, warn: say },
@@ -102,12 +106,12 @@ class Host implements SavableReplica {
 
   /** The kernel goes on here with what the store has. False when that was not to be. */
   async restore(): Promise<boolean> {
-    let made: StoredGroup | undefined;
+    let made: StoredRaftGroup | undefined;
     const logs = {
-      create: async (_kernel: string, group: StoredGroup): Promise<void> => {
+      create: async (_kernel: string, group: StoredRaftGroup): Promise<void> => {
         made = group;
       },
-    } as unknown as LogStore;
+    } as unknown as RaftLogStore;
     const beginning = {
       meta: { ...metaOf(K), name: this.name },
       member: 2,
@@ -123,7 +127,7 @@ class Host implements SavableReplica {
       fetch: (files: Parameters<typeof readAll>[1]) => readAll(this.store, files),
     };
     try {
-      this.base = (await restoreGroup(ground, this.store, beginning)).index;
+      this.base = (await restoreGroupFromStore(ground, this.store, beginning)).index;
     } catch (error) {
       assert.is((error as { code?: string }).code, 'change-refused', String(error));
       return false;

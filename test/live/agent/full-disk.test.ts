@@ -4,13 +4,13 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { RaftEntry } from '../../../core/raft/index.ts';
-import { spareBytesOf } from '../../../live/agent/blobs/spare-disk.ts';
+import { maxSaveBytesOfDisk } from '../../../live/agent/blobs/spare-disk.ts';
 import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import {
   DiskFullOverflowFile,
   type LevelDbOperation,
 } from '../../../live/agent/raft/overflow-file.ts';
-import { DiskReserve, withDiskReserve } from '../../../util/files/disk-reserve.ts';
+import { DiskBallast, retryWithDiskBallast } from '../../../util/files/disk-ballast.ts';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { missingPython } from '../../system/e2e/parts.ts';
 import { fill, MB, missingCgroup, smallDisk } from '../../system/e2e/small-machine.ts';
@@ -21,10 +21,10 @@ const log = pino({ level: 'silent' });
 
 test('the reserve is released in steps to a write that finds the disk full', async () => {
   const folder = scratchFolder();
-  const reserve = new DiskReserve(folder, 4 * MB);
+  const reserve = new DiskBallast(folder, 4 * MB);
   writeFileSync(reserve.file, Buffer.alloc(4 * MB));
   const write = (bytes: number) =>
-    withDiskReserve(join(folder, 'file'), async () => {
+    retryWithDiskBallast(join(folder, 'file'), async () => {
       if (4 * MB - reserve.bytes >= bytes) return 'written';
       throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
     }).catch((error: Error) => error.message);
@@ -43,7 +43,7 @@ const SAVES = [
 
 test("the agent leaves the users' share of the disk free", () => {
   for (const [blocks, bavail, mb] of SAVES)
-    assert.is(Math.round(spareBytesOf({ blocks, bavail, bsize: MB }) / MB), mb);
+    assert.is(Math.round(maxSaveBytesOfDisk({ blocks, bavail, bsize: MB }) / MB), mb);
 });
 
 testWithPart(test, missingPython, "the helper leaves the users' share too", async () => {

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import type { RaftMessage } from '../../../core/raft/index.ts';
-import { type BlobLimits, PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
+import { type BlobLimits, ReplicatedBlobStore } from '../../../live/agent/blobs/blobs.ts';
 import type { ForwardedEntriesReply } from '../../../live/agent/interfaces.ts';
-import { LinkFaults } from '../../../live/agent/links/faults.ts';
+import { LinkFaultInjector } from '../../../live/agent/links/faults.ts';
 import { PeerLinks } from '../../../live/agent/links/peers.ts';
 import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
 import type { LogEntry } from '../../../live/protocol/log/entries.ts';
@@ -15,8 +15,8 @@ import { eventually } from '../protocol/wire/eventually.ts';
 export interface LinkedHost {
   host: string;
   links: PeerLinks;
-  blobs: PeerBlobs;
-  faults: LinkFaults;
+  blobs: ReplicatedBlobStore;
+  faults: LinkFaultInjector;
   address: HostAddress;
   /** Raft messages heard, by group */
   raft: { kernel: string; message: RaftMessage }[];
@@ -70,7 +70,7 @@ async function linkedHost(
   const keys = await loadOrCreateKeyPair(folder, host);
   await allowKey(folder, host, keys.publicKey);
   const log = pino({ level: process.env['NBOS_LOG'] ?? 'silent' });
-  const faults = new LinkFaults((error) => log.error(error));
+  const faults = new LinkFaultInjector((error) => log.error(error));
   const made = {
     host,
     faults,
@@ -98,7 +98,7 @@ async function linkedHost(
   });
   made.links = links;
   made.answer = () => Promise.resolve({ ok: false, code: 'unknown-kernel', leader: '' });
-  made.blobs = new PeerBlobs(
+  made.blobs = new ReplicatedBlobStore(
     host,
     made.folder!,
     (to, message, frames) => {

@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { availableHostMemory } from '../../../live/agent/supervisor/available-memory.ts';
-import { MemoryBudget } from '../../../live/agent/supervisor/memory-budget.ts';
-import { spareMb } from '../../../live/protocol/wire/memory-reserve.ts';
+import { SpareMemoryBudget } from '../../../live/agent/supervisor/memory-budget.ts';
+import { spareMb } from '../../../live/protocol/wire/host-ram-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 
 const MB = 2 ** 20;
@@ -52,7 +52,7 @@ test("ZFS's cache counts as available, down to its least size", () => {
 
 test('granted memory counts as taken until it is released', () => {
   const pool = { totalMb: 10_000, availableMb: 2_000 };
-  const budget = new MemoryBudget({ poolsOf: () => [pool], shield: () => undefined });
+  const budget = new SpareMemoryBudget({ poolsOf: () => [pool], shield: () => undefined });
   const first = budget.grant('ann', 600, false)!;
   assert.equal([budget.fits('bob', 400), budget.fits('bob', 401)], [true, false]);
   assert.is(budget.grant('bob', 600, false), undefined);

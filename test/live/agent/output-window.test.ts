@@ -5,8 +5,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OutputBufferLimits } from '../../../live/agent/kernel/limits.ts';
-import { KernelOutputs } from '../../../live/agent/kernel/numbered-outputs.ts';
-import { LinkFaults } from '../../../live/agent/links/faults.ts';
+import { KernelOutputBuffer } from '../../../live/agent/kernel/output-buffer.ts';
+import { LinkFaultInjector } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { OutputWindow } from '../../../live/agent/links/output-window.ts';
 import { OutputForwarder } from '../../../live/agent/replica/output-forwarder.ts';
@@ -28,10 +28,10 @@ const CAPACITY = { gpus: 0, cpuMillis: 0, memoryMb: 0, vramMb: 0 };
 interface Host {
   /** outputs in the order in which the gateway got them */
   got: { kernel: string; seq: number; after: number; content: string; parent: string }[];
-  faults: LinkFaults;
+  faults: LinkFaultInjector;
   link: GatewayLink;
   /** Has a new kernel print so many lines in one turn of the loop. */
-  print(kernel: string, lines: number): { gate: OutputForwarder; outputs: KernelOutputs };
+  print(kernel: string, lines: number): { gate: OutputForwarder; outputs: KernelOutputBuffer };
 }
 
 /** The kernels of a host, their link, and the gateway's end of it. */
@@ -57,7 +57,7 @@ function withHost(
         got.push({ ...notice, content: decodeUtf8(content), parent: decodeUtf8(parent) });
       },
     }).open();
-    const faults = new LinkFaults(() => undefined);
+    const faults = new LinkFaultInjector(() => undefined);
     const link: GatewayLink = new GatewayLink({
       gateway: { endpoint: links.endpoint, key: keys.publicKey },
       keys: newKeyPair(),
@@ -70,9 +70,9 @@ function withHost(
       onMessage: (request) =>
         link.answer({ t: 'answer', rq: request.rq, ok: true } as never, request),
     });
-    const kept: KernelOutputs[] = [];
+    const kept: KernelOutputBuffer[] = [];
     const print: Host['print'] = (kernel, lines) => {
-      const outputs = new KernelOutputs(join(folder, kernel), 0, limits);
+      const outputs = new KernelOutputBuffer(join(folder, kernel), 0, limits);
       kept.push(outputs);
       const gate = new OutputForwarder({
         kernel,

@@ -7,7 +7,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Agent } from '../../../live/agent/agent-options.ts';
 import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
-import { replicaOpener } from '../../../live/agent/replica/open.ts';
+import { createReplicaOpener } from '../../../live/agent/replica/open.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
 import type {
@@ -46,7 +46,7 @@ async function start(host: string): Promise<Agent> {
     {},
     {
       runtimes: new KernelFactory(quietHost('')),
-      openReplica: replicaOpener({}),
+      openReplica: createReplicaOpener({}),
       store: new KernelStore(new RetryingStore(new FileStore(shelf()), { tries: 1 }), seal),
     },
   );

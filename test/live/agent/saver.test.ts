@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { HostBlobStore } from '../../../live/agent/interfaces.ts';
 import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
-import { HostSaver } from '../../../live/agent/saving/host-saver.ts';
+import { HostStoreSaver } from '../../../live/agent/saving/host-saver.ts';
 import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import { fileBlobsOf } from '../../../live/protocol/log/delta.ts';
@@ -88,7 +88,7 @@ class Kernel implements SavableReplica {
 class SaverWorld {
   readonly raw = new ShakyStore();
   readonly store: KernelStore;
-  readonly saver: HostSaver;
+  readonly saver: HostStoreSaver;
   readonly said: string[] = [];
   readonly lost = new Set<string>();
   now = 1;
@@ -103,7 +103,7 @@ class SaverWorld {
       },
     };
     const say = (_: object, message: string): void => void this.said.push(message);
-    this.saver = new HostSaver({
+    this.saver = new HostStoreSaver({
       store: this.store,
       blobs: blobs as HostBlobStore,
       log: { info: say, warn: say },
@@ -126,7 +126,7 @@ class SaverWorld {
   }
 }
 
-test('HostSaver uploads changed variables to the store and records the save in the log', async () => {
+test('HostStoreSaver uploads changed variables to the store and records the save in the log', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'first');
   const blobs = [await kernel.change('x', 100_000), await kernel.change('y', 200_000)];
@@ -162,7 +162,7 @@ test('changes in quick succession are saved once, unchanged blobs are sent once'
   assert.is(kernel.log.saved, kernel.log.changedAt + 0);
 });
 
-test('HostSaver logs a store outage once, retries with backoff, and catches up afterwards', async () => {
+test('HostStoreSaver logs a store outage once, retries with backoff, and catches up afterwards', async () => {
   const world = new SaverWorld();
   const kernels = ['o1', 'o2', 'o3'].map((id) => new Kernel(world, id));
   world.raw.trouble = 'outage';
@@ -188,7 +188,7 @@ test('HostSaver logs a store outage once, retries with backoff, and catches up a
   assert.is(world.raw.keys('/blobs/').length, 3);
 });
 
-test('HostSaver treats denied access, a full store and a timeout as outages', async () => {
+test('HostStoreSaver treats denied access, a full store and a timeout as outages', async () => {
   for (const trouble of ['denied', 'full', 'silence'] as const) {
     const world = new SaverWorld(trouble === 'silence' ? 200 : undefined);
     const kernel = new Kernel(world, `t-${trouble}`);
@@ -202,7 +202,7 @@ test('HostSaver treats denied access, a full store and a timeout as outages', as
   }
 });
 
-test('HostSaver deletes old blobs at once if many, otherwise later, and keeps current ones', async () => {
+test('HostStoreSaver deletes old blobs at once if many, otherwise later, and keeps current ones', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'big');
   const kept = await kernel.change('kept', 3_000);
@@ -237,7 +237,7 @@ test('files that are being saved are pinned, and only then', async () => {
   assert.is(world.saver.pinned('pins').size, 0);
 });
 
-test('HostSaver keeps saving other kernels when a blob file of one kernel is missing', async () => {
+test('HostStoreSaver keeps saving other kernels when a blob file of one kernel is missing', async () => {
   const world = new SaverWorld();
   const [bad, good] = [new Kernel(world, 'bad'), new Kernel(world, 'good')];
   const { hash } = await bad.change('x', 70_000);
@@ -252,7 +252,7 @@ test('HostSaver keeps saving other kernels when a blob file of one kernel is mis
   assert.is(bad.log.saved, 3);
 });
 
-test('HostSaver stops saving for a replica that is not the leader or whose log has stopped', async () => {
+test('HostStoreSaver stops saving for a replica that is not the leader or whose log has stopped', async () => {
   const world = new SaverWorld();
   const kernel = new Kernel(world, 'led');
   kernel.refuses = true;
@@ -265,7 +265,7 @@ test('HostSaver stops saving for a replica that is not the leader or whose log h
   assert.is(world.said.length, 0);
 });
 
-test('HostSaver deletes all stored objects of an ended kernel, even during a save', async () => {
+test('HostStoreSaver deletes all stored objects of an ended kernel, even during a save', async () => {
   const world = new SaverWorld();
   const other = new Kernel(world, 'other');
   const kernel = new Kernel(world, 'ends');
@@ -312,7 +312,7 @@ test('a closed kernel is removed after the upload that its stopped replica began
   assert.equal(world.raw.keys('closed'), []);
 });
 
-test('HostSaver logs a refused deletion once, and keeps saving other kernels', async () => {
+test('HostStoreSaver logs a refused deletion once, and keeps saving other kernels', async () => {
   const world = new SaverWorld();
   await new Kernel(world, 'deleted').change('x', 70_000);
   await world.run(1_000);

@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { configurationOf, type RaftEntry, type RaftSnapshot } from '../../../core/raft/index.ts';
-import type { StoredGroup } from '../../../live/agent/interfaces.ts';
+import type { StoredRaftGroup } from '../../../live/agent/interfaces.ts';
 import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import { Dice } from '../../core/random-run.ts';
 import { FIRST_SEED } from '../../support/seeds.ts';
@@ -32,7 +32,7 @@ function snapshot(index: number, term = 1): RaftSnapshot {
   return { v: 1, index, term, config: configurationOf([1, 2, 3]), data: `state ${index}` };
 }
 
-function group(entries: readonly RaftEntry[] = []): StoredGroup {
+function group(entries: readonly RaftEntry[] = []): StoredRaftGroup {
   const hardState = { term: 1, vote: 2, commit: 0 };
   return { identity: '{"member":2}', hardState, snapshot: snapshot(0, 0), entries };
 }

@@ -6,8 +6,8 @@ import { GATEWAY_RECONNECT_MS } from '../../../cli/live/kernelspec/actions.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { statusMessage } from '../../../live/gateway/control/delivery/jupyter-replies.ts';
-import { parseHeader, parseObject } from '../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../../live/protocol/jupyter/headers.ts';
+import { parseHeader, parseObject } from '../../../live/protocol/jupyter/json-fields.ts';
 import { eventually } from '../protocol/wire/eventually.ts';
 import { echo, FakeGateway, TOKEN } from './fake-gateway.ts';
 

@@ -6,11 +6,11 @@ import type {
   KernelStatus,
   SystemStatus,
 } from '../../../live/protocol/api/admin-types.ts';
-import { parseHeader, parseObject } from '../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../../live/protocol/jupyter/headers.ts';
+import { parseHeader, parseObject } from '../../../live/protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage } from '../../../live/protocol/jupyter/message.ts';
 import { decodeV1, encodeV1, V1_SUBPROTOCOL } from '../../../live/protocol/jupyter/websocket-v1.ts';
-import { STANDBY_HEADER } from '../../../live/protocol/wire/leadership.ts';
+import { STANDBY_HEADER } from '../../../live/protocol/wire/gateway-leadership.ts';
 
 export const TOKEN = 'fake-token-1';
 

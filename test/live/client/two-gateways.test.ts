@@ -6,8 +6,8 @@ import * as assert from 'uvu/assert';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import {
-  findSystem,
-  registerRunningSystem,
+  findGatewayAddress,
+  registerRunningGateway,
   runningDataFolder,
 } from '../../../live/client/running-systems.ts';
 import { eventually } from '../protocol/wire/eventually.ts';
@@ -16,7 +16,7 @@ import { FakeGateway, TOKEN } from './fake-gateway.ts';
 test('commands find the one of two gateways that serves', async () => {
   const [first, second] = [await FakeGateway.start(), await FakeGateway.start()];
   const url = `${first.url}/,${second.url}`;
-  const client = new AdminClient(findSystem({ NBOS_URL: url, NBOS_TOKEN: TOKEN }));
+  const client = new AdminClient(findGatewayAddress({ NBOS_URL: url, NBOS_TOKEN: TOKEN }));
   try {
     await client.addToken('ann', false);
     assert.is(first.asked.length, 1);
@@ -49,7 +49,7 @@ test('a kernel of an open notebook goes on at the other gateway', async () => {
 test('a local system is recognised by its whole URL, also as one of two', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-running-'));
   const url = 'http://127.0.0.1:888';
-  registerRunningSystem(folder)({
+  registerRunningGateway(folder)({
     v: 1,
     url,
     token: TOKEN,
@@ -59,7 +59,7 @@ test('a local system is recognised by its whole URL, also as one of two', () => 
   });
   try {
     const both = { NBOS_URL: `http://127.0.0.1:999,${url}/` };
-    assert.is(findSystem(both, folder).token, TOKEN);
+    assert.is(findGatewayAddress(both, folder).token, TOKEN);
     assert.is(runningDataFolder(both, folder), '/d');
     assert.is(runningDataFolder({ NBOS_URL: `${url}8` }, folder), undefined);
   } finally {

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/container-constants.ts';
 import {
   DEFAULT_DOCKER_SETTINGS,
   type DockerSettings,
 } from '../../../live/agent/container/docker-settings.ts';
-import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../support/skip.ts';

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { DiscoveredGpu } from '../../../live/agent/gpu/discovery.ts';
-import { NVIDIA_PATHS } from '../../../live/agent/gpu/nvidia.ts';
-import { measuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
-import { idleGpus, waitUntilGpusNeeded } from '../../../live/doctor/gpu/idle-gpus.ts';
+import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../../live/agent/gpu/nvidia.ts';
+import { readMeasuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
+import { idleGpus, waitUntilUserNeedsGpus } from '../../../live/doctor/gpu/idle-gpus.ts';
 import { createRedactor } from '../../../live/doctor/gpu/report.ts';
 import type { SystemStatus } from '../../../live/protocol/api/admin-types.ts';
 
@@ -23,7 +23,7 @@ function serviceWith(answers: { excludedGpus?: number[]; kernel: object }[]) {
 test("the GPUs of a service's kernels are not idle, although the driver shows no process", async () => {
   const gpus = [0, 1, 2].map((index) => ({ index, uuid: `GPU-${index}` }) as DiscoveredGpu);
   const kernel = { devices: [0], replicas: [{ kept: { state: 'resident', cards: [2] } }] };
-  const nvidia = { ...NVIDIA_PATHS, program: 'true' };
+  const nvidia = { ...DEFAULT_NVIDIA_QUERY_OPTIONS, program: 'true' };
   assert.equal(await idleGpus(gpus, serviceWith([{ kernel }]), nvidia), [gpus[1]]);
 });
 
@@ -31,7 +31,7 @@ test('the doctor gives way to a cell that gets its GPU, or waits because of it',
   const waiting = { excludedGpus: [1], kernel: { queue: [{ state: 'waiting' }] } };
   for (const last of [{ kernel: { devices: [1] } }, waiting]) {
     const answers = [{ excludedGpus: [1], kernel: { devices: [0] } }, last];
-    await waitUntilGpusNeeded([1], serviceWith(answers), new AbortController().signal);
+    await waitUntilUserNeedsGpus([1], serviceWith(answers), new AbortController().signal);
     assert.equal(answers, []);
   }
 });
@@ -51,7 +51,7 @@ test('the report keeps versions and errors, and drops names', () => {
 test('measured costs are kept for the scheduler, but no switch and no damaged file', async () => {
   const data = mkdtempSync(join(tmpdir(), 'nbos-costs-'));
   const warnings: object[] = [];
-  const read = () => measuredCosts(data, (fields) => warnings.push(fields));
+  const read = () => readMeasuredCosts(data, (fields) => warnings.push(fields));
   try {
     assert.equal(read(), {});
     assert.ok(await recordCosts(data, { parkMs: 900, parkedMoves: true }));

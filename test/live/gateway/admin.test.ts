@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert';
 import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { describeExternalProcess } from '../../../live/agent/gpu/ledger/external-processes.ts';
-import { Admin } from '../../../live/gateway/admin.ts';
+import { GatewayAdmin } from '../../../live/gateway/admin.ts';
 import { JournalChunkReader } from '../../../live/gateway/record/journal-files.ts';
 import { virtualSuite } from '../../support/virtual-time.ts';
 import {
@@ -18,11 +18,11 @@ import {
 const test = virtualSuite();
 const BOSS = { id: 'boss', admin: true };
 let kit: Kit;
-let admin: Admin;
+let admin: GatewayAdmin;
 
 function start(hosts: number): void {
   kit = startKit({ hosts });
-  admin = new Admin({
+  admin = new GatewayAdmin({
     controlPlane: kit.controlPlane,
     links: kit.agents.links,
     policyName: 'notebookos',

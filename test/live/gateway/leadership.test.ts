@@ -6,8 +6,11 @@ import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { GatewayVoter } from '../../../live/agent/links/gateway-voter.ts';
-import { Leadership, type LeadershipGrant } from '../../../live/gateway/leadership/leadership.ts';
-import { Voters } from '../../../live/gateway/leadership/voters.ts';
+import {
+  LeaderElection,
+  type LeadershipGrant,
+} from '../../../live/gateway/leadership/leadership.ts';
+import { VoterPromiseTracker } from '../../../live/gateway/leadership/voters.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { retryWhilePortTaken } from '../../../live/gateway/restarting-gateway.ts';
 import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
@@ -20,7 +23,7 @@ import {
 } from '../../../live/protocol/keys/keys.ts';
 import { AgentLinks } from '../../../live/protocol/wire/agent-links.ts';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
-import type { LeadershipRequest } from '../../../live/protocol/wire/leadership.ts';
+import type { LeadershipRequest } from '../../../live/protocol/wire/gateway-leadership.ts';
 import { LinkClient } from '../../../live/protocol/wire/link-client.ts';
 import { gatewayMessageValidator } from '../../../live/protocol/wire/message-fields.ts';
 import { answerError, answerOk } from '../../../live/protocol/wire/requests.ts';
@@ -44,7 +47,10 @@ test('two gateways never lead at once, whatever is late, cut or started again', 
   let now = 0;
   const clock = (): number => now;
   const hosts = await Promise.all(IDS.map(() => GatewayVoter.open(folder, clock)));
-  const gateways = ['a', 'b'].map((by) => ({ by, voters: new Voters(IDS, FOLLOW_MS, clock) }));
+  const gateways = ['a', 'b'].map((by) => ({
+    by,
+    voters: new VoterPromiseTracker(IDS, FOLLOW_MS, clock),
+  }));
   /** answers on their way */
   let late: { at: number; arrive: () => void }[] = [];
   const led = [0, 0];
@@ -71,7 +77,7 @@ test('two gateways never lead at once, whatever is late, cut or started again', 
 });
 
 interface TestGateway {
-  leadership: Leadership;
+  leadership: LeaderElection;
   data: string;
   /** where hosts find it */
   endpoint: string;
@@ -82,7 +88,7 @@ class Parts {
   readonly #folder: string;
   readonly #pair = newKeyPair();
   readonly #keys = new Map<string, KeyPair>(IDS.map((id) => [id, newKeyPair()]));
-  readonly #links = new Map<Leadership, AgentLinks>();
+  readonly #links = new Map<LeaderElection, AgentLinks>();
   readonly #open: { close(): void }[] = [];
 
   readonly #followMs: number;
@@ -101,7 +107,7 @@ class Parts {
     await saveKeyPairIfAbsent(await made(keys), 'gateway', this.#pair);
     for (const [id, { publicKey }] of this.#keys) await allowKey(keys, id, publicKey);
     writeFileSync(join(keys, 'tokens.json'), name);
-    const leadership = new Leadership({
+    const leadership = new LeaderElection({
       data,
       log,
       voters: IDS,

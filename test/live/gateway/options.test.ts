@@ -7,33 +7,33 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../../core/config/options.ts';
 import { createEngineClient } from '../../../live/agent/container/engine.ts';
-import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
-import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
-import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
-import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
-import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
-import { GATEWAY_OPTIONS } from '../../../live/gateway/limits.ts';
-import { WORKLOAD_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
-import { LIVE_OPTIONS, reconcileLimits } from '../../../live/options.ts';
-import { QUOTAS } from '../../../live/protocol/api/quotas.ts';
-import { INBOX_OPTIONS } from '../../../live/protocol/jupyter/inbox.ts';
+import { ENGINE_LIMIT_OPTIONS } from '../../../live/agent/container/limits.ts';
+import { KERNEL_LIMIT_OPTIONS } from '../../../live/agent/kernel/limits.ts';
+import { AGENT_LIMIT_OPTIONS } from '../../../live/agent/limits.ts';
+import { REPLICA_LIMIT_OPTIONS } from '../../../live/agent/replica/options.ts';
+import { HTTP_LIMIT_OPTIONS } from '../../../live/gateway/http/limits.ts';
+import { GATEWAY_LIMIT_OPTIONS } from '../../../live/gateway/limits.ts';
+import { WORKLOAD_LIMIT_OPTIONS } from '../../../live/gateway/workloads/limits.ts';
+import { checkLimitConsistency, LIVE_OPTIONS } from '../../../live/options.ts';
+import { QUOTA_DEFINITIONS } from '../../../live/protocol/api/quotas.ts';
+import { INBOX_LIMIT_OPTIONS } from '../../../live/protocol/jupyter/inbox-limits.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
+import { openKernelStore } from '../../../live/site/resolve-cluster-settings.ts';
 import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-options.ts';
-import { openKernelStore } from '../../../live/site/system-options.ts';
 import { parseSetArguments } from '../../../util/config/config.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 import { sources } from '../../system/repository/source-files.ts';
 import { served } from './server/http-server.ts';
 
 const PARTS = [
-  GATEWAY_OPTIONS,
-  HTTP_OPTIONS,
-  AGENT_OPTIONS,
-  REPLICA_OPTIONS,
-  KERNEL_OPTIONS,
-  ENGINE_OPTIONS,
-  INBOX_OPTIONS,
-  WORKLOAD_OPTIONS,
+  GATEWAY_LIMIT_OPTIONS,
+  HTTP_LIMIT_OPTIONS,
+  AGENT_LIMIT_OPTIONS,
+  REPLICA_LIMIT_OPTIONS,
+  KERNEL_LIMIT_OPTIONS,
+  ENGINE_LIMIT_OPTIONS,
+  INBOX_LIMIT_OPTIONS,
+  WORKLOAD_LIMIT_OPTIONS,
 ];
 
 test('no two options have one name', () => {
@@ -64,7 +64,7 @@ test('each limit is read by some part of the system', () => {
     // Comments, texts and the lines that define limits are no use of a limit.
     .replace(/^\s*(\/?\*|\/\/).*|^ {2}\w+: \[|'.*'/gm, '');
   const words = new Set(code.match(/\w+/g));
-  for (const { option } of Object.values(QUOTAS)) words.add(option);
+  for (const { option } of Object.values(QUOTA_DEFINITIONS)) words.add(option);
   assert.equal(
     Object.keys(LIVE_OPTIONS).filter((name) => !words.has(name)),
     [],
@@ -120,8 +120,8 @@ test('parseSetArguments rejects bad values, and suggests a name for a misspelled
 });
 
 test('limits that contradict each other are refused', () => {
-  assert.throws(() => reconcileLimits({ tokenDays: 9_000 }), /does not fit tokenDays=9000/);
-  assert.not.throws(() => reconcileLimits({ tokenDays: 9_000, mostTokenDays: 9_000 }));
+  assert.throws(() => checkLimitConsistency({ tokenDays: 9_000 }), /does not fit tokenDays=9000/);
+  assert.not.throws(() => checkLimitConsistency({ tokenDays: 9_000, mostTokenDays: 9_000 }));
 });
 
 test('tokens and headers follow their options', async () => {

@@ -13,7 +13,7 @@ import {
   type RestartingGatewayOptions,
 } from '../../../live/gateway/restarting-gateway.ts';
 import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
-import { allowKey, newKeyPair, publicKeyOf } from '../../../live/protocol/keys/keys.ts';
+import { allowKey, newKeyPair, readPublicKey } from '../../../live/protocol/keys/keys.ts';
 import { LinkClient } from '../../../live/protocol/wire/link-client.ts';
 import { gatewayMessageValidator } from '../../../live/protocol/wire/message-fields.ts';
 import { WIRE_FORMAT } from '../../../live/protocol/wire/messages.ts';
@@ -103,7 +103,7 @@ test('a host with plain processes and a second user exclude each other', async (
   const options = optionsOf(0, () => undefined);
   const workspace = { ...options.workspace, isContained: true };
   const kept = await RestartingGateway.start({ ...options, workspace, mostHosts: 2 });
-  const serverKey = await publicKeyOf(join(data, 'keys'), 'gateway');
+  const serverKey = await readPublicKey(join(data, 'keys'), 'gateway');
   const links: LinkClient[] = [];
   /** Resolves with the gateway's refusal, or '' once the host is known. */
   const joins = async (host: string, hasContainers: boolean): Promise<string> => {

@@ -17,7 +17,7 @@ import { NbosCommandRunner } from '../../../live/gateway/workloads/command-runne
 import { WORKLOAD_LIMITS, type WorkloadLimits } from '../../../live/gateway/workloads/limits.ts';
 import { TraceCatalog } from '../../../live/gateway/workloads/traces.ts';
 import { WorkloadControl } from '../../../live/gateway/workloads/workloads.ts';
-import type { PlayerReport } from '../../../live/protocol/api/workload-types.ts';
+import type { ReplayProgressReport } from '../../../live/protocol/api/workload-types.ts';
 import { PROGRAM_WORDS } from '../../cli/live/run-nbos.ts';
 import { TIRESIAS } from '../../cli/nbos.ts';
 import { FakeKernels, type Served, served } from './server/http-server.ts';
@@ -70,7 +70,7 @@ async function asking(workloads: WorkloadControl): Promise<Served> {
   return open.http;
 }
 
-function report(player: string, more: Partial<PlayerReport> = {}): PlayerReport {
+function report(player: string, more: Partial<ReplayProgressReport> = {}): ReplayProgressReport {
   return {
     player,
     isFirst: false,
@@ -91,7 +91,7 @@ const ROW = { letters: '.w', kernel: 'k1', reason: '', host: '' };
 
 test('a workload player gets its settings in the reply, and a second player is refused', async () => {
   const { ask } = await asking(await opened());
-  const notify = (json: PlayerReport) =>
+  const notify = (json: ReplayProgressReport) =>
     ask('/nbos/workloads/big/report', { method: 'POST', json });
   const first = await (await notify(report('a/1', { isFirst: true, rows: { s1: ROW } }))).json();
   assert.equal(first.system, { policy: 'notebookos', config: {} });

@@ -7,7 +7,7 @@ import { MAX_STOP_MS } from '../../../live/protocol/shutdown-timeouts.ts';
 import { hostIdOfKubernetesNode } from '../../../live/site/host-id.ts';
 import {
   AGENT_SETTINGS,
-  DOCKER_SETTINGS,
+  DOCKER_SETTING_DEFINITIONS,
   GATEWAY_SETTINGS,
   MULTI_HOST_SETTINGS,
   type SettingTable,
@@ -268,7 +268,7 @@ testWithPart(test, missingTools, 'the job of experiments is valid, and runs the 
 testWithPart(test, missingTools, 'no flag of a pod overrules a setting of `site`', () => {
   const sections = [
     ['', SHARED_SETTINGS],
-    ['docker.', DOCKER_SETTINGS],
+    ['docker.', DOCKER_SETTING_DEFINITIONS],
     ['gateway.', { ...GATEWAY_SETTINGS, ...MULTI_HOST_SETTINGS }],
     ['agents.', AGENT_SETTINGS],
   ] as const;

@@ -9,9 +9,9 @@ import { text } from 'node:stream/consumers';
 import { pino } from 'pino';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { KubernetesApi } from '../../../live/launch/kubernetes-api.ts';
+import type { KubernetesApiEndpoint } from '../../../live/launch/kubernetes-api.ts';
 import { createKubernetesSecret } from '../../../live/launch/kubernetes-secret.ts';
-import { labelLeadingPod } from '../../../live/launch/leading-pod.ts';
+import { labelLeadingPod } from '../../../live/launch/label-leading-pod.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { errorOf } from '../protocol/wire/eventually.ts';
 
@@ -28,7 +28,7 @@ interface Asked {
 
 async function withCluster(
   answers: number[],
-  act: (cluster: KubernetesApi, asked: Asked[]) => Promise<void>,
+  act: (cluster: KubernetesApiEndpoint, asked: Asked[]) => Promise<void>,
 ): Promise<void> {
   const account = mkdtempSync(join(tmpdir(), 'nbos-account-'));
   const [key, cert] = [join(account, 'key.pem'), join(account, 'ca.crt')];

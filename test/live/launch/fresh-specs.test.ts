@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findKernelSpecs } from '../../../live/agent/kernel/environment/kernelspecs.ts';
-import { reloadingKernelspecs } from '../../../live/launch/kernelspec-reload.ts';
+import { createKernelspecReloader } from '../../../live/launch/kernelspec-reload.ts';
 
 test('a kernelspec that is installed while the system runs is offered', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-specs-'));
@@ -17,7 +17,7 @@ test('a kernelspec that is installed while the system runs is offered', async ()
     isReadable
       ? findKernelSpecs(python, { JUPYTER_PATH: folder, HOME: folder })
       : Promise.reject(new Error('no such folder'));
-  const specs = reloadingKernelspecs(await find(), find, pino({ level: 'silent' }), () => now);
+  const specs = createKernelspecReloader(await find(), find, pino({ level: 'silent' }), () => now);
   const isThere = async (): Promise<boolean> => (await specs()).specs['fresh-one'] !== undefined;
   mkdirSync(join(folder, 'kernels', 'fresh-one'), { recursive: true });
   const spec = { argv: ['sh', '{connection_file}'], display_name: 'Fresh', language: 'sh' };

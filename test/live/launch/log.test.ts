@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LogFile } from '../../../live/launch/log-file.ts';
+import { RotatingLogFile } from '../../../live/launch/log-file.ts';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { eventually } from '../protocol/wire/eventually.ts';
 
@@ -56,7 +56,7 @@ test('a large log is set aside again and again while its process runs', async ()
   const data = mkdtempSync(join(tmpdir(), 'nbos-log-'));
   const path = join(data, 'h1.ndjson');
   try {
-    const file = new LogFile(path, 3);
+    const file = new RotatingLogFile(path, 3);
     for (const line of ['first\n', 'second\n', 'third\n']) {
       file.write(line);
       await eventually(() => readFileSync(path, 'utf8') === line);

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { requireClusterFile, writeClusterFile } from '../../../live/site/cluster-file.ts';
-import { HostLimits } from '../../../live/site/host-limits.ts';
+import { JoinedHostLimits } from '../../../live/site/host-limits.ts';
+import { buildClusterFile } from '../../../live/site/resolve-cluster-settings.ts';
 import type { Settings } from '../../../live/site/settings.ts';
-import { buildClusterFile } from '../../../live/site/system-options.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { refusal } from '../agent/gpu/refusal.ts';
@@ -109,7 +109,7 @@ test('an unknown way of taking GPUs is refused with the choices', async () => {
 });
 
 test("a host's own options win, and it names those of the gateway that need a restart, once", () => {
-  const limits = new HostLimits({ undoMb: 1, logMb: 1 }, { parking: 0, gpuChecks: 5 });
+  const limits = new JoinedHostLimits({ undoMb: 1, logMb: 1 }, { parking: 0, gpuChecks: 5 });
   const sent = { undoMb: 2, logMb: 2, undoStates: 3, parking: 0, tickMs: 9 };
   assert.equal(limits.update(sent), ['gpuChecks', 'tickMs']);
   assert.equal(limits.update(sent), []);

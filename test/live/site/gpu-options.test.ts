@@ -10,7 +10,7 @@ import {
   divideGpusAmongHosts,
   resolveGpuSelection,
 } from '../../../live/site/gpu-options.ts';
-import { buildClusterFile } from '../../../live/site/system-options.ts';
+import { buildClusterFile } from '../../../live/site/resolve-cluster-settings.ts';
 import { inFolder } from '../../cli/nbos.ts';
 import { refusal } from '../agent/gpu/refusal.ts';
 

@@ -5,7 +5,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookosPolicy } from '../../../core/policies/notebookos.ts';
-import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/container-constants.ts';
 import { toLiveSchedulerConfig as gatewayConfig } from '../../../live/gateway/gateway.ts';
 import { withoutJoinedHost } from '../../../live/launch/local-hosts.ts';
 import { readClusterFile, writeClusterFile } from '../../../live/site/cluster-file.ts';
@@ -14,7 +14,7 @@ import {
   buildClusterFile,
   loadLiveConfig,
   parseAddressOption,
-} from '../../../live/site/system-options.ts';
+} from '../../../live/site/resolve-cluster-settings.ts';
 import { storeUrlsInUse } from '../../../live/site/used-stores.ts';
 
 /** How containers and other machines are described, and remembered. */

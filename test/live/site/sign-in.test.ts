@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { signInSettings } from '../../../live/site/sign-in.ts';
+import { signInSettings } from '../../../live/site/sign-in-settings.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-sign-in-'));
 test.after(() => rmSync(folder, { recursive: true }));

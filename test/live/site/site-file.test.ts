@@ -4,22 +4,25 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { applyHostsFlag } from '../../../cli/live/install/additional-hosts.ts';
-import { hostSettings, settingsToArguments } from '../../../cli/live/setting-flags.ts';
+import { resolveHostSettings, settingsToArguments } from '../../../cli/live/setting-flags.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { newSiteFile } from '../../../live/launch/install/layout.ts';
 import {
   endpointAfterInvitation,
-  hasLocalProcesses,
+  runsPlainKernelsLocally,
   siteFileForHosts,
 } from '../../../live/launch/local-hosts.ts';
 import { allowKey, newKeyPair } from '../../../live/protocol/keys/keys.ts';
 import { writeClusterFile } from '../../../live/site/cluster-file.ts';
 import { effectiveSettings } from '../../../live/site/effective-settings.ts';
+import {
+  buildClusterFile,
+  parseAddressOption,
+} from '../../../live/site/resolve-cluster-settings.ts';
 import { ALL_GATEWAY_SETTINGS, type Settings } from '../../../live/site/settings.ts';
 import { readSiteFile } from '../../../live/site/site-file.ts';
 import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';
-import { storedSettings } from '../../../live/site/stored-settings.ts';
-import { buildClusterFile, parseAddressOption } from '../../../live/site/system-options.ts';
+import { settingsFromClusterFile } from '../../../live/site/stored-settings.ts';
 import { nbosHere } from '../../cli/here.ts';
 import { refuses, works } from '../../cli/live/run-here.ts';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
@@ -67,7 +70,7 @@ test('a mistake in the site file is reported with the path of the setting', asyn
 test('hosts find the gateway by its URL, and their flags win', () => {
   const gateway = { url: 'https://gpu.example.org/lab', listen: '[::]:7400' };
   write({ workspace: 'work', docker: { image: 'a:1', shmMb: 9 }, gateway });
-  assert.equal(hostSettings({ config, image: 'b:1' }), {
+  assert.equal(resolveHostSettings({ config, image: 'b:1' }), {
     config,
     workspace: at('work'),
     join: ['gpu.example.org:7400'],
@@ -75,7 +78,7 @@ test('hosts find the gateway by its URL, and their flags win', () => {
     image: 'b:1',
     'shm-mb': 9,
   });
-  assert.is(hostSettings({ config, docker: 'none' }).image, undefined);
+  assert.is(resolveHostSettings({ config, docker: 'none' }).image, undefined);
   assert.equal(parseAddressOption('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
   assert.equal(parseAddressOption('listen', '[10.0.0.1]:7401'), { host: '10.0.0.1', port: 7401 });
   assert.throws(() => parseAddressOption('listen', 'fd00::1:7400'), /expected ADDRESS:PORT/);
@@ -220,7 +223,7 @@ test('every setting with a place in cluster.json is remembered there', async () 
   const usual = stored.map(([name, { kind }]) => [name, byKind[kind] ?? at(name)]);
   const values = { ...Object.fromEntries(usual), ...special };
   await started({ ...values, listen: '127.0.0.1:7400' });
-  assert.equal(storedSettings(await started()), values);
+  assert.equal(settingsFromClusterFile(await started()), values);
 });
 
 test('containers with default settings do not look switched off', async () => {
@@ -369,7 +372,7 @@ test('a single server that opens to other hosts keeps its own host, port, files 
   const alone = await start({ hosts: 1 });
   const open = await start(applyHostsFlag({ gateway: { hosts: 1 } }, 3).gateway!);
   assert.equal([open.hosts, open.linkPort, open.invitePort], [alone.hosts, alone.linkPort, 7400]);
-  assert.ok(hasLocalProcesses(open));
+  assert.ok(runsPlainKernelsLocally(open));
   assert.is((await start({ listenAfterInvite: '0.0.0.0:7400' })).joins?.gpusPerHost, 0);
   const { isDue } = endpointAfterInvitation(data, open, 7400);
   await allowKey(join(data, 'keys'), 'h1', newKeyPair().publicKey);
@@ -383,7 +386,7 @@ test('a single server that opens to other hosts keeps its own host, port, files 
     listen: '0.0.0.0:7401',
     'trust-network': true,
   });
-  assert.not(hasLocalProcesses(await start({ listen: '0.0.0.0:7400' })), 'a gateway alone');
+  assert.not(runsPlainKernelsLocally(await start({ listen: '0.0.0.0:7400' })), 'a gateway alone');
 });
 
 test.run();

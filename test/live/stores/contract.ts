@@ -3,7 +3,7 @@ import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import {
-  contentOf,
+  contentOfBytes,
   STORE_CHUNK_BYTES,
   withChecksumGuard,
 } from '../../../live/stores/checked-content.ts';
@@ -100,14 +100,14 @@ type WithTrouble = (
   body: (store: RetryingStore, trouble: Troubled, raw: ObjectStore) => Promise<void>,
 ) => void;
 
-const HELLO = contentOf(Buffer.from('hello'));
+const HELLO = contentOfBytes(Buffer.from('hello'));
 
 /** Claims a kernel, saves an object twice and removes another; each must take effect once. */
 async function lifeOf(kernel: string, store: RetryingStore): Promise<void> {
   const claims = new OwnershipClaims(store, new StoreCipher(Buffer.alloc(32)));
   const key = `kernels/${kernel}/x`;
   assert.is(await claims.claim(kernel), 1, kernel);
-  await store.put(key, contentOf(Buffer.from('before')));
+  await store.put(key, contentOfBytes(Buffer.from('before')));
   await store.put(key, HELLO);
   assert.is(String(await store.readWhole(key, HELLO.sha256)), 'hello', kernel);
   await store.remove([key]);
@@ -142,7 +142,7 @@ function troubles(withTrouble: WithTrouble): void {
 
   // Counted in bytes, not in time: the stall timer must hear of progress while the line carries it.
   withTrouble('a slow upload reports progress until its end', async (_, { line }, raw) => {
-    const content = contentOf(Buffer.alloc(32 * 2 ** 20));
+    const content = contentOfBytes(Buffer.alloc(32 * 2 ** 20));
     let [reportedAt, longest] = [0, 0];
     const moved = (): void => {
       longest = Math.max(longest, line.sentBytes - reportedAt);
@@ -185,7 +185,7 @@ function wholeObjects(withStore: WithStore): void {
       20_000_003,
     ]) {
       const data = randomBytes(bytes);
-      const content = contentOf(data);
+      const content = contentOfBytes(data);
       assert.is(await store.put(`a/of-${bytes}`, content), true);
       const read = await store.readWhole(`a/of-${bytes}`, content.sha256);
       assert.ok(read?.equals(data), `${bytes} bytes`);
@@ -202,8 +202,8 @@ function wholeObjects(withStore: WithStore): void {
   });
 
   withStore('one that is there is replaced as a whole', async (store) => {
-    const before = contentOf(randomBytes(17_000_000));
-    const after = contentOf(Buffer.from('short'));
+    const before = contentOfBytes(randomBytes(17_000_000));
+    const after = contentOfBytes(Buffer.from('short'));
     await store.put('k/x', before);
     assert.is(await store.put('k/x', after), true);
     assert.is(String(await store.readWhole('k/x', after.sha256)), 'short');
@@ -213,17 +213,19 @@ function wholeObjects(withStore: WithStore): void {
 
 function listsAndClaims(withStore: WithStore): void {
   withStore('of two that create one wins, and its content stays', async (store) => {
-    const contents = ['one', 'two', 'three', 'four'].map((text) => contentOf(Buffer.from(text)));
+    const contents = ['one', 'two', 'three', 'four'].map((text) =>
+      contentOfBytes(Buffer.from(text)),
+    );
     const won = await Promise.all(contents.map((each) => store.put('k/claim', each, 'create')));
     assert.is(won.filter(Boolean).length, 1, String(won));
     const winner = contents[won.indexOf(true)]!;
     assert.ok(await store.readWhole('k/claim', winner.sha256));
-    assert.is(await store.put('k/claim', contentOf(randomBytes(20_000_000)), 'create'), false);
+    assert.is(await store.put('k/claim', contentOfBytes(randomBytes(20_000_000)), 'create'), false);
     assert.ok(await store.readWhole('k/claim', winner.sha256));
   });
 
   withStore('a list has what its prefix says, however many', async (store) => {
-    const some = contentOf(Buffer.from('x'));
+    const some = contentOfBytes(Buffer.from('x'));
     const names = Array.from({ length: 60 }, (_, at) => `kernels/k1/blobs/${at + 100}`);
     await Promise.all(names.map((key) => store.put(key, some)));
     for (const key of ['kernels/k10/blobs/1', 'kernels/k1/tables/1', 'other'])
@@ -241,7 +243,7 @@ function listsAndClaims(withStore: WithStore): void {
 function mistakes(withStore: WithStore): void {
   withStore('a content that is not what it says leaves nothing', async (store) => {
     for (const bytes of [10, 3_000_000, 18_000_000]) {
-      const content = contentOf(randomBytes(bytes));
+      const content = contentOfBytes(randomBytes(bytes));
       const bad = { ...content, sha256: 'f'.repeat(64) };
       await rejects(store.put('bad/sum', bad), 'store-corrupt');
       await rejects(store.put('bad/long', { ...content, bytes: bytes + 1 }), 'store-corrupt');
@@ -265,14 +267,14 @@ function mistakes(withStore: WithStore): void {
 
   withStore('keys that are none are refused', async (store) => {
     for (const key of ['', '/a', 'a/', '../up', 'a/../b', '.parts/x', 'a//b', 'a b', 'ä'])
-      await rejects(store.put(key, contentOf(Buffer.from('x'))), 'request-invalid');
+      await rejects(store.put(key, contentOfBytes(Buffer.from('x'))), 'request-invalid');
     await rejects(store.list('up'), 'request-invalid');
   });
 }
 
 function readings(withStore: WithStore): void {
   withStore('other bytes than were stored are refused when read', async (store, raw) => {
-    const stored = contentOf(randomBytes(500_000));
+    const stored = contentOfBytes(randomBytes(500_000));
     await raw.put('k/y', stored, 'replace', never);
     await rejects(store.readWhole('k/y', 'a'.repeat(64)), 'store-corrupt');
     const nothing = (): void => undefined;
@@ -283,7 +285,7 @@ function readings(withStore: WithStore): void {
 
   withStore('a reading may begin anywhere', async (_, raw) => {
     const data = randomBytes(9_000_000);
-    await raw.put('k/z', contentOf(data), 'replace', never);
+    await raw.put('k/z', contentOfBytes(data), 'replace', never);
     for (const from of [0, 1, 2 ** 20 - 64, 4_194_304, 8_999_999, 9_000_000]) {
       const reading = await raw.get('k/z', from, never);
       assert.is(reading?.bytes, data.length);
@@ -294,7 +296,7 @@ function readings(withStore: WithStore): void {
   });
 
   withStore('readers beside writers see whole objects only', async (store) => {
-    const contents = [1, 2, 3].map((fill) => contentOf(Buffer.alloc(5_000_000, fill)));
+    const contents = [1, 2, 3].map((fill) => contentOfBytes(Buffer.alloc(5_000_000, fill)));
     await store.put('k/busy', contents[0]!);
     let writing = true;
     const write = (async () => {

@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOf } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../support/skip.ts';
@@ -124,7 +124,7 @@ for (const { name, missing, start, url, prepare } of KINDS) {
       const between = await line(server.port);
       const store = new RetryingStore(openStore(url(between.port)), LONG_TIMEOUTS);
       const data = randomBytes(9_000_000);
-      const content = contentOf(data);
+      const content = contentOfBytes(data);
       await store.put('k/x', content);
       // WebHDFS has its data from another port, which this line does not lead to.
       if (name !== 'webhdfs') {
@@ -196,8 +196,8 @@ testWithPart(
       await wrong.close();
       const raw = openStore(at, { REDISCLI_AUTH: 'secret' });
       const store = new RetryingStore(raw, LONG_TIMEOUTS);
-      await rejects(store.put('k/big', contentOf(randomBytes(60_000_000))), 'disk-full');
-      const small = contentOf(randomBytes(5_000_000));
+      await rejects(store.put('k/big', contentOfBytes(randomBytes(60_000_000))), 'disk-full');
+      const small = contentOfBytes(randomBytes(5_000_000));
       await store.put('k/x', small);
       await store.put('k/x', small);
       const { Redis } = await import('ioredis');
@@ -230,13 +230,13 @@ testWithPart(
       await fetch(`${base}/mine?op=MKDIRS&permission=700&${me}`, { method: 'PUT' });
       const at = `127.0.0.1:${server.port}`;
       const other = new RetryingStore(openStore(`webhdfs://stranger@${at}/mine/x`), LONG_TIMEOUTS);
-      await rejects(other.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
+      await rejects(other.put('k/x', contentOfBytes(Buffer.from('x'))), 'store-denied');
       await fetch(`${base}/small?op=MKDIRS&${me}`, { method: 'PUT' });
       const quota = 'op=SETQUOTA&namespacequota=100&storagespacequota=1000';
       const set = await fetch(`${base}/small?${quota}&${me}`, { method: 'PUT' });
       assert.is(set.status, 200, await set.text());
       const small = new RetryingStore(openStore(`webhdfs://${at}/small/x`), LONG_TIMEOUTS);
-      await rejects(small.put('k/x', contentOf(randomBytes(3_000_000))), 'disk-full');
+      await rejects(small.put('k/x', contentOfBytes(randomBytes(3_000_000))), 'disk-full');
       assert.equal(await small.list(''), []);
     } finally {
       await server.stop();
@@ -266,7 +266,7 @@ test('s3: expired credentials, a full server, a bucket that is not there', async
   const store = new RetryingStore(openStore(at), LONG_TIMEOUTS);
   for (const [name, [, code]] of Object.entries(errors)) {
     now = name;
-    await rejects(store.put('k/x', contentOf(Buffer.from('x'))), code);
+    await rejects(store.put('k/x', contentOfBytes(Buffer.from('x'))), code);
   }
   await store.close();
   server.closeAllConnections();

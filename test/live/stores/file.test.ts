@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOf, contentOfFile } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes, contentOfFile } from '../../../live/stores/checked-content.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';
@@ -21,7 +21,7 @@ storeContract(test, {
 
 test('FileStore stores a file from the same disk as a hard link', async () => {
   const path = join(root, 'source');
-  const { sha256 } = contentOf(Buffer.from('a blob'));
+  const { sha256 } = contentOfBytes(Buffer.from('a blob'));
   await writeFile(path, 'a blob');
   const folder = join(root, 'linked');
   const store = new RetryingStore(new FileStore(folder));
@@ -42,17 +42,17 @@ test('FileStore removes empty folders and stale partial files', async () => {
     await utimes(join(folder, '.parts', name), at, at);
   }
   const store = new RetryingStore(new FileStore(folder));
-  await store.put('a/b/c', contentOf(Buffer.from('x')));
-  await store.put('a/d', contentOf(Buffer.from('x')));
+  await store.put('a/b/c', contentOfBytes(Buffer.from('x')));
+  await store.put('a/d', contentOfBytes(Buffer.from('x')));
   assert.equal(await readdir(join(folder, '.parts')), ['fresh']);
   await store.remove(['a/b/c']);
   assert.equal(await readdir(join(folder, 'a')), ['d']);
-  await store.put('a/b/e', contentOf(Buffer.from('x')));
+  await store.put('a/b/e', contentOfBytes(Buffer.from('x')));
   await store.remove(['a/b/e', 'a/d']);
   assert.equal((await readdir(folder)).sort(), ['.parts']);
   const { now } = Date;
   Date.now = () => now() + 2 * 3_600_000;
-  await store.put('a/d', contentOf(Buffer.from('x'))).finally(() => {
+  await store.put('a/d', contentOfBytes(Buffer.from('x'))).finally(() => {
     Date.now = now;
   });
   assert.equal(await readdir(join(folder, '.parts')), []);
@@ -62,7 +62,7 @@ test('FileStore fails with store-unreachable when its path is not a folder', asy
   await writeFile(join(root, 'plain'), 'x');
   const limits = { tries: 1 };
   const store = new RetryingStore(new FileStore(join(root, 'plain', 'sub')), limits);
-  await rejects(store.put('k/x', contentOf(Buffer.from('x'))), 'store-unreachable');
+  await rejects(store.put('k/x', contentOfBytes(Buffer.from('x'))), 'store-unreachable');
 });
 
 test('FileStore fails with store-denied when its folder is read-only', async () => {
@@ -73,7 +73,7 @@ test('FileStore fails with store-denied when its folder is read-only', async () 
   const isRoot = process.getuid?.() === 0;
   if (isRoot) process.seteuid?.(65_534);
   try {
-    await rejects(closed.put('k/x', contentOf(Buffer.from('x'))), 'store-denied');
+    await rejects(closed.put('k/x', contentOfBytes(Buffer.from('x'))), 'store-denied');
   } finally {
     if (isRoot) process.seteuid?.(0);
     await rm(folder, { recursive: true });

@@ -2,14 +2,14 @@ import { Redis } from 'ioredis';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { STORE_CHECK } from '../../../live/doctor/checks/store.ts';
-import { contentOf } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { rejects } from './contract.ts';
 import { missingRedis, startRedis } from './servers.ts';
 
-const HELLO = contentOf(Buffer.from('hello'));
+const HELLO = contentOfBytes(Buffer.from('hello'));
 let endings: (() => unknown)[] = [];
 
 test.after.each(async () => {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOf } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore, THREADED_HASH_MIN_BYTES } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';
@@ -18,7 +18,7 @@ function pair(stallMs = 60_000): { raw: ShakyStore; store: RetryingStore } {
 
 test('RetryingStore hides a short outage, and fails with store-unreachable on a long one', async () => {
   const { raw, store } = pair();
-  const content = contentOf(Buffer.from('x'));
+  const content = contentOfBytes(Buffer.from('x'));
   raw.trouble = 'outage';
   raw.times = 2;
   assert.ok(await store.put('k', content));
@@ -32,7 +32,7 @@ test('RetryingStore hides a short outage, and fails with store-unreachable on a 
 test('a large object is verified in another thread, also when its read is resumed', async () => {
   const { raw, store } = pair();
   const data = Buffer.alloc(THREADED_HASH_MIN_BYTES + 5, randomBytes(1_001));
-  const content = contentOf(data);
+  const content = contentOfBytes(data);
   raw.objects.set('k', { data, modifiedAt: 0 });
   Object.assign(raw, { pieceBytes: 3_000_001, trouble: 'short', times: 1 });
   assert.ok(await store.read('k', content, () => undefined));
@@ -63,7 +63,7 @@ test('RetryingStore does not retry when access is denied or the store is full', 
   ] as const) {
     const { raw, store } = pair();
     raw.trouble = trouble;
-    await rejects(store.put('k', contentOf(Buffer.from('x'))), code);
+    await rejects(store.put('k', contentOfBytes(Buffer.from('x'))), code);
     assert.is(raw.asked.length, 1);
   }
 });
@@ -77,7 +77,7 @@ test('RetryingStore times out each try on a silent store, and then fails', async
 
 test('RetryingStore does not time out a slow read while data keeps arriving', async () => {
   const { raw, store } = pair(1_000);
-  const content = contentOf(randomBytes(1_000_000));
+  const content = contentOfBytes(randomBytes(1_000_000));
   await store.put('k', content);
   raw.pieceMs = 80;
   assert.ok(await store.readWhole('k', content.sha256));
@@ -87,8 +87,8 @@ test('RetryingStore does not time out a slow read while data keeps arriving', as
 test('RetryingStore resumes an interrupted read at its offset', async () => {
   const { raw, store } = pair();
   const data = randomBytes(1_000_000);
-  const { sha256 } = contentOf(data);
-  await store.put('k', contentOf(data));
+  const { sha256 } = contentOfBytes(data);
+  await store.put('k', contentOfBytes(data));
   raw.trouble = 'short';
   raw.times = 2;
   assert.ok((await store.readWhole('k', sha256))?.equals(data));
@@ -107,7 +107,7 @@ test('RetryingStore resumes an interrupted read at its offset', async () => {
 
 test('RetryingStore fails with store-corrupt when the checksum does not match', async () => {
   const { raw, store } = pair();
-  const content = contentOf(randomBytes(200_000));
+  const content = contentOfBytes(randomBytes(200_000));
   await store.put('k', content);
   raw.trouble = 'wrong';
   await rejects(store.readWhole('k', content.sha256), 'store-corrupt');
@@ -115,7 +115,7 @@ test('RetryingStore fails with store-corrupt when the checksum does not match', 
 
 test('RetryingStore.read does not retry when writing to the destination fails', async () => {
   const { raw, store } = pair();
-  const content = contentOf(randomBytes(200_000));
+  const content = contentOfBytes(randomBytes(200_000));
   await store.put('k', content);
   const full = (): never => {
     throw new Error('ENOSPC');

@@ -11,7 +11,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
-import { matchesNoProxy } from '../../../live/stores/s3-connections.ts';
+import { matchesNoProxy } from '../../../live/stores/s3-https-agent.ts';
 import { testWithPart } from '../../support/skip.ts';
 
 Object.assign(process.env, { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' });

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { contentOf } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checked-content.ts';
 import { openStore, portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { S3Store } from '../../../live/stores/s3-store.ts';
 import { errorOf, eventually } from '../protocol/wire/eventually.ts';
@@ -12,7 +12,7 @@ import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 type Step = 'part' | 'complete' | 'abort';
 type Answers = Partial<Record<Step, (response: ServerResponse) => void>>;
 
-const THREE_PARTS = contentOf(Buffer.alloc(20 * 2 ** 20));
+const THREE_PARTS = contentOfBytes(Buffer.alloc(20 * 2 ** 20));
 
 function stepOf({ method, url }: IncomingMessage): Step | undefined {
   if (!url!.includes('uploadId=')) return undefined;

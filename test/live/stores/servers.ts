@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
-import { contentOf } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checked-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
@@ -197,7 +197,7 @@ const OPENED = ['java.lang', 'java.util', 'java.nio', 'java.net', 'java.io'];
 /** A data node counts as live before it has reported its disks: only a write shows readiness. */
 async function takesFiles(port: number): Promise<boolean> {
   const store = new RetryingStore(openStore(`webhdfs://127.0.0.1:${port}/ready`, {}), { tries: 1 });
-  await store.put('probe', contentOf(Buffer.from('ready'))).finally(() => store.close());
+  await store.put('probe', contentOfBytes(Buffer.from('ready'))).finally(() => store.close());
   return true;
 }
 

@@ -10,13 +10,13 @@ import { ClassicLevel } from 'classic-level';
 import { RaftNode } from '../../../core/raft/index.ts';
 import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import { KernelReplica } from '../../../live/agent/replica/replica.ts';
-import { runAgent } from '../../../live/launch/run-agent.ts';
+import { startLocalAgent } from '../../../live/launch/run-agent.ts';
 import { runGateway } from '../../../live/launch/run-gateway.ts';
 import {
   InProcessChannel,
   InProcessTransport,
 } from '../../../live/protocol/wire/in-process-transport.ts';
-import type { PolicyLoader } from '../../../live/site/system-options.ts';
+import type { PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { buildRunConfig, resolvePolicy } from '../../../sim/policy-file.ts';
 import { advance } from '../../bench/live-day-clock.ts';
 import { StubFactory } from '../../live/agent/stub-runtime.ts';
@@ -117,7 +117,7 @@ const gateway = await runGateway(
 );
 const { cluster, log, url, token } = gateway;
 for (const host of cluster.hosts) {
-  await runAgent({ data, cluster, host, log, nearby, runtimes: new StubFactory() });
+  await startLocalAgent({ data, cluster, host, log, nearby, runtimes: new StubFactory() });
   // Real hosts do not start in the same millisecond, so their timers must not coincide by chance.
   await settle();
   await pass(13, 1);

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { BOOTSTRAPPED_BASE } from '../../../live/launch/image/bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap.ts';
 import { buildDriver, missingMachine } from '../../gpu/pretend-machine.ts';
 import {
   copyImage,
@@ -30,7 +30,7 @@ const TRUST = 'COPY ca.pem /\nENV NODE_EXTRA_CA_CERTS=/ca.pem PIP_CERT=/ca.pem';
 const INSTALL = 'RUN apt-get update -q && apt-get install -qy --no-install-recommends';
 /** Stand-ins for the images of Docker Hub that the shipped files name, with the real programs. */
 const BASES = {
-  'debian:bookworm-slim': `FROM ${BOOTSTRAPPED_BASE}\n${TRUST}`,
+  'debian:bookworm-slim': `FROM ${BOOTSTRAP_BASE_IMAGE}\n${TRUST}`,
   'python:3.12-slim-bookworm': `FROM notebookos/kernel:1\nUSER 0\n${TRUST}`,
   // The pretend toolkit's hook expects Python's directory in every container.
   'node:24-bookworm-slim': `FROM debian:bookworm-slim

@@ -1,13 +1,16 @@
 import { mock } from 'node:test';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ONE_TIME_LINK_MINUTES, OneTimeLink } from '../../../live/gateway/http/one-time-link.ts';
+import {
+  ONE_TIME_LINK_MINUTES,
+  OneTimeAdminLink,
+} from '../../../live/gateway/http/one-time-link.ts';
 
 test("the gateway's link ends when the first administrator signs in, and nobody else", () => {
-  const link = new OneTimeLink();
+  const link = new OneTimeAdminLink();
   const signIn = (id: string): void =>
     link.spend({ user: { id, admin: true }, label: '', endsAt: Infinity, isGuessable: false });
-  assert.not(link.accepts(new OneTimeLink().secret));
+  assert.not(link.accepts(new OneTimeAdminLink().secret));
   signIn('ann');
   assert.ok(link.accepts(link.secret));
   signIn('admin');
@@ -15,7 +18,7 @@ test("the gateway's link ends when the first administrator signs in, and nobody 
 });
 
 test('an unused link expires', () => {
-  const link = new OneTimeLink();
+  const link = new OneTimeAdminLink();
   const later = Date.now() + ONE_TIME_LINK_MINUTES * 60_000;
   mock.method(Date, 'now', () => later, { times: 1 });
   assert.not(link.accepts(link.secret));

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { checkAppUrl } from '../../../live/gateway/server/apps/addresses.ts';
-import type { OpenPort } from '../../../live/protocol/api/apps.ts';
+import type { ListeningPort } from '../../../live/protocol/api/apps.ts';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingKernel } from './parts.ts';
@@ -37,7 +37,7 @@ async function addUser(name: string, admin = false): Promise<Headers> {
   return { authorization: `token ${token}` };
 }
 
-const listed = async (user: Headers): Promise<OpenPort[]> =>
+const listed = async (user: Headers): Promise<ListeningPort[]> =>
   JSON.parse((await ask(`${system.url}/nbos/apps`, user)).body);
 
 async function startJob(code: string, at: number): Promise<string> {

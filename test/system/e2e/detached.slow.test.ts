@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { startTime } from '../../../live/agent/kernel/local/os-process.ts';
+import { readProcessStartTime } from '../../../live/agent/kernel/local/os-process.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
@@ -19,7 +19,7 @@ testWithPart(test, missing, 'a daemon pins its kernel, and ends with it', async 
     '--trust-users',
     ...LONG_HOST_TIMEOUT,
   ]);
-  const runs = async (pid: number): Promise<boolean> => (await startTime(pid)) !== '';
+  const runs = async (pid: number): Promise<boolean> => (await readProcessStartTime(pid)) !== '';
   const daemons: number[] = [];
   const kernels: string[] = [];
   try {

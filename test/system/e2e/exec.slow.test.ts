@@ -18,7 +18,10 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { TRUNCATION_KEEP_CHARS } from '../../../cli/live/exec/output-truncator.ts';
 import { outputsText } from '../../../cli/live/inspect/outputs-text.ts';
-import { cellSourceText, type NotebookCell } from '../../../live/client/notebook/notebook-text.ts';
+import {
+  cellSourceText,
+  type NotebookCell,
+} from '../../../live/client/notebook/notebook-json-editor.ts';
 import type { CellRecord } from '../../../live/protocol/api/admin-types.ts';
 import { PROGRAM } from '../../support/program.ts';
 import { testWithPart } from '../../support/skip.ts';

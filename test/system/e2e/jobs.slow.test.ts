@@ -17,7 +17,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { shellEnvForJob } from '../../../cli/live/jobs/environment.ts';
-import { machineSize } from '../../../live/agent/gpu/memory-limit.ts';
+import { hostCpusAndMemory } from '../../../live/agent/gpu/host-ram-limit.ts';
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
@@ -193,7 +193,7 @@ testWithPart(
       );
     };
     const [within, above] = [
-      await scoreOf(100, Math.round(machineSize(false).memoryMb / 4)),
+      await scoreOf(100, Math.round(hostCpusAndMemory(false).memoryMb / 4)),
       await scoreOf(20, 1),
     ];
     assert.ok(within > 0 && above > within, `${above} and ${within}`);

@@ -4,7 +4,10 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { CellRecord } from '../../../live/protocol/api/admin-types.ts';
-import { NOTEBOOK_REQUEST, type RecentCell } from '../../../live/protocol/api/notebook-status.ts';
+import {
+  NOTEBOOK_REQUEST_MSG_TYPE,
+  type RecentCell,
+} from '../../../live/protocol/api/notebook-status.ts';
 import { ownCache } from '../../support/own-cache.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingKernel } from './parts.ts';
@@ -62,7 +65,8 @@ withSite(
     for (const _ of ['first', 'second']) await system.restart();
 
     const page = await system.client(id);
-    const ask = (content: Record<string, unknown>) => page.ask('shell', NOTEBOOK_REQUEST, content);
+    const ask = (content: Record<string, unknown>) =>
+      page.ask('shell', NOTEBOOK_REQUEST_MSG_TYPE, content);
     const cells = (await ask({ cells: true })).content['cells'] as RecentCell[];
     assert.equal(
       cells.map(({ cellId }) => cellId),

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { Dealer, Subscriber } from 'zeromq';
-import { parseObject, readField } from '../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../../live/protocol/jupyter/headers.ts';
+import { parseObject, readField } from '../../../live/protocol/jupyter/json-fields.ts';
 import { parseZmqFrames, zmqFrames } from '../../../live/protocol/jupyter/zmq-message.ts';
 import type { System } from './system.ts';
 

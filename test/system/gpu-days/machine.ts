@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccess, GpuConsumer } from '../../../live/agent/gpu/access.ts';
+import type { GpuAccessControl, GpuConsumer } from '../../../live/agent/gpu/access.ts';
 import { BLOCK_MB, type Day, type MemoryStep } from './day.ts';
 
 export const CONTEXT_MB = 414;
@@ -18,7 +18,7 @@ export class OutOfMemory extends Error {}
 type Losses = Pick<Day, 'reserveMb' | 'unusableMb' | 'outsideMb'>;
 
 /** GPUs in virtual time, as the driver shows them. */
-export class Machine implements GpuAccess {
+export class Machine implements GpuAccessControl {
   readonly count: number;
   readonly memoryMb: readonly number[];
   readonly numbers = [];

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DRIVER_RESERVE_MB, withMarginMb } from '../../../core/gpus/booking.ts';
+import { DRIVER_RESERVE_MB, withMarginMb } from '../../../core/gpus/memory-booking.ts';
 import { seedCount, seedsWith } from '../../support/seeds.ts';
 import { checkSuspensionExcuses } from '../../support/suspensions-serve.ts';
 import { inVirtualTime } from '../../support/virtual-time.ts';

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert';
-import { MAX_JOBS_PER_GPU } from '../../../core/allocation/sweeps.ts';
-import { REPLAN_INTERVAL_MS, SHORT_QUEUE_LENGTH } from '../../../core/cells/retries.ts';
+import { MAX_USER_JOBS_PER_GPU } from '../../../core/allocation/sweep-job-admission.ts';
+import { REPLAN_INTERVAL_MS, SHORT_QUEUE_LENGTH } from '../../../core/cells/replanning.ts';
 import { MAX_RANKING_PERIOD_MS } from '../../../core/fair-share/ranks.ts';
-import { withMarginMb } from '../../../core/gpus/booking.ts';
+import { withMarginMb } from '../../../core/gpus/memory-booking.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import type {
   PlannerWaitCause,
@@ -52,7 +52,7 @@ const GROUNDS: Partial<Record<PlannerWaitCause | PreemptionObjection, (world: Wo
     'just-used': ({ beside }) => beside.some((each) => !runs(each) && each.heldMb > 0),
     reserved: ({ others }) => others.some(({ is }) => is === 'queued'),
     'sweep-unmeasured': ({ beside }) => beside.some(runs),
-    'sweep-full': ({ beside }) => beside.filter(runs).length >= MAX_JOBS_PER_GPU,
+    'sweep-full': ({ beside }) => beside.filter(runs).length >= MAX_USER_JOBS_PER_GPU,
     'no-gpus': someoneRuns,
     'under-way': someoneRuns,
     // A slice ends at the first ranking after its time is over.

@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert';
 import type { CellSubmitted } from '../../../core/events.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../core/policies/shared.ts';
-import { vectorForGpus } from '../../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
 import { GpuFailureHistory } from '../../../live/gateway/control/cells/gpu-failure-history.ts';
 import { parameterSweepKey } from '../../../live/gateway/jobs/gpu-sharing.ts';
 import { mayBeOutOfMemoryError } from '../../../live/protocol/wire/gpu-memory.ts';
@@ -91,7 +91,7 @@ test('an allocation waits for a neighbour that takes seconds to exit, and ends n
 
 test('a new cell cannot allocate the GPU fraction that a running cell has reserved', async () => {
   const { site, train, ann, bob } = await server();
-  await train(ann, [load(200)], { need: vectorForGpus(500) });
+  await train(ann, [load(200)], { need: defaultResourcesForGpus(500) });
   assert.not.ok(await bob.run([load(5_000)]));
   assert.ok(await bob.run([load(3_000)]));
   assert.equal(site.seen, ['error 1']);
@@ -101,7 +101,7 @@ test("a fork's first cell waits until the size of its original is free", async (
   const { site, train, ann, bob } = await server();
   await ann.run([load(3_000)]);
   const fork = await site.open({}, ann);
-  await train(bob, [load(200)], { need: vectorForGpus(750) });
+  await train(bob, [load(200)], { need: defaultResourcesForGpus(750) });
   assert.ok(await fork.run([load(3_000)]));
   assert.ok(site.seen.includes('wait 2'), site.seen.join());
 });
@@ -124,7 +124,7 @@ test('a parked process does not return to memory that a running cell was promise
   const { site, train, ann, bob } = await server();
   await bob.run([load(5_000)]);
   await site.pass(2_000);
-  await train(ann, [load(200)], { need: vectorForGpus(500) });
+  await train(ann, [load(200)], { need: defaultResourcesForGpus(500) });
   const unaware = { shared: true, vramMb: 0, claim: { needMb: 0, spareMb: 0 } };
   assert.is(bob.devices.take(99, [0], unaware), 'busy', 'the host refuses by itself');
   assert.ok(await bob.run([]));

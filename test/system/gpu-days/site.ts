@@ -4,23 +4,27 @@ import * as assert from 'uvu/assert';
 import type { ExecuteCell, ResumeExecution, SchedulerEffect } from '../../../core/effects.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellSubmitted, SchedulerEvent } from '../../../core/events.ts';
-import { occupiedMb, UNUSABLE_MB, withMarginMb } from '../../../core/gpus/booking.ts';
+import {
+  occupiedMb,
+  UNALLOCATABLE_GPU_MB,
+  withMarginMb,
+} from '../../../core/gpus/memory-booking.ts';
 import { gpuReportMatchesState } from '../../../core/gpus/processes.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../core/policies/shared.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';
 import { deviceIdsInBits, type MemoryClaim } from '../../../core/state/gpu.ts';
-import { vectorForGpus } from '../../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
 import {
-  firstScheduledCell,
+  activeCellStatus,
   type GatewayKernelFacts,
   notebookState,
 } from '../../../core/status/notebook-state.ts';
-import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
-import type { ParkingTrials, TrialVerdict } from '../../../live/agent/gpu/gpu-feature-gate.ts';
-import type { KernelDevices } from '../../../live/agent/gpu/kernel-devices.ts';
+import { GpuAccessGuard } from '../../../live/agent/gpu/gpu-access-guard.ts';
+import type { GpuFeatureTester, TrialVerdict } from '../../../live/agent/gpu/gpu-feature-gate.ts';
+import type { KernelGpuHandle } from '../../../live/agent/gpu/kernel-gpu-handle.ts';
 import type { MakeRoomResult } from '../../../live/agent/gpu/ledger/make-room.ts';
-import { HelperCudaControl } from '../../../live/agent/kernel/cuda.ts';
+import { HelperGpuClient } from '../../../live/agent/kernel/process-gpu-client.ts';
 import { GpuFailureHistory } from '../../../live/gateway/control/cells/gpu-failure-history.ts';
 import { sharedGpuClaimFor } from '../../../live/gateway/control/cells/shared-gpu-claim.ts';
 import { buildRunConfig } from '../../../sim/policy-file.ts';
@@ -36,7 +40,7 @@ const TICK_MS = 250;
 const YIELD_MS = 2_000;
 const PARKED_MB = 100_000;
 const MAX_DAY_MS = 3_600_000;
-const NEED = vectorForGpus(1000);
+const NEED = defaultResourcesForGpus(1000);
 const NO_TIMES = {
   stateReadMs: 0,
   electionMs: 0,
@@ -47,7 +51,7 @@ const NO_TIMES = {
 
 type Untimed<E> = E extends SchedulerEvent ? Omit<E, 'at'> : never;
 
-function trialsWith(gpus: number, parking: TrialVerdict): ParkingTrials {
+function trialsWith(gpus: number, parking: TrialVerdict): GpuFeatureTester {
   return {
     models: new Array(gpus).fill('A'),
     recall: async (subject) => (subject === 'stand-in' ? { kind: 'passed' } : parking),
@@ -63,7 +67,7 @@ function trialsWith(gpus: number, parking: TrialVerdict): ParkingTrials {
  */
 export class Site {
   readonly machine: Machine;
-  readonly guard: DeviceGuard;
+  readonly guard: GpuAccessGuard;
   readonly core: SchedulerCore;
   readonly driver: Day['driver'];
   readonly kernels: Kernel[] = [];
@@ -90,7 +94,7 @@ export class Site {
         ? { kind: 'failed', reason: 'the restore failed' }
         : { kind: 'passed', ...(losesMapped && { whyNoExportable: 'the restore failed' }) };
     const trials = trialsWith(gpusMb.length, parking);
-    this.guard = new DeviceGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
+    this.guard = new GpuAccessGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
     const server = {
       hosts: 1,
       fixed: true,
@@ -175,7 +179,7 @@ export class Site {
   #checkStates(): void {
     for (const kernel of this.kernels) {
       if (kernel.phase === 'closed') continue;
-      const scheduled = firstScheduledCell(this.core.state, kernel.session);
+      const scheduled = activeCellStatus(this.core.state, kernel.session);
       this.#states.check(
         kernel.session,
         notebookState(kernel.facts(), scheduled),
@@ -227,7 +231,7 @@ export class Site {
 
 export class Kernel {
   readonly session: number;
-  readonly devices: KernelDevices;
+  readonly devices: KernelGpuHandle;
   readonly orders: SchedulerEffect[] = [];
   process: TorchProcess;
   /** False for a library whose failed allocations do not ask for room. */
@@ -321,7 +325,7 @@ export class Kernel {
     if (this.#site.driver === 'old' || this.#hasLostMemory) return false;
     const isSilent = (): boolean => this.#person.holdsGil === true && this.process.isWaiting;
     if (!isSilent()) return true;
-    const cuda = new HelperCudaControl({
+    const cuda = new HelperGpuClient({
       ask: async (_channel, _type, _content, ms = 0) => {
         const giveUpAt = performance.now() + ms;
         while (isSilent() && performance.now() < giveUpAt) await sleep(TICK_MS);
@@ -711,7 +715,7 @@ export class Kernel {
       (each) => each.canLeave && !each.survivesParking && each.process.isWaiting,
     );
     const waitingMb = waiting.reduce((sum, each) => sum + each.process.mbOn(this.#gpu), 0);
-    const marginMb = this.process.gpu === -1 ? UNUSABLE_MB : 0;
+    const marginMb = this.process.gpu === -1 ? UNALLOCATABLE_GPU_MB : 0;
     this.#refusal = { gpu: this.#gpu, needMb: needMb + marginMb, isNearMiss, stuckMb, waitingMb };
     if (needMb > machine.usableOn(this.#gpu)) return;
     const isExcused = excuses.applies({

@@ -2,9 +2,9 @@ import { appendFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LogReader } from '../../../live/agent/links/log-reader.ts';
+import { AgentLogReader } from '../../../live/agent/links/log-reader.ts';
 import { HostLogCollector } from '../../../live/gateway/record/host-logs.ts';
-import { MAX_LOG_BYTES } from '../../../live/protocol/wire/messages.ts';
+import { MAX_LOG_ANSWER_BYTES } from '../../../live/protocol/wire/messages.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 
 const line = (msg: string, part = 'gpu2'): string =>
@@ -13,7 +13,7 @@ const line = (msg: string, part = 'gpu2'): string =>
 /** A host's log file, and a gateway that copies it whenever the test says so. */
 class Site {
   readonly path = join(scratchFolder(), 'gpu2.ndjson');
-  reader: LogReader;
+  reader: AgentLogReader;
   gateway = this.newGateway();
   losesAnswers = false;
   warnings = 0;
@@ -21,7 +21,7 @@ class Site {
 
   constructor() {
     writeFileSync(this.path, line('from before the upgrade'));
-    this.reader = new LogReader(this.path);
+    this.reader = new AgentLogReader(this.path);
   }
 
   newGateway(): HostLogCollector {
@@ -57,7 +57,7 @@ test('each line is copied once, across a lost link and restarts of both sides', 
   site.losesAnswers = false;
   assert.is(await site.copies(''), line('b'));
   appendFileSync(site.path, line('last words'));
-  site.reader = new LogReader(site.path);
+  site.reader = new AgentLogReader(site.path);
   assert.is(await site.copies(''), line('last words'));
   site.gateway = site.newGateway();
   assert.is(await site.copies(line('c')), line('c'));
@@ -79,7 +79,7 @@ test('damaged and huge lines are skipped aloud, and every line names its host', 
   const site = new Site();
   assert.is(await site.copies(`{"torn\nnull\n${line('a', 'gateway')}`), line('a'));
   assert.is(site.warnings, 1);
-  assert.is(await site.copies(line('x'.repeat(MAX_LOG_BYTES)) + line('b')), line('b'));
+  assert.is(await site.copies(line('x'.repeat(MAX_LOG_ANSWER_BYTES)) + line('b')), line('b'));
   assert.ok(site.warnings > 1);
 });
 

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  registerRunningSystem,
-  runningSystemsFolder,
+  registerRunningGateway,
+  runningGatewaysFolder,
 } from '../../../live/client/running-systems.ts';
 import { DiskForecast } from '../../../live/gateway/control/hosts/disk-forecast.ts';
 import { findOrphanedKernels } from '../../../live/stores/garbage-collection.ts';
@@ -119,8 +119,8 @@ test('of two systems, gc asks the one whose data it looks at, and nobody else', 
       writeFileSync(join(data, 'cluster.json'), JSON.stringify(CLUSTER));
       // Two processes that live as long as this test.
       const pid = [process.ppid, process.pid][at]!;
-      registerRunningSystem(
-        runningSystemsFolder(env),
+      registerRunningGateway(
+        runningGatewaysFolder(env),
         pid,
       )({ v: 1, url, token: TOKEN, pid, data, startedAt: at });
       return data;

@@ -3,15 +3,15 @@ import type { Options } from 'yargs';
 import { addAllCommands, GLOBAL_FLAGS } from '../../../cli/all-commands.ts';
 import type { CommandParser, FlagTable } from '../../../cli/arguments.ts';
 import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../../cli/live/setting-flags.ts';
-import { RUN_FLAGS } from '../../../cli/run-flags.ts';
-import { TRACE_FLAGS, WINDOW_FLAGS } from '../../../cli/trace/flags.ts';
+import { SIMULATION_FLAGS } from '../../../cli/simulation-flags.ts';
+import { TRACE_FLAGS, TRACE_SAMPLING_FLAGS } from '../../../cli/trace/flags.ts';
 import { code, page, table } from './markdown.ts';
 import { settingRows } from './site-file.ts';
 
 /** Flags that several commands share. The page lists them once. */
 const SHARED: Readonly<Record<string, FlagTable>> = {
-  Simulation: RUN_FLAGS,
-  Window: WINDOW_FLAGS,
+  Simulation: SIMULATION_FLAGS,
+  Window: TRACE_SAMPLING_FLAGS,
   Import: TRACE_FLAGS,
   Gateway: GATEWAY_FLAGS,
   Host: SHARED_FLAGS,

@@ -4,7 +4,7 @@ import type { OptionDefinition, OptionGroup } from '../../../core/config/option.
 import { OPTIONS } from '../../../core/config/options.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
 import { INTERNAL_OPTIONS } from '../../../live/site/internal-options.ts';
-import { OPERATOR_OPTIONS } from '../../../live/site/operator-options.ts';
+import { COMMON_OPTIONS_BY_GOAL } from '../../../live/site/operator-options.ts';
 import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-options.ts';
 import { legalValuesText } from '../../../util/config/config-schema.ts';
 import { code, page, table } from './markdown.ts';
@@ -35,7 +35,7 @@ const UP_DEFAULTS = await upCommandDefaults();
 
 export function optionsPage(): string {
   const all: Record<string, OptionDefinition> = { ...OPTIONS, ...LIVE_OPTIONS };
-  const leading = Object.values(OPERATOR_OPTIONS).flat();
+  const leading = Object.values(COMMON_OPTIONS_BY_GOAL).flat();
   const others = Object.keys(all).filter(
     (name) => !leading.includes(name) && !INTERNAL_OPTIONS.has(name),
   );
@@ -62,7 +62,9 @@ export function optionsPage(): string {
     '## For operators',
     'Most sites need no other options than these. Time slices, weights and priorities apply ' +
       'under `shared`, the default on a GPU server, and under `fair`.',
-    ...Object.entries(OPERATOR_OPTIONS).flatMap(([heading, names]) => section(heading, names)),
+    ...Object.entries(COMMON_OPTIONS_BY_GOAL).flatMap(([heading, names]) =>
+      section(heading, names),
+    ),
     '## For tuning',
     '`nbos config --all` also lists a few timeouts for very slow machines.',
     ...byGroup(others.filter((name) => !SIMULATOR_OPTIONS.has(name))),

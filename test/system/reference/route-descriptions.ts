@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import * as contents from '../../../live/gateway/contents/routes.ts';
 import { FORK_REQUEST_SCHEMA } from '../../../live/gateway/control/kernel-actions/notebook-requests.ts';
-import { LAB_PAGE_ROUTES } from '../../../live/gateway/http/lab-paths.ts';
+import { LAB_PAGE_ROUTE_PATHS } from '../../../live/gateway/http/lab-paths.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
 import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/record.ts';
 import { JOB_INPUT_BODY } from '../../../live/gateway/jobs/routes.ts';
@@ -11,9 +11,9 @@ import * as kernels from '../../../live/gateway/server/api/kernel-routes.ts';
 import { SET_SECRET_BODY } from '../../../live/gateway/server/api/secret-routes.ts';
 import * as sessions from '../../../live/gateway/server/api/sessions.ts';
 import {
+  newTokenBodySchema,
   RELEASE_NAME_BODY,
-  renewRequest,
-  tokenRequest,
+  renewTokenBodySchema,
 } from '../../../live/gateway/server/api/token-routes.ts';
 import * as usage from '../../../live/gateway/server/api/usage-routes.ts';
 import { LAB_WORKSPACE_SCHEMA } from '../../../live/gateway/server/lab/preferences.ts';
@@ -236,7 +236,7 @@ const USERS: Descriptions = {
     summary: 'Create a token',
     status: 201,
     returns: 'TokenRecord',
-    body: tokenRequest(HTTP_LIMITS),
+    body: newTokenBodySchema(HTTP_LIMITS),
   },
   'DELETE /nbos/tokens/{name}': {
     summary: 'Revoke one token, or remove a user',
@@ -250,7 +250,7 @@ const USERS: Descriptions = {
   'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
   'POST /nbos/tokens/{name}/renew': {
     summary: 'Extend a token',
-    body: renewRequest(HTTP_LIMITS),
+    body: renewTokenBodySchema(HTTP_LIMITS),
   },
   'POST /nbos/tokens/{name}/release': {
     summary: 'Remove a user and free the name',
@@ -368,7 +368,7 @@ const DASHBOARD: Descriptions = {
 
 const LAB: Descriptions = {
   ...Object.fromEntries(
-    LAB_PAGE_ROUTES.map((path) => path.replaceAll(/:(\w+)(\{.*\})?/g, '{$1}')).map((path) => [
+    LAB_PAGE_ROUTE_PATHS.map((path) => path.replaceAll(/:(\w+)(\{.*\})?/g, '{$1}')).map((path) => [
       `GET ${path}`,
       { summary: 'The page' },
     ]),

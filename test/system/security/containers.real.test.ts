@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KERNEL_ARGV } from '../../../live/agent/container/names.ts';
+import { KERNEL_ARGV } from '../../../live/agent/container/container-constants.ts';
 import { kernelWritableFolder } from '../../../live/agent/kernel/connection/connection-file.ts';
 import type { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import {

@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { truncateReports } from '../../../live/agent/links/report-size.ts';
-import { parseObject } from '../../../live/protocol/jupyter/fields.ts';
+import { truncateReports } from '../../../live/agent/links/truncate-reports.ts';
 import { buildMessage, newHeader } from '../../../live/protocol/jupyter/headers.ts';
-import { INBOX_LIMITS, isInboxFull } from '../../../live/protocol/jupyter/inbox.ts';
+import { INBOX_LIMITS, isInboxFull } from '../../../live/protocol/jupyter/inbox-limits.ts';
+import { parseObject } from '../../../live/protocol/jupyter/json-fields.ts';
 import { decodeLegacy } from '../../../live/protocol/jupyter/websocket-legacy.ts';
 import { jupyterMessageToFrames } from '../../../live/protocol/wire/codec.ts';
 import type { AgentNotification, KernelReport } from '../../../live/protocol/wire/messages.ts';

@@ -8,9 +8,9 @@ import * as assert from 'uvu/assert';
 import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import type { PrewarmedProcess, PrewarmOptions } from '../../../live/agent/kernel/runtime.ts';
 import { PrewarmedProcessPool } from '../../../live/agent/prewarm-pool.ts';
-import { FIRST_USER } from '../../../live/gateway/users/users.ts';
+import { FIRST_ADMIN_NAME } from '../../../live/gateway/users/users.ts';
 import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
-import { POOLED_HASH_SEED } from '../../../live/protocol/log/entries.ts';
+import { PREWARM_PYTHON_HASH_SEED } from '../../../live/protocol/log/entries.ts';
 import {
   MISSING_PYTHON,
   metaOf,
@@ -116,7 +116,7 @@ testWithPart(
       () => {},
       log,
     );
-    const meta = metaOf(workspace, { hashSeed: POOLED_HASH_SEED });
+    const meta = metaOf(workspace, { hashSeed: PREWARM_PYTHON_HASH_SEED });
     /** Whether a kernel of this user's takes what was started ahead before it. */
     const takes = async (userId: string): Promise<boolean> => {
       await pool.start(userId, 'python3', meta.argv);
@@ -133,7 +133,7 @@ testWithPart(
       }
     };
     try {
-      assert.ok(await takes(FIRST_USER), 'nobody else has worked here yet');
+      assert.ok(await takes(FIRST_ADMIN_NAME), 'nobody else has worked here yet');
       assert.not(await takes('ann'));
       assert.ok(await takes('ann'));
       assert.not(await takes('bob'));

@@ -17,7 +17,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { consumeChangeReportFile } from '../../../live/agent/kernel/state/change-reports.ts';
 import {
-  type BlobFolders,
+  type BlobSpoolFolders,
   moveSpooledBlobs,
 } from '../../../live/agent/kernel/state/spooled-blobs.ts';
 import type { Blob, StateUnit } from '../../../live/protocol/log/entries.ts';
@@ -36,7 +36,7 @@ const HASH = 'ab'.repeat(32);
 let count = 0;
 
 /** A spool whose record names a buffer that user code has put there by `place`. */
-function spoolWith(place: (buffer: string) => void, home = folder): BlobFolders {
+function spoolWith(place: (buffer: string) => void, home = folder): BlobSpoolFolders {
   const own = join(home, `r${++count}`);
   const [spool, blobs] = [join(own, 'spool'), join(folder, `r${count}`, 'blobs')];
   for (const each of [spool, blobs]) mkdirSync(each, { recursive: true });
@@ -55,7 +55,7 @@ function spoolWith(place: (buffer: string) => void, home = folder): BlobFolders 
   return { spool, shown: blobs, blobs };
 }
 
-async function refusal(folders: BlobFolders): Promise<string> {
+async function refusal(folders: BlobSpoolFolders): Promise<string> {
   return consumeChangeReportFile(folders, 'r').then(
     () => 'taken',
     (error: Error) => error.message,

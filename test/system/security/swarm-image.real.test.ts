@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
-import { readInstallation } from '../../../live/gateway/server/lab/installation.ts';
-import { BOOTSTRAPPED_BASE } from '../../../live/launch/image/bootstrap.ts';
+import { DEFAULT_IMAGE } from '../../../live/agent/container/container-constants.ts';
+import { readLabInstallation } from '../../../live/gateway/server/lab/installation.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap.ts';
 import { LAB_PACKAGES } from '../../../live/launch/install/jupyterlab.ts';
 import { JUPYTERLAB_VENV_FOLDER } from '../../../live/site/jupyterlab-paths.ts';
 import { engineOf, MISSING, stopEngine } from '../../live/agent/container/container-kit.ts';
@@ -34,7 +34,7 @@ testWithPart(test, MISSING, 'keys that lie in a checkout do not get into an imag
       dockerfile: 'live/swarm/Dockerfile',
       target: 'files',
       networkmode: 'none',
-      buildargs: { BASE: BOOTSTRAPPED_BASE },
+      buildargs: { BASE: BOOTSTRAP_BASE_IMAGE },
     });
     const said = await text(answer);
     assert.match(said, /Successfully tagged/, said);
@@ -63,7 +63,7 @@ testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks'
     execFileSync('python3', ['-m', 'pip', 'download', '--no-deps', '-d', wheels, ...LAB_PACKAGES]);
     const offline = 'USER 0\nCOPY . /wheels\nENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels';
     writeFileSync(join(wheels, 'Dockerfile'), `FROM ${DEFAULT_IMAGE}\n${offline}\n`);
-    const buildargs = { BASE: BOOTSTRAPPED_BASE, PIP_BASE: 'nbos-test/pip' };
+    const buildargs = { BASE: BOOTSTRAP_BASE_IMAGE, PIP_BASE: 'nbos-test/pip' };
     await build('tar -cC wheels .', { t: buildargs.PIP_BASE });
     await build(CONTEXT, {
       t: TAG,
@@ -77,7 +77,7 @@ testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks'
     );
     await container.remove();
     execFileSync('tar', ['-xC', folder], { input });
-    const { version, extensions } = await readInstallation(join(folder, 'share/jupyter'));
+    const { version, extensions } = await readLabInstallation(join(folder, 'share/jupyter'));
     assert.ok(LAB_PACKAGES.includes(`jupyterlab==${version}`));
     assert.equal(
       extensions.map(({ name }) => name),

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { openUsers, pathSecret } from '../../../live/gateway/users/users.ts';
+import { openUserTokenStore, pathSecretOfToken } from '../../../live/gateway/users/users.ts';
 import { fetched, type Served, served } from '../../live/gateway/server/http-server.ts';
 
 /** Somebody who has no token, or has found one where it was left. */
@@ -65,7 +65,7 @@ async function cookieFrom(path: string): Promise<{ cookie: string; location: str
 
 test('repeated wrong guesses of a user-chosen token are throttled with 429 per network', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'nbos-guesses-'));
-  const { users } = await openUsers(folder, 'hunter22');
+  const { users } = await openUserTokenStore(folder, 'hunter22');
   const { token } = await users.add('ann', false);
   const proxied = await served({ users, behindProxy: true });
   const from = (address: string, secret: string, path = '/api') =>
@@ -81,9 +81,9 @@ test('repeated wrong guesses of a user-chosen token are throttled with 429 per n
     assert.is(await from('9.9.9.9', 'hunter22'), 200);
     for (let guess = 0; guess < 20; guess++) await from('9.9.9.9', `hunter${guess}`);
     for (let guess = 20; guess < 32; guess++)
-      await from('9.9.9.9', '', `/t/${pathSecret(`hunter${guess}`)}/api`);
+      await from('9.9.9.9', '', `/t/${pathSecretOfToken(`hunter${guess}`)}/api`);
     assert.is(await from('9.9.9.9', 'hunter22'), 429);
-    assert.is(await from('9.9.9.9', '', `/t/${pathSecret('hunter22')}/api`), 429);
+    assert.is(await from('9.9.9.9', '', `/t/${pathSecretOfToken('hunter22')}/api`), 429);
     assert.is(await from('9.9.9.9', 'hunter33'), 429);
     assert.is(await from('9.9.9.9', token), 200, 'nobody finds that one out');
     assert.is(await from('9.9.9.8', 'hunter22'), 200, 'others are not concerned');
@@ -99,7 +99,7 @@ test('repeated wrong guesses of a user-chosen token are throttled with 429 per n
 
 test('a browser keeps no token in its address; plain clients are served as they ask', async () => {
   const { token } = http;
-  const secret = `/t/${pathSecret(token)}`;
+  const secret = `/t/${pathSecretOfToken(token)}`;
   const all = {
     [`/api/contents/a%20b?TOKEN=${token}&content=0&token=${token}`]:
       '/api/contents/a%20b?content=0',
@@ -168,12 +168,12 @@ test('a cookie cannot be made, prolonged, or used after its token', async () => 
 
 test('a token that has ended opens nothing, and its connections are closed', async () => {
   const keys = await mkdtemp(join(tmpdir(), 'nbos-ended-'));
-  const { token } = await (await openUsers(keys)).users.add('ann', false);
+  const { token } = await (await openUserTokenStore(keys)).users.add('ann', false);
   const file = join(keys, 'tokens.json');
   const stored = JSON.parse(await readFile(file, 'utf8'));
   stored.tokens[1].endsAt = new Date(Date.now() + 3_000).toISOString();
   await writeFile(file, JSON.stringify(stored));
-  const late = await served({ users: (await openUsers(keys)).users });
+  const late = await served({ users: (await openUserTokenStore(keys)).users });
   try {
     const make = { method: 'POST', ...bearing(token) };
     const { id } = await (await fetched(`${late.server.url}/api/kernels`, make)).json();
@@ -192,7 +192,7 @@ test('a token that has ended opens nothing, and its connections are closed', asy
 
 test('no secret is in the log, whatever becomes of the request', async () => {
   const { token, log } = http;
-  const secret = pathSecret(token);
+  const secret = pathSecretOfToken(token);
   const { cookie } = await cookieFrom(`/?token=${token}`);
   http.service.get = () => {
     throw new Error('a fault of ours');

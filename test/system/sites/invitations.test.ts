@@ -7,7 +7,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { joiningAgentArguments } from '../../../cli/live/serve/joined-host.ts';
 import { askToJoin, refreshTlsPin } from '../../../live/client/ask-to-join.ts';
-import { Enrolment, type EnrolmentOptions } from '../../../live/gateway/control/hosts/enrolment.ts';
+import {
+  HostEnroller,
+  type HostEnrollerOptions,
+} from '../../../live/gateway/control/hosts/enrolment.ts';
 import {
   certificatePinOf,
   encodeInvitation,
@@ -26,11 +29,11 @@ import { NO_OPENSSL, writeCertificate } from './kit.ts';
 const top = mkdtempSync(join(tmpdir(), 'nbos-invitations-'));
 test.after(() => rmSync(top, { recursive: true }));
 
-function gatewayIn(name: string, rentals?: EnrolmentOptions['rentals']) {
+function gatewayIn(name: string, rentals?: HostEnrollerOptions['rentals']) {
   const [keysFolder, keys] = [join(top, name), newKeyPair()];
   const [allowed, list] = [new AllowList(keysFolder), new InvitationList(keysFolder)];
   const log = pino({ level: 'silent' });
-  const enrolment = new Enrolment({
+  const enrolment = new HostEnroller({
     keysFolder,
     keys,
     allowed,

@@ -12,7 +12,7 @@ import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { encodeInvitation, readInvitation } from '../../../live/protocol/keys/invitation.ts';
+import { decodeInvitation, encodeInvitation } from '../../../live/protocol/keys/invitation.ts';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import * as here from '../../cli/live/run-here.ts';
 import { works } from '../../cli/live/run-nbos.ts';
@@ -101,7 +101,7 @@ testWithPart(test, MISSING, 'a host joins by invitation, and a cell runs on it',
 });
 
 testWithPart(test, MISSING, 'other invitations are refused, each with its reason', async () => {
-  const good = readInvitation(await invitationOf());
+  const good = decodeInvitation(await invitationOf());
   const refuses = (host: string, NBOS_INVITATION: string, why: RegExp) =>
     here.refuses(
       ['agent', '--host', host, '--data', at('other')],

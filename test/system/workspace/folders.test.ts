@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { kernelFolder } from '../../../live/gateway/control/kernels/folders.ts';
+import { chooseKernelFolder } from '../../../live/gateway/control/kernels/working-directory.ts';
 import { createInitialFolders } from '../../../live/gateway/users/folders.ts';
 import { Client, create, startKit, stopKit } from '../../live/gateway/control/control-plane-kit.ts';
 
@@ -17,7 +17,7 @@ const ANN = { id: 'ann', admin: false };
 function folderOf(wished: string, path: string, user = ADMIN, more = {}) {
   const here = { folder: workspace, reached: workspace, isShared: false, isContained: false };
   const settings = { ...here, hidden: [], ...more };
-  return kernelFolder({ user, path, env: { KERNEL_WORKING_DIR: wished } }, settings);
+  return chooseKernelFolder({ user, path, env: { KERNEL_WORKING_DIR: wished } }, settings);
 }
 
 async function folder(wished: string, path: string, user = ADMIN): Promise<string> {

@@ -97,7 +97,7 @@ export function parseColumns(text: string): ColumnMapping {
 }
 
 /** Formats pairs of job property and column name as a `--columns` flag, quoted for a shell. */
-export function columnsFlag(
+export function formatColumnsFlag(
   sources: readonly (readonly [field: string, source: string])[],
 ): string {
   const text = sources.map((pair) => pair.join('=')).join(',');

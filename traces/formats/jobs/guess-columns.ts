@@ -1,6 +1,6 @@
 import { type Header, splitLine } from '../../tables/header.ts';
 import { ambiguousDateParts, parseInstant } from '../../tables/times.ts';
-import { columnsFlag, type JobField } from './columns.ts';
+import { formatColumnsFlag, type JobField } from './columns.ts';
 
 /**
  * Patterns of common column names for each job property, in order of preference. Column names are
@@ -74,7 +74,7 @@ export function looksLikeDataRow({ names }: Header): boolean {
  * Suggests a `--columns …` flag for a table, with a question mark where no column fits. `text` is
  * the start of the file, or '' if unavailable.
  */
-export function proposeColumns(header: Header, text: string): string {
+export function suggestColumnsFlag(header: Header, text: string): string {
   const whole = text.slice(0, text.lastIndexOf('\n'));
   const lines = whole.split('\n').slice(header.line, header.line + SAMPLED_ROWS);
   const rows = lines
@@ -93,7 +93,7 @@ export function proposeColumns(header: Header, text: string): string {
     ['gpu_memory', guessed.gpu_memory],
     ['gpu_load', guessed.gpu_load],
   ];
-  const flag = columnsFlag(
+  const flag = formatColumnsFlag(
     fields.flatMap(([field, column]) => (column ? [[field, column] as const] : [])),
   );
   const isWhole = !fields.some(([, column]) => column === '?');

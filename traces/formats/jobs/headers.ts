@@ -1,13 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
 import {
+  candidateHeadersIn,
   findColumnIndex,
   type Header,
-  headersIn,
   inferDecimalMark,
   readHead,
   separatorOf,
 } from '../../tables/header.ts';
-import { type JsonSearch, jsonHeader } from '../../tables/json.ts';
+import { inferJsonTableHeader, type JsonTableSearchOptions } from '../../tables/json.ts';
 import { isParquet, parquetColumns } from '../../tables/parquet.ts';
 import { type ColumnMapping, type FieldColumns, findColumns, type JobField } from './columns.ts';
 import type { JobFormat } from './known-formats.ts';
@@ -27,7 +27,10 @@ const CUT_TO_FIT = /^[^\n|,;\t]+\n *-{2,}( +-{2,})+ *\r?\n/;
  * Reads the start of a table file and finds the lines that may be its header.
  * @throws NbosError as `readText`; trace-bad-header for a pretty-printed table
  */
-export async function readFileHead(path: string, search: JsonSearch = {}): Promise<FileHead> {
+export async function readFileHead(
+  path: string,
+  search: JsonTableSearchOptions = {},
+): Promise<FileHead> {
   if (await isParquet(path)) {
     const names = await parquetColumns(path);
     return { headers: [{ line: 0, separator: ',', names, mark: '.' }], text: '' };
@@ -39,10 +42,10 @@ export async function readFileHead(path: string, search: JsonSearch = {}): Promi
       `${path}:2: a fixed-width table, whose fields are cut off to fit its columns`,
       "Export whole fields: Slurm's sacct does with --parsable2.",
     );
-  const json = await jsonHeader(path, text, search);
+  const json = await inferJsonTableHeader(path, text, search);
   if (json !== undefined) return { headers: [json], text: '' };
   const lines = text.split('\n');
-  const headers = headersIn(text).map((header) =>
+  const headers = candidateHeadersIn(text).map((header) =>
     adaptHeaderForSacct(header, lines[header.line - 1]!),
   );
   return { headers, text };

@@ -3,6 +3,7 @@ import type { Header } from '../../tables/header.ts';
 import type { TraceFormat } from '../import-options.ts';
 import type { ImportContext, Importer, ImportResult } from '../importer.ts';
 import { type ColumnMapping, checkColumns, findColumns, parseColumns } from './columns.ts';
+import { convertJobTimesToMs } from './convert-times.ts';
 import { guessColumns } from './guess-columns.ts';
 import {
   findHeaderForFormat,
@@ -11,16 +12,15 @@ import {
   readFileHead,
   widestHeader,
 } from './headers.ts';
-import type { JobRows } from './jobs.ts';
+import type { JobRows } from './job-rows.ts';
 import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known-formats.ts';
 import { readJobs } from './read.ts';
 import {
   buildSessions,
   isGroupedBySession,
   SESSION_RULE_DESCRIPTIONS,
-  type SessionRule,
+  type SessionGroupingRule,
 } from './sessions.ts';
-import { resolveTimeUnits } from './units.ts';
 
 const MINUTE_MS = 60_000;
 
@@ -144,7 +144,7 @@ export async function importJobs(
     notes.assume('durations-assumed', 'run times are not given: estimated from the application');
   for (const code of ['waiting-included', 'gpus-assumed', 'durations-assumed', 'format-assumed'])
     notes.concerns(code, 'estimated', 'all');
-  const reading = await resolveTimeUnits(context, format, { ...table, header, found });
+  const reading = await convertJobTimesToMs(context, format, { ...table, header, found });
   table.openEnds.report(notes, table.jobs, reading);
   const inMinutes = table.submit.isOpen && reading.submitMs === MINUTE_MS;
   const rule = ruleFor(context, format, table.jobs);
@@ -154,7 +154,11 @@ export async function importJobs(
   return { trace: builder.build({ name, source, licence, rebase: true }) };
 }
 
-function ruleFor({ options }: ImportContext, format: JobFormat, jobs: JobRows): SessionRule {
+function ruleFor(
+  { options }: ImportContext,
+  format: JobFormat,
+  jobs: JobRows,
+): SessionGroupingRule {
   const { sessions: asked } = options;
   if (asked === 'users' && jobs.users.of.length === 0)
     throw new NbosError('usage', '--sessions users: no column says whose the jobs are');

@@ -1,5 +1,5 @@
 import type { ColumnMapping } from './columns.ts';
-import { isSlurmStep, SACCT_GPU_COLUMNS, sacctGpus } from './slurm.ts';
+import { createSacctGpuReader, isSlurmStep, SACCT_GPU_COLUMNS } from './slurm.ts';
 
 /** Describes how to read one published format of job table. */
 export interface JobFormat {
@@ -34,7 +34,7 @@ export interface JobFormat {
   /** true if a job id may appear in several rows, one for each attempt of a requeued job */
   readonly mayRepeat?: boolean;
   /** creates a reader for a job's GPU count, for formats that spread it over several columns */
-  readonly gpusOf?: typeof sacctGpus;
+  readonly gpusOf?: typeof createSacctGpuReader;
   /**
    * Tells whether the row with this `id` is only a step of the previous job, whose id is `before`
    * (as Slurm's 17.batch is a step of job 17). Such rows are skipped with a warning.
@@ -56,7 +56,7 @@ export interface JobFormat {
 }
 
 /** SWF has -1 for an unknown number. A job that ran needs its processors, or else its request. */
-const swfProcessors: typeof sacctGpus = (_header, positionOf) => {
+const swfProcessors: typeof createSacctGpuReader = (_header, positionOf) => {
   const allocated = positionOf('processors');
   const requested = positionOf('requested_processors');
   const run = positionOf('run');
@@ -223,7 +223,7 @@ export const JOB_FORMATS = {
     mayLack: true,
     mayRepeat: true,
     isPart: isSlurmStep,
-    gpusOf: sacctGpus,
+    gpusOf: createSacctGpuReader,
   },
   'sacct-json': {
     title: "Slurm's accounting: sacct --allusers --json",

@@ -1,5 +1,5 @@
 import type { ImportNoteList } from '../../native/import-notes.ts';
-import type { JobRows } from './jobs.ts';
+import type { JobRows } from './job-rows.ts';
 import type { TimeUnitChoice } from './time-unit-guesses.ts';
 
 /**

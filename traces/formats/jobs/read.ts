@@ -1,4 +1,4 @@
-import { vectorForGpus } from '../../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
 import { ImportNoteList } from '../../native/import-notes.ts';
 import { DuplicateIdDetector } from '../../native/interning.ts';
 import { findColumnIndex, type Header } from '../../tables/header.ts';
@@ -6,17 +6,17 @@ import { RowError, RowErrorList } from '../../tables/row-errors.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
 import { ambiguousDateParts, type DateOrder, mayBeRepeatedHour } from '../../tables/times.ts';
 import { gpuMillisOf, MAX_GPUS, MS_PER_S, warnOfGuessedEncoding } from '../fields.ts';
-import { GpuResources } from '../gpu-resources.ts';
+import { GpusPerResourceUnit } from '../gpu-resources.ts';
 import type { ImportContext } from '../importer.ts';
 import type { FieldColumns, JobField } from './columns.ts';
-import { type InternedTextColumn, JobRows } from './jobs.ts';
+import { JobAmountReader, JobTextReader, RequestedColumns } from './field-readers.ts';
+import { type InternedTextColumn, JobRows } from './job-rows.ts';
 import type { JobFormat } from './known-formats.ts';
 import { OpenEndedJobs } from './open-ended-jobs.ts';
-import { SlurmUsage } from './slurm-usage.ts';
-import { epochUnit } from './time-unit-guesses.ts';
-import { isMissing, TimeColumn } from './times.ts';
-import { ColumnSums, hasTotalLabel } from './totals.ts';
-import { AmountColumns, ColumnList, TextColumns } from './values.ts';
+import { SlurmGpuUsageCollector } from './slurm-usage.ts';
+import { isMissing, TimeColumnParser } from './time-column-parser.ts';
+import { inferTimestampUnitMs } from './time-unit-guesses.ts';
+import { hasTotalLabel, TotalsRowDetector } from './totals-row.ts';
 
 const MILLIS = 1_000;
 const HOUR_MS = 3_600_000;
@@ -32,11 +32,11 @@ const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 /** The jobs read from a table, with the facts needed to infer the units of their times. */
 export interface TableOfJobs {
   readonly jobs: JobRows;
-  readonly submit: TimeColumn;
+  readonly submit: TimeColumnParser;
   /**
    * The run time column; undefined if run times are end minus start, or estimated from `gpuHours`.
    */
-  readonly duration: TimeColumn | undefined;
+  readonly duration: TimeColumnParser | undefined;
   /**
    * True if the columns listed in `JobFormat.minutesWhenZero` are 0 in every row, which means that
    * the table's times are in minutes.
@@ -104,7 +104,7 @@ function hasZeroAmongDates({ jobs, submit }: TableOfJobs, format: JobFormat): bo
     else if (at < first) first = at;
     if (at > last) last = at;
   }
-  const unitMs = epochUnit(first);
+  const unitMs = inferTimestampUnitMs(first);
   if (zeroes === 0 || unitMs === undefined) return false;
   if (!submit.isOpen) return unitMs === 1;
   // Large submit times may be Unix timestamps, or offsets from the log's start in a unit such as
@@ -136,15 +136,15 @@ async function dateOrderOf(
 
 /** Converts the rows of a job table into the columns of `JobRows`. */
 class JobReader {
-  readonly columns = new ColumnList();
-  readonly usage: SlurmUsage | undefined;
+  readonly columns = new RequestedColumns();
+  readonly usage: SlurmGpuUsageCollector | undefined;
   readonly #jobs = new JobRows();
   readonly #context: ImportContext;
   readonly #format: JobFormat;
-  readonly #submit: TimeColumn | undefined;
-  readonly #start: TimeColumn | undefined;
-  readonly #end: TimeColumn | undefined;
-  readonly #duration: TimeColumn | undefined;
+  readonly #submit: TimeColumnParser | undefined;
+  readonly #start: TimeColumnParser | undefined;
+  readonly #end: TimeColumnParser | undefined;
+  readonly #duration: TimeColumnParser | undefined;
   /**
    * Index of the end time column, in a table that also has a run time column. It is read only to
    * detect unfinished jobs, whose end time is empty.
@@ -154,20 +154,20 @@ class JobReader {
    * The end time column, if the table also has start and run time columns. A row with an empty run
    * time uses end minus start instead.
    */
-  readonly #spareEnd: TimeColumn | undefined;
+  readonly #spareEnd: TimeColumnParser | undefined;
   readonly #timeLimit: number | undefined;
   /** true if the table's times are Unix timestamps, so that a time of 0 means "missing" */
   readonly #isDated: boolean;
-  readonly #deadline: TimeColumn | undefined;
+  readonly #deadline: TimeColumnParser | undefined;
   readonly #priority: number | undefined;
-  readonly #gpus: Pick<AmountColumns, 'read' | 'where'> | undefined;
-  readonly #cpus: AmountColumns | undefined;
-  readonly #memory: AmountColumns | undefined;
-  readonly #gpuMemory: AmountColumns | undefined;
-  readonly #gpuLoad: AmountColumns | undefined;
-  readonly #id: TextColumns | undefined;
-  readonly #model: TextColumns | undefined;
-  readonly #texts: readonly (readonly [InternedTextColumn, TextColumns])[];
+  readonly #gpus: Pick<JobAmountReader, 'read' | 'where'> | undefined;
+  readonly #cpus: JobAmountReader | undefined;
+  readonly #memory: JobAmountReader | undefined;
+  readonly #gpuMemory: JobAmountReader | undefined;
+  readonly #gpuLoad: JobAmountReader | undefined;
+  readonly #id: JobTextReader | undefined;
+  readonly #model: JobTextReader | undefined;
+  readonly #texts: readonly (readonly [InternedTextColumn, JobTextReader])[];
   readonly #zeroes: readonly number[];
   #allZero: boolean;
   readonly #seen = new DuplicateIdDetector();
@@ -175,7 +175,7 @@ class JobReader {
   /** how often each requeued job has appeared in the table so far, by job id */
   readonly #attempts = new Map<string, number>();
   readonly #openEnds = new OpenEndedJobs();
-  readonly #sums = new ColumnSums();
+  readonly #sums = new TotalsRowDetector();
   #lastId = '';
   #gpuMillis = -1;
   /**
@@ -197,7 +197,7 @@ class JobReader {
     this.#format = format;
     // A table's timestamps are compared with each other, so a unit given for one applies to all.
     const shared = MOMENTS.map((field) => found[field]?.[0]?.unit).find(Boolean) ?? order ?? '';
-    const time = (field: (typeof MOMENTS)[number] | 'duration'): TimeColumn | undefined => {
+    const time = (field: (typeof MOMENTS)[number] | 'duration'): TimeColumnParser | undefined => {
       const [factor] = found[field] ?? [];
       if (factor === undefined) return undefined;
       const unit = factor.unit || (field === 'duration' ? '' : shared);
@@ -206,11 +206,14 @@ class JobReader {
         isLength: field === 'duration',
         mayLack: format.mayLack === true || !isNeeded,
       };
-      return new TimeColumn(columns.positionOf(factor), { ...factor, unit }, kind);
+      return new TimeColumnParser(columns.positionOf(factor), { ...factor, unit }, kind);
     };
-    const tres = { resources: new GpuResources(context.options.gpuTres), notes: context.notes };
-    const amount = (field: JobField, mayLack: boolean): AmountColumns | undefined =>
-      found[field] && new AmountColumns(columns, field, found[field], mayLack, tres);
+    const tres = {
+      resources: new GpusPerResourceUnit(context.options.gpuTres),
+      notes: context.notes,
+    };
+    const amount = (field: JobField, mayLack: boolean): JobAmountReader | undefined =>
+      found[field] && new JobAmountReader(columns, field, found[field], mayLack, tres);
     this.#submit = time('submit');
     this.#start = time('start');
     this.#duration = time('duration');
@@ -230,13 +233,13 @@ class JobReader {
     this.#memory = amount('memory', true);
     this.#gpuMemory = amount('gpu_memory', true);
     this.#gpuLoad = amount('gpu_load', true);
-    this.usage = SlurmUsage.of(header, columns);
-    this.#id = found.id && new TextColumns(columns, found.id);
-    this.#model = found.model && new TextColumns(columns, found.model);
+    this.usage = SlurmGpuUsageCollector.of(header, columns);
+    this.#id = found.id && new JobTextReader(columns, found.id);
+    this.#model = found.model && new JobTextReader(columns, found.model);
     const { users, sessions, gpuTypes, models } = this.#jobs;
     const texts = { user: users, session: sessions, gpu_type: gpuTypes, model: models } as const;
     this.#texts = (Object.keys(texts) as (keyof typeof texts)[]).flatMap((field) =>
-      found[field] ? [[texts[field], new TextColumns(columns, found[field])] as const] : [],
+      found[field] ? [[texts[field], new JobTextReader(columns, found[field])] as const] : [],
     );
     const telling = format.minutesWhenZero ?? [];
     const there = telling.filter((name) => findColumnIndex(header.names, name) >= 0);
@@ -427,7 +430,7 @@ class JobReader {
     return this.#timeUntil(this.#end!, row, start);
   }
 
-  #timeUntil(column: TimeColumn, row: TableRow, start: number): number {
+  #timeUntil(column: TimeColumnParser, row: TableRow, start: number): number {
     const end = column.read(row);
     if (end === 0 && (start >= SURELY_A_DATE || Number.isNaN(start))) return Number.NaN;
     if (!(end < start)) return end - start;
@@ -438,8 +441,8 @@ class JobReader {
   /** Rejects a row whose `later` time reads earlier, unless the clock went back in between. */
   #expectClockChange(
     row: TableRow,
-    later: TimeColumn,
-    earlier: TimeColumn,
+    later: TimeColumnParser,
+    earlier: TimeColumnParser,
     laterMs: number,
     earlierMs: number,
   ): void {
@@ -474,7 +477,7 @@ class JobReader {
     const isUsual = this.#cpus === undefined && this.#memory === undefined;
     const usual = isUsual ? this.#usualShapes.get(gpuMillis) : undefined;
     if (usual !== undefined) return usual;
-    const need = vectorForGpus(gpuMillis);
+    const need = defaultResourcesForGpus(gpuMillis);
     const cores = this.#cpus?.read(row) ?? Number.NaN;
     const memoryMb = this.#memory?.read(row) ?? Number.NaN;
     if (!Number.isNaN(cores)) need.cpuMillis = Math.round(cores * MILLIS);

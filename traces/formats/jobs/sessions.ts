@@ -1,10 +1,10 @@
 import { hashFourIntegers } from '../../../core/hash.ts';
 import { TraceBuilder } from '../../native/build.ts';
 import type { ImportOptions } from '../import-options.ts';
-import type { JobRows } from './jobs.ts';
+import type { JobRows } from './job-rows.ts';
 
 /** How the jobs of a table are grouped into notebook sessions; SESSION_RULE_DESCRIPTIONS explains each rule. */
-export type SessionRule = 'jobs' | 'users' | 'gaps' | 'given';
+export type SessionGroupingRule = 'jobs' | 'users' | 'gaps' | 'given';
 
 const MINUTE_MS = 60_000;
 /**
@@ -27,7 +27,7 @@ export function isGroupedBySession({ submit, count }: JobRows): boolean {
 }
 
 /** Describes each rule for grouping jobs into sessions. An import prints the rule that it used. */
-export const SESSION_RULE_DESCRIPTIONS: Readonly<Record<SessionRule, string>> = {
+export const SESSION_RULE_DESCRIPTIONS: Readonly<Record<SessionGroupingRule, string>> = {
   jobs: 'each job is a session of its own (--sessions users or gaps joins them)',
   users:
     'all jobs of a user are one session, so overlapping ones run one after another (--sessions jobs keeps each alone)',
@@ -38,7 +38,7 @@ export const SESSION_RULE_DESCRIPTIONS: Readonly<Record<SessionRule, string>> = 
 /** Groups jobs into notebook sessions by `rule`, one cell per job. Job times must be in ms. */
 export function buildSessions(
   jobs: JobRows,
-  rule: SessionRule,
+  rule: SessionGroupingRule,
   options: ImportOptions,
   inMinutes: boolean,
 ): TraceBuilder {
@@ -80,7 +80,7 @@ function addAlone(builder: TraceBuilder, jobs: JobRows, offsetOf: Offset): void 
 function addJoined(
   builder: TraceBuilder,
   jobs: JobRows,
-  rule: Exclude<SessionRule, 'jobs'>,
+  rule: Exclude<SessionGroupingRule, 'jobs'>,
   { startPadMs, endPadMs }: ImportOptions,
   offsetOf: Offset,
 ): void {

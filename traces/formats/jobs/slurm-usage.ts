@@ -3,9 +3,9 @@ import type { ImportNoteList } from '../../native/import-notes.ts';
 import { findColumnIndex, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import type { FieldColumns } from './columns.ts';
-import type { JobRows } from './jobs.ts';
+import type { RequestedColumns } from './field-readers.ts';
+import type { JobRows } from './job-rows.ts';
 import { tresAmount } from './slurm.ts';
-import type { ColumnList } from './values.ts';
 
 /** Only the sum over a step's tasks says what each GPU of a job with several has held. */
 const TOTAL = 'TRESUsageInTot';
@@ -25,7 +25,7 @@ interface Usage {
 }
 
 /** Collects the `gres/gpumem` and `gres/gpuutil` that Slurm records for the steps of jobs. */
-export class SlurmUsage {
+export class SlurmGpuUsageCollector {
   readonly #c: number;
   readonly #isTotal: boolean;
   readonly #usages: Usage[] = [];
@@ -33,11 +33,11 @@ export class SlurmUsage {
   #latest: Usage | undefined;
 
   /** Undefined if the table has none of sacct's columns of usage. */
-  static of({ names }: Header, columns: ColumnList): SlurmUsage | undefined {
+  static of({ names }: Header, columns: RequestedColumns): SlurmGpuUsageCollector | undefined {
     const name = COLUMNS.find((each) => findColumnIndex(names, each) >= 0);
     if (name === undefined) return undefined;
     const column = names[findColumnIndex(names, name)]!;
-    return new SlurmUsage(columns.positionOf({ column }), name === TOTAL);
+    return new SlurmGpuUsageCollector(columns.positionOf({ column }), name === TOTAL);
   }
 
   private constructor(c: number, isTotal: boolean) {

@@ -4,12 +4,12 @@ import { findColumnIndex, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { migShare, warnOfGpuName } from '../gpu-names.ts';
 import {
-  type GpuResources,
+  type GpusPerResourceUnit,
   mayBeGpu,
   roundToThousandths,
   unknownResourceError,
 } from '../gpu-resources.ts';
-import { isMissing } from './times.ts';
+import { isMissing } from './time-column-parser.ts';
 
 /** Quirks of Slurm's accounting data: unquoted fields, job steps and resource (TRES) lists. */
 
@@ -76,7 +76,7 @@ const OTHER_ENTRY =
   /^((cpu|mem|node|billing|energy|vmem|pages|fs|ic|bb|license|gres\/gpu(mem|util))([/=:]|$))|[=:]0$/;
 
 export interface TresContext {
-  readonly resources: GpuResources;
+  readonly resources: GpusPerResourceUnit;
   readonly notes: ImportNoteList;
 }
 
@@ -100,7 +100,7 @@ interface Tally {
  * Counts the GPUs in a resource list: `cpu=8,gres/gpu=2,gres/gpu:a100=2`, `gpu:v100:2`, a bare
  * `gpu`, `1=8,1002=2` with ids from --gpu-tres, or the list of `sacct --json`.
  */
-function tresGpus(text: string, resources: GpuResources): ListedGpus {
+function tresGpus(text: string, resources: GpusPerResourceUnit): ListedGpus {
   const tallies = new Map<string, Tally>();
   const migSlices: string[] = [];
   const unknown: string[] = [];
@@ -219,7 +219,7 @@ export const SACCT_GPU_COLUMNS = ['AllocTRES', 'ReqTRES', 'AllocGRES', 'ReqGRES'
  * Returns a function that reads a job's GPU count from a row of Slurm's sacct output. It uses the
  * first column of SACCT_GPU_COLUMNS that lists any GPUs.
  */
-export function sacctGpus(
+export function createSacctGpuReader(
   { names }: Header,
   positionOf: (column: string) => number,
   context: TresContext,

@@ -8,9 +8,9 @@ export const DAY_MS = 86_400_000;
 const USUAL_UNITS = [SECOND_MS, 1, 1e-3, 1e-6];
 
 /** A guessed time unit is implausible if it makes a job log span more than this (ten years). */
-export const LONGEST_SPAN_MS = 3_653 * DAY_MS;
+export const MAX_PLAUSIBLE_LOG_SPAN_MS = 3_653 * DAY_MS;
 /** A guessed time unit is implausible if it makes the median job run longer than this. */
-export const LONGEST_MEDIAN_MS = 14 * DAY_MS;
+export const MAX_PLAUSIBLE_MEDIAN_RUN_MS = 14 * DAY_MS;
 /**
  * Lower limits for a typical job log, used to judge a guessed time unit: the log's time span, its
  * median run time, and the mean number of jobs running at once (`load`).
@@ -73,7 +73,7 @@ export interface KnownTimeUnits {
  * Infers the unit of a Unix timestamp from its size, and returns the unit's length in ms. Undefined
  * if no usual unit gives a date from 2001 to 2099, as for an offset from a log's start.
  */
-export function epochUnit(first: number): number | undefined {
+export function inferTimestampUnitMs(first: number): number | undefined {
   const [from, to] = [Date.UTC(2001, 0), Date.UTC(2100, 0)];
   return USUAL_UNITS.find((unitMs) => first * unitMs >= from && first * unitMs < to);
 }
@@ -81,7 +81,10 @@ export function epochUnit(first: number): number | undefined {
 /** Whether the submit times look like spreadsheet dates (days since 1900) from 2001 to 2064. */
 export function areSpreadsheetDates({ first, span, hasFractions }: RawTimeStatistics): boolean {
   return (
-    hasFractions && first >= 36_892 && first + span < 60_000 && span * DAY_MS <= LONGEST_SPAN_MS
+    hasFractions &&
+    first >= 36_892 &&
+    first + span < 60_000 &&
+    span * DAY_MS <= MAX_PLAUSIBLE_LOG_SPAN_MS
   );
 }
 
@@ -94,10 +97,10 @@ export function plausibleTimeUnits(
   known: KnownTimeUnits,
 ): TimeUnitChoice[] {
   const all = candidates(figures, known);
-  const longestMedianMs = known.isFine ? DAY_MS : LONGEST_MEDIAN_MS;
+  const longestMedianMs = known.isFine ? DAY_MS : MAX_PLAUSIBLE_MEDIAN_RUN_MS;
   const possible = all.filter(
     ({ submitMs, durationMs }) =>
-      (known.submitMs !== undefined || figures.span * submitMs <= LONGEST_SPAN_MS) &&
+      (known.submitMs !== undefined || figures.span * submitMs <= MAX_PLAUSIBLE_LOG_SPAN_MS) &&
       (known.durationMs !== undefined || figures.median * durationMs <= longestMedianMs),
   );
   const [likeliest = all[0]!, ...others] = possible;
@@ -156,6 +159,6 @@ function coarserReadings(
   if (figures.count < TELLING_COUNT) return [];
   return [MINUTE_MS, HOUR_MS]
     .map((ms) => ({ submitMs: known.submitMs ?? ms, durationMs: ms }))
-    .filter((reading) => figures.span * reading.submitMs <= LONGEST_SPAN_MS)
+    .filter((reading) => figures.span * reading.submitMs <= MAX_PLAUSIBLE_LOG_SPAN_MS)
     .filter((reading) => isOrdinary(figures, reading));
 }

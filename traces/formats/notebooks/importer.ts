@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
-import { vectorForGpus } from '../../../core/state/resources.ts';
+import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
 import { pluralize } from '../../../core/text.ts';
 import { TraceBuilder } from '../../native/build.ts';
 import { RowError } from '../../tables/row-errors.ts';
@@ -144,7 +144,7 @@ async function read(context: ImportContext): Promise<ImportResult> {
   const { notes, options, name, source, licence } = context;
   const sittings = attributedSittings(context, selectFiles(context, await readFiles(context)));
   const builder = new TraceBuilder();
-  const shape = vectorForGpus(1_000);
+  const shape = defaultResourcesForGpus(1_000);
   const users = new Map<string, string>();
   for (const [at, { sitting, userKey, notBeforeMs }] of sittings.entries()) {
     if (!users.has(userKey)) users.set(userKey, `u${users.size + 1}`);

@@ -19,7 +19,7 @@ const GPU_SIGN = new RegExp(
   'im',
 );
 
-export interface NumberedRun extends CellRunTimes {
+export interface CellRunWithCount extends CellRunTimes {
   /** the kernel's count of executions at this run; undefined if the notebook does not keep it */
   readonly count: number | undefined;
 }
@@ -27,7 +27,7 @@ export interface NumberedRun extends CellRunTimes {
 /** What the trace importer extracts from an `.ipynb` file, such as when its cells ran. */
 export interface NotebookRuns {
   /** in the order of the cells */
-  readonly runs: readonly NumberedRun[];
+  readonly runs: readonly CellRunWithCount[];
   /** number of cells whose run has no end, or impossible times */
   readonly incomplete: number;
   /** whether the notebook's settings or its code suggest that it uses a GPU */
@@ -41,7 +41,7 @@ export interface NotebookRuns {
 export async function readNotebook(path: string, onProgress?: OnProgress): Promise<NotebookRuns> {
   const notebook = parse(path, await textOf(path, onProgress));
   const cells = cellsOf(path, notebook).filter((cell) => cell['cell_type'] === 'code');
-  const runs: NumberedRun[] = [];
+  const runs: CellRunWithCount[] = [];
   let incomplete = 0;
   for (const cell of cells) {
     const run = lastCellRunOf(cell);

@@ -1,14 +1,17 @@
-import type { NumberedRun } from './notebook.ts';
+import type { CellRunWithCount } from './notebook.ts';
 
 /** Runs that one person made in one kernel, in the order of time and without overlaps. */
-export type WorkSession = readonly NumberedRun[];
+export type WorkSession = readonly CellRunWithCount[];
 
 /**
  * Divides the runs of one notebook into sittings. A sitting ends where another account takes over,
  * where the execution count falls because the kernel was restarted, or at a pause above `gapMs`.
  */
-export function splitIntoWorkSessions(runs: readonly NumberedRun[], gapMs: number): WorkSession[] {
-  const sittings: NumberedRun[][] = [];
+export function splitIntoWorkSessions(
+  runs: readonly CellRunWithCount[],
+  gapMs: number,
+): WorkSession[] {
+  const sittings: CellRunWithCount[][] = [];
   // Sort by the end: for Run All, older versions of Colab give all cells nearly the same start.
   const inOrder = runs.toSorted((a, b) => a.endMs - b.endMs || (a.count ?? 0) - (b.count ?? 0));
   for (const run of inOrder) {
@@ -21,7 +24,7 @@ export function splitIntoWorkSessions(runs: readonly NumberedRun[], gapMs: numbe
   return sittings;
 }
 
-function follows(run: NumberedRun, previous: NumberedRun, gapMs: number): boolean {
+function follows(run: CellRunWithCount, previous: CellRunWithCount, gapMs: number): boolean {
   const pauseMs = run.startMs - previous.endMs;
   // No restart fits between two runs that touch, whatever their counts say.
   const isRestarted = pauseMs > 0 && (run.count ?? Infinity) < (previous.count ?? 0);

@@ -1,8 +1,8 @@
 import { render } from 'preact';
-import { appPath, type OpenPort } from '../../../live/protocol/api/apps.ts';
+import { appPath, type ListeningPort } from '../../../live/protocol/api/apps.ts';
 import { requestGateway } from '../../gateway-request.ts';
 import { showLabDialog } from '../dialog.ts';
-import type { Application, LabModules, NotebookPanel } from '../jupyterlab.ts';
+import type { Application, LabModules, NotebookPanel } from '../jupyterlab-types.ts';
 
 const LOCAL = /^(localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])$/;
 const IN_OUTPUTS = '.jp-OutputArea iframe[src], .jp-OutputArea a[href]';
@@ -32,7 +32,7 @@ export function addAppsButton(lab: LabModules, app: Application, base: string): 
 }
 
 async function showApps(lab: LabModules, base: string): Promise<void> {
-  const ports = await requestGateway<OpenPort[]>(`${base}nbos/apps`);
+  const ports = await requestGateway<ListeningPort[]>(`${base}nbos/apps`);
   const rows = ports.map(({ port, program, kernel, title, reach }) => (
     <div key={appPath(port, kernel)}>
       <p class="nbos-Row">

@@ -1,4 +1,9 @@
-import type { Application, CellExecutorOptions, LabModules, NotebookPanel } from '../jupyterlab.ts';
+import type {
+  Application,
+  CellExecutorOptions,
+  LabModules,
+  NotebookPanel,
+} from '../jupyterlab-types.ts';
 
 const START_MS = 120_000;
 const NO_KERNEL = 'it has no kernel. Kernel → Change Kernel starts one.';
@@ -7,7 +12,7 @@ const INTERRUPTS = ['notebook:interrupt-kernel', 'kernelmenu:interrupt'];
 type Session = NotebookPanel['sessionContext'];
 
 /** JupyterLab skips a cell that is run before its notebook has a kernel. This executor waits. */
-export function kernelAwaitingExecutor(
+export function createKernelAwaitingExecutor(
   lab: LabModules,
   app: Application,
 ): { runCell(run: CellExecutorOptions): Promise<boolean> } {

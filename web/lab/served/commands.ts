@@ -7,9 +7,9 @@ import type {
   Launcher,
   MainMenu,
   NotebookPanel,
-} from '../jupyterlab.ts';
+} from '../jupyterlab-types.ts';
 import { addAppsButton } from './apps.tsx';
-import { watchConnection } from './connection-watch.ts';
+import { watchGatewayConnection } from './connection-watch.ts';
 import { addJobsPanel } from './jobs-panel.tsx';
 import { submitJobWithDialog } from './submit-job.ts';
 import { showTrash } from './trash.tsx';
@@ -17,7 +17,7 @@ import { showTrash } from './trash.tsx';
 const RUNNABLE = /\.(ipynb|py|sh)$/;
 
 /** Adds what only works where the gateway itself serves JupyterLab: jobs, GPU terminals, the trash. */
-export function addGatewayCommands(
+export function addGatewayLabCommands(
   lab: LabModules,
   app: Application,
   browser: FileBrowser,
@@ -26,7 +26,7 @@ export function addGatewayCommands(
 ): void {
   const base = lab.PageConfig.getOption('baseUrl');
   startAtHome(lab, browser).catch(console.warn);
-  watchConnection(lab, app, base);
+  watchGatewayConnection(lab, app, base);
   addAppsButton(lab, app, base);
   const showJob = addJobsPanel(lab, app, base);
   const add = (id: string, label: string, act: () => Promise<unknown>, more = {}): string => {

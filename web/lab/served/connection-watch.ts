@@ -1,4 +1,4 @@
-import type { Application, LabConnection, LabModules } from '../jupyterlab.ts';
+import type { Application, LabModules, LabSocketConnection } from '../jupyterlab-types.ts';
 
 const CHECK_MS = 5_000;
 const RETRY_MS = 1_000;
@@ -17,7 +17,7 @@ async function reachOf(base: string): Promise<Reach> {
 }
 
 /** The WebSockets of the open notebooks, consoles and terminals. */
-function connectionsOf(app: Application): LabConnection[] {
+function connectionsOf(app: Application): LabSocketConnection[] {
   return [...app.shell.widgets('main')].flatMap(
     ({ sessionContext, content }) => sessionContext?.session?.kernel ?? content?.session ?? [],
   );
@@ -28,7 +28,7 @@ function connectionsOf(app: Application): LabConnection[] {
  * cannot do that: they first load a script, which needs both. Reconnects when the gateway is back,
  * because JupyterLab waits up to a minute between attempts, and gives up after seven.
  */
-export function watchConnection(lab: LabModules, app: Application, base: string): void {
+export function watchGatewayConnection(lab: LabModules, app: Application, base: string): void {
   const banner = Object.assign(document.createElement('div'), { className: 'nbos-Banner' });
   banner.setAttribute('role', 'alert');
   const link = Object.assign(document.createElement('a'), {

@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { render } from 'preact';
 import { JobList } from '../../jobs.tsx';
-import type { Application, LabModules } from '../jupyterlab.ts';
+import type { Application, LabModules } from '../jupyterlab-types.ts';
 
 /** Adds the user's jobs to the right side bar. Returns a function that shows one job's log there. */
 export function addJobsPanel(

@@ -1,4 +1,4 @@
-import type { LabModules } from '../jupyterlab.ts';
+import type { LabModules } from '../jupyterlab-types.ts';
 
 /** Types whose text form is no substitute, with the packages that bring their extensions. */
 const PACKAGES: Readonly<Record<string, string>> = {

@@ -1,6 +1,6 @@
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { requestGateway } from '../../gateway-request.ts';
-import type { Application, LabModules } from '../jupyterlab.ts';
+import type { Application, LabModules } from '../jupyterlab-types.ts';
 
 const PROGRAMS: Readonly<Record<string, string>> = { py: 'python', sh: 'bash' };
 

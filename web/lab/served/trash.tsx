@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { TrashEntry } from '../../../live/protocol/api/trash.ts';
 import { requestGateway } from '../../gateway-request.ts';
 import { showLabDialog } from '../dialog.ts';
-import type { FileBrowser, LabModules } from '../jupyterlab.ts';
+import type { FileBrowser, LabModules } from '../jupyterlab-types.ts';
 
 /** Shows the trash in a dialog, from which its entries are restored or deleted for good. */
 export async function showTrash(

@@ -7,16 +7,16 @@ import type { GpuProcess } from '../../../../core/state/gpu.ts';
 import type {
   GpuLeaseRecord,
   GpuLeaseResult,
+  GpuLedgerSettings,
+  GpuProcessRecord,
   GpuRequirements,
-  LedgerSettings,
-  ProcessRecord,
 } from './records.ts';
 
 /** The parts of `HostGpuLedger` that are needed to choose a cell's GPUs. */
-export interface LedgerView {
+export interface GpuChooserLedgerView {
   readonly count: number;
   readonly leases: readonly GpuLeaseRecord[];
-  readonly processes: ReadonlyMap<string, ProcessRecord>;
+  readonly processes: ReadonlyMap<string, GpuProcessRecord>;
   isDead(id: number): boolean;
   isUnwelcome(id: number): boolean;
   leasing(id: number): string[];
@@ -33,10 +33,10 @@ export interface LedgerView {
  * those whose process has been idle longest.
  */
 export class GpuChooser {
-  readonly #host: LedgerView;
-  readonly #memory: LedgerSettings;
+  readonly #host: GpuChooserLedgerView;
+  readonly #memory: GpuLedgerSettings;
 
-  constructor(host: LedgerView, memory: LedgerSettings) {
+  constructor(host: GpuChooserLedgerView, memory: GpuLedgerSettings) {
     this.#host = host;
     this.#memory = memory;
   }

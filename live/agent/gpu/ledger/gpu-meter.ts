@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
-import { withMarginMb } from '../../../../core/gpus/booking.ts';
+import { withMarginMb } from '../../../../core/gpus/memory-booking.ts';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
 import type { ForeignGpuProcess } from '../../../protocol/wire/gpu-memory.ts';
 
 export type { ForeignGpuProcess };
 
 /** What the driver shows of one GPU's memory. */
-export interface GpuReading {
+export interface GpuMemoryReading {
   /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
   readonly heldMb: ReadonlyMap<string, number> | undefined;
   /** Why `heldMb` is undefined, if the driver is not the cause. */
@@ -40,11 +40,11 @@ interface Usage {
 }
 
 /** The driver's figures for each kernel's GPU memory, whatever library has allocated it. */
-export class GpuMeter {
+export class GpuMemoryMeter {
   readonly #memoryMb: readonly number[];
   readonly #usage = new Map<string, Usage>();
-  #readings: readonly GpuReading[] = [];
-  #earlier: readonly GpuReading[] = [];
+  #readings: readonly GpuMemoryReading[] = [];
+  #earlier: readonly GpuMemoryReading[] = [];
   /** False while the driver does not answer. The last reading then stays in use. */
   isCurrent = false;
   #failures = 0;
@@ -66,7 +66,7 @@ export class GpuMeter {
   }
 
   /** Records a successful reading of all GPUs. */
-  record(readings: readonly GpuReading[]): void {
+  record(readings: readonly GpuMemoryReading[]): void {
     this.isCurrent = readings.length > 0;
     this.#failures = 0;
     this.#earlier = this.#readings;
@@ -205,7 +205,7 @@ export class GpuMeter {
   }
 
   /** Includes what the driver lists for no process: a display, and its own reserve. */
-  #outsideMb(gpu: number, reading: GpuReading): number {
+  #outsideMb(gpu: number, reading: GpuMemoryReading): number {
     if (reading.heldMb === undefined) return 0;
     const ownMb = [...reading.heldMb.values()].reduce((sum, mb) => sum + mb, 0);
     return Math.max(reading.foreignMb, this.usedMb(gpu, reading) - ownMb);

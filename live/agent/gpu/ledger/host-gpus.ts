@@ -4,11 +4,11 @@ import {
   parkedProcessesToEnd,
 } from '../../../../core/allocation/evict.ts';
 import {
-  type HandoverHost,
+  type HandoverHostView,
   type HandoverPlan,
   planHandover,
 } from '../../../../core/allocation/handover.ts';
-import { cudaContextMbOf, memoryBookingOf } from '../../../../core/gpus/booking.ts';
+import { cudaContextMbOf, memoryBookingOf } from '../../../../core/gpus/memory-booking.ts';
 import {
   type GpuProcess,
   hasCudaStarted,
@@ -21,11 +21,11 @@ import { GpuChooser } from './gpu-choice.ts';
 import type {
   GpuLeaseRecord,
   GpuLeaseResult,
+  GpuLedgerSettings,
+  GpuProcessRecord,
+  GpuProcessUpdate,
   GpuRequirements,
   KernelGpuUsage,
-  LedgerSettings,
-  ProcessGpuDescription,
-  ProcessRecord,
 } from './records.ts';
 import { GpuReleaseRequests } from './release-requests.ts';
 
@@ -33,7 +33,7 @@ import { GpuReleaseRequests } from './release-requests.ts';
 const KEPT_ROOM_MS = 5_000;
 
 const WHOLE: GpuRequirements = { shared: false, vramMb: 0 };
-const UNKNOWN: LedgerSettings = { memoryMb: [], contextMb: 0 };
+const UNKNOWN: GpuLedgerSettings = { memoryMb: [], contextMb: 0 };
 const UNBOUND: GpuProcess = {
   state: 'unbound',
   cards: [],
@@ -53,7 +53,7 @@ export class HostGpuLedger {
   readonly count: number;
   readonly requests = new GpuReleaseRequests();
   readonly #choice: GpuChooser;
-  readonly #memory: LedgerSettings;
+  readonly #memory: GpuLedgerSettings;
   readonly #leases = new Map<string, GpuLeaseRecord>();
   /** By kernel id: the GPU lease that its cell gave up when suspended, and needs back to resume. */
   readonly #suspended = new Map<string, GpuLeaseRecord>();
@@ -61,16 +61,16 @@ export class HostGpuLedger {
   readonly #awaited = new Map<string, number>();
   /** By kernel id, oldest first: the GPU memory reserved for a cell that has no lease yet. */
   readonly #kept = new Map<string, { gpu: number; needMb: number; until: number }>();
-  readonly #processes = new Map<string, ProcessRecord>();
+  readonly #processes = new Map<string, GpuProcessRecord>();
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
   #leaseCount = 0;
-  #measured: HandoverHost<KernelGpuUsage>['gpus'] = [];
+  #measured: HandoverHostView<KernelGpuUsage>['gpus'] = [];
   #parkedMb: number | undefined;
   #dead: readonly number[] = [];
   #unwelcome: readonly number[] = [];
 
-  constructor(count: number, memory: LedgerSettings = UNKNOWN) {
+  constructor(count: number, memory: GpuLedgerSettings = UNKNOWN) {
     this.count = count;
     this.#memory = memory;
     this.#choice = new GpuChooser(this, memory);
@@ -78,13 +78,13 @@ export class HostGpuLedger {
   }
 
   /** Sets what the driver shows of the GPUs, and optionally a new budget for parked processes. */
-  measured(gpus: HandoverHost<KernelGpuUsage>['gpus'], parkedMb = this.#parkedMb): void {
+  measured(gpus: HandoverHostView<KernelGpuUsage>['gpus'], parkedMb = this.#parkedMb): void {
     this.#measured = gpus;
     if (this.#parkedMb !== undefined) this.#parkedMb = parkedMb;
   }
 
   /** The processes that have started CUDA, by kernel. */
-  get processes(): ReadonlyMap<string, ProcessRecord> {
+  get processes(): ReadonlyMap<string, GpuProcessRecord> {
     return this.#processes;
   }
 
@@ -160,12 +160,12 @@ export class HostGpuLedger {
     return devices[0] === cards[0] && cards.length > devices.length ? cards : devices;
   }
 
-  #displaced(proc: GpuProcess, own = proc): ProcessRecord[] | undefined {
+  #displaced(proc: GpuProcess, own = proc): GpuProcessRecord[] | undefined {
     const parked = [...this.#processes.values()].filter(
       (each) =>
         each !== own && (each.state === 'parked' || this.requests.wayOut(each.kernel) === 'park'),
     );
-    const mayEnd = ({ kernel, state }: ProcessRecord) =>
+    const mayEnd = ({ kernel, state }: GpuProcessRecord) =>
       state === 'parked' && !this.isLeasing(kernel) && !this.isSuspended(kernel);
     return parkedProcessesToEnd(proc, parked, this.#parkedMb ?? -1, mayEnd);
   }
@@ -213,7 +213,10 @@ export class HostGpuLedger {
    * Returns a copy of the host's state in which GPU memory counts as used if another kernel's cell
    * reserved it before this kernel's cell did.
    */
-  #withKeptRoom(host: HandoverHost<KernelGpuUsage>, kernel: string): HandoverHost<KernelGpuUsage> {
+  #withKeptRoom(
+    host: HandoverHostView<KernelGpuUsage>,
+    kernel: string,
+  ): HandoverHostView<KernelGpuUsage> {
     let { processes } = host;
     for (const [other, { gpu, needMb, until }] of this.#kept) {
       if (other === kernel) break;
@@ -232,7 +235,7 @@ export class HostGpuLedger {
   }
 
   /** The host as the planner sees it, for a handover of these GPUs. */
-  view(gpus: readonly number[]): HandoverHost<KernelGpuUsage> {
+  view(gpus: readonly number[]): HandoverHostView<KernelGpuUsage> {
     const leases = this.#workingLeases();
     const kernels = new Set([...this.#processes.keys(), ...leases.map(({ kernel }) => kernel)]);
     const isAffected = (ids: readonly number[]): boolean => ids.some((id) => gpus.includes(id));
@@ -258,7 +261,7 @@ export class HostGpuLedger {
    * The view without other kernels that book only a CUDA context. They may never start CUDA, so no
    * allocation of this kernel must fail for them.
    */
-  certainView(kernel: string, gpu: number): HandoverHost<KernelGpuUsage> {
+  certainView(kernel: string, gpu: number): HandoverHostView<KernelGpuUsage> {
     const host = this.#withKeptRoom(this.view([gpu]), kernel);
     const contextMb = cudaContextMbOf(host.gpus[gpu] ?? {});
     const isCertain = (proc: KernelGpuUsage): boolean =>
@@ -478,7 +481,7 @@ export class HostGpuLedger {
   /**
    * Updates the GPU memory use of a kernel's process, and whether it can be parked or restarted.
    */
-  describe(kernel: string, facts: ProcessGpuDescription): void {
+  describe(kernel: string, facts: GpuProcessUpdate): void {
     const proc = this.#processes.get(kernel);
     if (proc === undefined) return;
     const { usedMb = proc.usedMb } = facts;
@@ -603,7 +606,7 @@ export class HostGpuLedger {
 }
 
 /** A policy's order of giving way. Kernels that came after the policy was asked are last. */
-function listedFirst(kernels: readonly string[]): HandoverHost<KernelGpuUsage>['order'] {
+function listedFirst(kernels: readonly string[]): HandoverHostView<KernelGpuUsage>['order'] {
   const rankOf = ({ kernel }: KernelGpuUsage): number =>
     kernels.includes(kernel) ? kernels.indexOf(kernel) : kernels.length;
   return (a, b) => rankOf(a) - rankOf(b) || a.turn - b.turn;

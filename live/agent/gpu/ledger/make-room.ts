@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isWorthQueuing } from '../../../../core/allocation/handover.ts';
+import { shouldQueueFailedAllocation } from '../../../../core/allocation/handover.ts';
 import {
   availableGpuMb,
   cudaContextMbOf,
-  SHORT_CELL_MS,
-  UNUSABLE_MB,
-} from '../../../../core/gpus/booking.ts';
+  NEIGHBOUR_CELL_WAIT_MS,
+  UNALLOCATABLE_GPU_MB,
+} from '../../../../core/gpus/memory-booking.ts';
 import type { GpuMemoryRequest } from '../../kernel/memory-requests/request.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
-import { type NeighbourDependencies, sharedGpuOf } from './neighbours.ts';
+import { type NeighbourDependencies, sharedGpuOf } from './neighbour-memory.ts';
 
 const POLL_MS = 200;
 /** The room stays booked until the repeated allocation shows in a reading. */
@@ -64,7 +64,7 @@ export async function freeMemoryForAllocation(
 }
 
 function sizeMb({ meter }: MakeRoomDependencies, { mb }: FailedAllocation): number {
-  return mb || cudaContextMbOf(meter) + UNUSABLE_MB;
+  return mb || cudaContextMbOf(meter) + UNALLOCATABLE_GPU_MB;
 }
 
 async function askIdleNeighbours(
@@ -75,7 +75,7 @@ async function askIdleNeighbours(
 ): Promise<MakeRoomResult | 'short'> {
   const { gpus } = parts;
   const giveUpAt = performance.now() + MAX_GIVING_WAY_MS;
-  let patientUntil = performance.now() + (hasQueued ? BOOKED_MS : SHORT_CELL_MS);
+  let patientUntil = performance.now() + (hasQueued ? BOOKED_MS : NEIGHBOUR_CELL_WAIT_MS);
   for (let looks = 0; !asked.signal.aborted && performance.now() < giveUpAt; looks++) {
     await parts.read();
     if (asked.signal.aborted) break;
@@ -138,7 +138,7 @@ function fitsAfterShortCells(
     (each) =>
       each.kernel !== kernel && each.devices.includes(gpu) && gpus.awaitedMb(each.kernel) === 0,
   );
-  const long = others.filter(({ at }) => performance.now() - at >= SHORT_CELL_MS);
+  const long = others.filter(({ at }) => performance.now() - at >= NEIGHBOUR_CELL_WAIT_MS);
   const host = gpus.certainView(kernel, gpu);
   const processes = host.processes.filter((proc) =>
     long.some((each) => each.kernel === proc.kernel),
@@ -158,7 +158,7 @@ function mayQueue(
   const gpu = lease.devices[0]!;
   const host = gpus.certainView(kernel, gpu);
   const own = host.processes.find((each) => each.kernel === kernel)!;
-  return isWorthQueuing(host, own, gpu, needMb, hasQueued);
+  return shouldQueueFailedAllocation(host, own, gpu, needMb, hasQueued);
 }
 
 /** Waits in the scheduler's queue until the cell is resumed, or has ended. */

@@ -1,5 +1,5 @@
-import { availableGpuMb, DRIVER_RESERVE_MB } from '../../../../core/gpus/booking.ts';
-import type { GpuMeter } from './gpu-meter.ts';
+import { availableGpuMb, DRIVER_RESERVE_MB } from '../../../../core/gpus/memory-booking.ts';
+import type { GpuMemoryMeter } from './gpu-meter.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
 import type { SharedGpuArbiter } from './shared-gpus.ts';
 
@@ -11,7 +11,7 @@ import type { SharedGpuArbiter } from './shared-gpus.ts';
 export function enforceMemoryReserve(
   gpus: HostGpuLedger,
   shared: SharedGpuArbiter,
-  meter: GpuMeter,
+  meter: GpuMemoryMeter,
 ): void {
   for (let gpu = 0; gpu < gpus.count; gpu++) {
     const asker = `the reserve of GPU ${gpu}`;

@@ -38,7 +38,7 @@ export interface KernelGpuUsage extends GpuProcess {
   readonly kernel: string;
 }
 
-export interface ProcessRecord extends KernelGpuUsage {
+export interface GpuProcessRecord extends KernelGpuUsage {
   /** MB that the process's tensors and caches take on all its GPUs, excluding CUDA contexts. */
   usedMb: number;
   /** The driver's figure for all its processes and GPUs, if there is a current one. */
@@ -66,7 +66,7 @@ export interface GpuRequirements {
 }
 
 /** The host's GPU memory sizes, and its settings for parking (moving GPU state to host memory). */
-export interface LedgerSettings {
+export interface GpuLedgerSettings {
   /** Total memory of each GPU in MB. 0 if unknown, which turns off memory checks for that GPU. */
   readonly memoryMb: readonly number[];
   /** MB that programs outside NotebookOS, such as a desktop, hold on a GPU. */
@@ -80,6 +80,6 @@ export interface LedgerSettings {
 }
 
 /** What a supervisor or the driver can say of a process. */
-export type ProcessGpuDescription = Partial<
-  Pick<ProcessRecord, 'usedMb' | 'heldMb' | 'cacheMb' | 'keepLevel' | 'canPark' | 'canRestart'>
+export type GpuProcessUpdate = Partial<
+  Pick<GpuProcessRecord, 'usedMb' | 'heldMb' | 'cacheMb' | 'keepLevel' | 'canPark' | 'canRestart'>
 >;

@@ -1,11 +1,11 @@
 import type { HandoverPlan } from '../../../../core/allocation/handover.ts';
-import type { GpuHandoverWork } from '../../../../core/state/idle-gpu-state.ts';
+import type { GpuHandoverReport } from '../../../../core/state/idle-gpu-state.ts';
 import type { KernelGpuUsage } from './records.ts';
 
 /** How a process is asked to give way. `trim` empties its cache. */
 export type GpuReleaseAction = 'trim' | 'park' | 'restart';
 
-const NO_WORK: GpuHandoverWork = { process: 'kept', parkings: 0, restarts: 0 };
+const NO_WORK: GpuHandoverReport = { process: 'kept', parkings: 0, restarts: 0 };
 
 /** The pending requests that processes give way, and a tally of what they did for each kernel. */
 export class GpuReleaseRequests {
@@ -17,7 +17,7 @@ export class GpuReleaseRequests {
    * By kernel id: how many other processes were moved off their GPUs for the kernel's next cell,
    * and whether the kernel's own process was restored or rebuilt.
    */
-  readonly #work = new Map<string, GpuHandoverWork>();
+  readonly #work = new Map<string, GpuHandoverReport>();
 
   ask(kernel: string, way: GpuReleaseAction, by: string): void {
     this.#wanted.set(kernel, { way, by });
@@ -45,7 +45,7 @@ export class GpuReleaseRequests {
     this.#reserves.set(asker, kernel);
   }
 
-  note(kernel: string, work: Partial<GpuHandoverWork>): void {
+  note(kernel: string, work: Partial<GpuHandoverReport>): void {
     this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
   }
 
@@ -67,7 +67,7 @@ export class GpuReleaseRequests {
    * Returns and resets the tally of process moves and restarts that were needed to give the
    * kernel's cell its GPUs.
    */
-  workFor(kernel: string): GpuHandoverWork {
+  workFor(kernel: string): GpuHandoverReport {
     const work = this.#work.get(kernel) ?? NO_WORK;
     this.#work.delete(kernel);
     return work;

@@ -1,15 +1,15 @@
 import {
   availableGpuMb,
+  NEIGHBOUR_CELL_WAIT_MS,
   occupiedMb,
   occupiesGpu,
-  promisedMb,
-  SHORT_CELL_MS,
-} from '../../../../core/gpus/booking.ts';
+  stillPromisedMb,
+} from '../../../../core/gpus/memory-booking.ts';
 import { TrimmedCacheLedger } from '../../../../core/gpus/trimmed-caches.ts';
 import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
 import type { GpuMemoryUse } from '../../../protocol/wire/gpu-memory.ts';
-import type { GpuMeter } from './gpu-meter.ts';
+import type { GpuMemoryMeter } from './gpu-meter.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
 import type { GpuLeaseRecord } from './records.ts';
 
@@ -36,14 +36,14 @@ interface Habits {
 /** Protects the processes that share a GPU from each other, and reports what they hold. */
 export class SharedGpuArbiter {
   readonly #gpus: HostGpuLedger;
-  readonly #meter: GpuMeter;
+  readonly #meter: GpuMemoryMeter;
   readonly debts = new TrimmedCacheLedger<string>();
   readonly #habits = new Map<string, Habits>();
   #working: readonly string[] = [];
   /** Whether the scheduler has ever given a cell of this host a shared lease. */
   isInUse = false;
 
-  constructor(gpus: HostGpuLedger, meter: GpuMeter) {
+  constructor(gpus: HostGpuLedger, meter: GpuMemoryMeter) {
     this.#gpus = gpus;
     this.#meter = meter;
   }
@@ -95,7 +95,7 @@ export class SharedGpuArbiter {
    * The cap on this kernel's GPU memory. An allocation above the cap fails without asking for room.
    * So where cells can wait for memory, the cap protects only what a cell has booked explicitly.
    *
-   * Elsewhere it protects earlier cells, once they are older than `SHORT_CELL_MS`. While a
+   * Elsewhere it protects earlier cells, once they are older than `NEIGHBOUR_CELL_WAIT_MS`. While a
    * neighbour has yet to allocate memory that it was promised, the cap subtracts the memory of all
    * other running cells, and of idle processes that cannot be evicted.
    */
@@ -116,12 +116,12 @@ export class SharedGpuArbiter {
       ({ kernel: other, claim, at }) =>
         claim !== undefined &&
         all.some((each) => each.kernel === other) &&
-        promisedMb(claim, now - at) > this.#meter.heldMb(other, gpu),
+        stillPromisedMb(claim, now - at) > this.#meter.heldMb(other, gpu),
     );
     const isProtected = (lease: GpuLeaseRecord): boolean =>
       hasOpenPromise ||
       lease.claim === undefined ||
-      (leases.indexOf(lease) < leases.indexOf(own) && now - lease.at >= SHORT_CELL_MS);
+      (leases.indexOf(lease) < leases.indexOf(own) && now - lease.at >= NEIGHBOUR_CELL_WAIT_MS);
     const kernels = others.filter(isProtected).map((each) => each.kernel);
     const processes = all.filter((each) => kernels.includes(each.kernel));
     if (processes.length === 0) return undefined;

@@ -1,10 +1,10 @@
-import { parseObject } from '../../../protocol/jupyter/fields.ts';
 import { buildMessage, encodeUtf8, newHeader } from '../../../protocol/jupyter/headers.ts';
+import { parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { CellRunRequest } from '../runtime.ts';
 
 /** A cell's execute_request, ready to send to the kernel's process. */
-export interface CellRequest {
+export interface PreparedExecuteRequest {
   /** The client's request, with the helper's parameters added to its metadata. */
   readonly message: JupyterMessage;
   /**
@@ -19,12 +19,12 @@ export interface CellRequest {
  * `execute_input` in the kernel's place. The kernel would hand these messages to another Python
  * thread, which delays the reply of a short cell.
  */
-export function buildCellRequest(
+export function prepareExecuteRequest(
   { request, count }: CellRunRequest,
   header: Uint8Array,
   nbos: object | undefined,
   mayAnnounce: boolean,
-): CellRequest {
+): PreparedExecuteRequest {
   const metadata = parseObject(encodeUtf8(request.metadata)) ?? {};
   const content = parseObject(encodeUtf8(request.content)) ?? {};
   const { code, silent } = content;
@@ -85,7 +85,7 @@ const ASK_EXIT = Buffer.from('"ask_exit"');
 const MAX_EXIT_REPLY_BYTES = 2 ** 20;
 
 /** Whether an execute_reply says that the cell has called `exit()` or `quit()` on the kernel. */
-export function asksToExit({ content }: JupyterMessage): boolean {
+export function replyRequestsExit({ content }: JupyterMessage): boolean {
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
   if (bytes.length > MAX_EXIT_REPLY_BYTES || !bytes.includes(ASK_EXIT)) return false;
   const payload = parseObject(content)?.['payload'];

@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { Context, Dealer, Request, Subscriber } from 'zeromq';
-import { compactMessage } from '../../../protocol/jupyter/compact.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
+import { packIntoOneBuffer } from '../../../protocol/jupyter/pack-message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../protocol/jupyter/zmq-message.ts';
-import { startIterationTimer } from '../../../protocol/wire/loop-iterations.ts';
-import { receiveAll } from '../../../protocol/wire/receive.ts';
+import { startIterationTimer } from '../../../protocol/wire/event-loop-timing.ts';
+import { runReceiveLoop } from '../../../protocol/wire/receive-loop.ts';
 import type { ProcessLogger } from '../launcher.ts';
 import type { KernelLimits } from '../limits.ts';
 import type { KernelEndpoints } from './connection-file.ts';
@@ -85,7 +85,7 @@ export class ZmqKernelClient {
     this.#iopub.subscribe();
     const read = (channel: KernelChannel, socket: Dealer | Subscriber): void => {
       const take = (frames: readonly Uint8Array[]): void => this.#take(channel, frames);
-      void receiveAll(socket, take, log, () => this.#closed);
+      void runReceiveLoop(socket, take, log, () => this.#closed);
     };
     for (const channel of ['shell', 'control', 'stdin'] as const)
       read(channel, this.#sockets[channel]);
@@ -135,7 +135,7 @@ export class ZmqKernelClient {
     const parsed = parseZmqFrames(frames, key);
     if (parsed === undefined) return;
     this.#proven.add(channel);
-    this.#onMessage(channel, compactMessage(parsed.message));
+    this.#onMessage(channel, packIntoOneBuffer(parsed.message));
   }
 
   /** Whether the kernel's heartbeat answers within `ms`; it does so also while a cell runs. */

@@ -1,11 +1,11 @@
-import { readField } from '../../../protocol/jupyter/fields.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import {
   type Channel,
   type JupyterMessage,
   messageBytes,
 } from '../../../protocol/jupyter/message.ts';
-import { streamNote, withSenderPrefix } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote, withSenderPrefix } from '../../../protocol/jupyter/user-notes.ts';
 import type { KernelLimits } from '../limits.ts';
 
 /** Headers are scanned on the agent's event loop, so they must be small. */
@@ -30,7 +30,8 @@ export function replaceIfOversized(
   if (!isLong && !hasMany) return message;
   const size = hasMany ? `${buffers.length} buffers` : `${(bytes / 1e6).toFixed(1)} MB`;
   const why = `of ${size} was left out: it is too large to be sent.`;
-  if (channel === 'iopub') return streamNote('output-lost', `an output ${why}`, parent, 'nbos');
+  if (channel === 'iopub')
+    return buildStreamNote('output-lost', `an output ${why}`, parent, 'nbos');
   // Truncate an execute_reply instead of replacing it, because it tells how the cell ended. The
   // replica shortens it further for the Raft log.
   if (channel === 'shell' && readField(header, 'msg_type') === 'execute_reply') {

@@ -1,5 +1,5 @@
-import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 
 const MAX_IDS = 1_000;
@@ -10,7 +10,7 @@ const MAX_ID_CHARS = 100;
  * subshell, and keeps its id even after hibernation or migration has replaced the process. The new
  * process would drop those messages, so they are redirected to its main shell.
  */
-export class Subshells {
+export class SubshellTracker {
   readonly #ids = new Set<string>();
 
   /** Records the subshell id from a create_subshell_reply. */

@@ -1,4 +1,4 @@
-import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 
 const MAX_QUERY_BYTES = 1_000;

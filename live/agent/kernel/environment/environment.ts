@@ -1,6 +1,9 @@
 import { delimiter, join, resolve, sep } from 'node:path';
 import { type Dataset, RESERVED_VARIABLES } from '../../../protocol/grants/grant.ts';
-import { isLoopbackProxy, shellVariables } from '../../../protocol/grants/shell-variables.ts';
+import {
+  inheritableShellVariables,
+  isLoopbackProxy,
+} from '../../../protocol/grants/shell-variables.ts';
 import { DEFAULT_KERNEL_USER, type KernelUser } from '../user-folders.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
@@ -112,8 +115,8 @@ export interface PackageEnvironment {
   bins: readonly string[];
 }
 
-/** The inputs from which `kernelEnvironment` builds a kernel's environment variables. */
-export interface EnvironmentOptions {
+/** The inputs from which `buildKernelEnvVars` builds a kernel's environment variables. */
+export interface KernelEnvVarInputs {
   /** The agent's environment. */
   outer: Variables;
   /** Names of the agent's environment variables to pass to kernels, even if they hold secrets. */
@@ -133,7 +136,7 @@ export interface EnvironmentOptions {
 }
 
 /** The whole environment of a kernel process. */
-export function kernelEnvironment(options: EnvironmentOptions): Record<string, string> {
+export function buildKernelEnvVars(options: KernelEnvVarInputs): Record<string, string> {
   const { outer, named = [], kernel, packages, hashSeed, userSite, place } = options;
   const environment = inheritedEnvironment(outer);
   const given = named.map((name) => [name, outer[name]] as const);
@@ -208,7 +211,7 @@ export function isReservedVariable(name: string): boolean {
  * only the directories `reached` and cannot reach the host's loopback addresses. Variables that the
  * operator has `named` are always included.
  */
-export function containerVariables(
+export function filterEnvForContainer(
   outer: Variables,
   named: readonly string[],
   reached: readonly string[],
@@ -228,8 +231,8 @@ export function containerVariables(
  * The names of the variables that the kernels of the agent's own user get besides the usual ones.
  * A container gets none that describes this machine's programs.
  */
-export function ownUserVariableNames(outer: Variables, isContained: boolean): string[] {
-  const all = shellVariables(outer);
+export function ownerEnvVarNames(outer: Variables, isContained: boolean): string[] {
+  const all = inheritableShellVariables(outer);
   const fitsContainer = (name: string): boolean =>
     hasPassword(name, all[name])
       ? !isLoopbackProxy(name, all[name])
@@ -237,7 +240,7 @@ export function ownUserVariableNames(outer: Variables, isContained: boolean): st
   return Object.keys(all).filter((name) => !isContained || fitsContainer(name));
 }
 
-/** The names that a user's kernels get besides the usual ones: see `ownUserVariableNames`. */
+/** The names that a user's kernels get besides the usual ones: see `ownerEnvVarNames`. */
 export function extraVariableNamesFor(
   { named = [], own = [] }: { named?: readonly string[]; own?: readonly string[] },
   { userId }: KernelUser,
@@ -246,7 +249,7 @@ export function extraVariableNamesFor(
 }
 
 /** Names of variables that kernels would inherit if they held no password. */
-export function withheldVariables(outer: Variables): string[] {
+export function withheldPasswordVarNames(outer: Variables): string[] {
   return Object.keys(outer).filter((name) => isListed(name) && hasPassword(name, outer[name]));
 }
 

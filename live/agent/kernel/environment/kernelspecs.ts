@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { homedir, platform } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
-import type { Interpreter, WorkspaceVenvs } from './python.ts';
+import type { PythonInterpreter, WorkspaceVenvs } from './python.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -44,7 +44,7 @@ const RELAY_FIELD = 'nbos_relay';
  * virtual environment in the workspace is listed under its directory name.
  */
 export async function findKernelSpecs(
-  python: Interpreter,
+  python: PythonInterpreter,
   outer: Variables,
   beside: WorkspaceVenvs = { pythons: [], problems: [] },
 ): Promise<InstalledSpecs> {
@@ -69,7 +69,7 @@ export async function findKernelSpecs(
 }
 
 /** Folders that may hold kernelspecs, in the order in which Jupyter looks into them. */
-function specFolders(python: Interpreter, outer: Variables): string[] {
+function specFolders(python: PythonInterpreter, outer: Variables): string[] {
   const home = outer['HOME'] ?? homedir();
   const xdg = outer['XDG_DATA_HOME'] || join(home, '.local', 'share');
   const own = platform() === 'darwin' ? join(home, 'Library', 'Jupyter') : join(xdg, 'jupyter');
@@ -88,7 +88,7 @@ function specFolders(python: Interpreter, outer: Variables): string[] {
  * Builds an ipykernel kernelspec for an interpreter. `environment` is the name of its virtual
  * environment, or '' for the default Python.
  */
-function specOf(python: Interpreter, environment = ''): InstalledSpec {
+function specOf(python: PythonInterpreter, environment = ''): InstalledSpec {
   const { path, version, prefix } = python;
   const minor = version.split('.').slice(0, 2).join('.');
   return {
@@ -113,7 +113,7 @@ function specOf(python: Interpreter, environment = ''): InstalledSpec {
 async function readSpec(
   folder: string,
   name: string,
-  python: Interpreter,
+  python: PythonInterpreter,
 ): Promise<InstalledSpec | string | undefined> {
   const file = join(folder, 'kernel.json');
   const text = await readFile(file, 'utf8').catch(() => undefined);

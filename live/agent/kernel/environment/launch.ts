@@ -4,13 +4,13 @@ import { NbosError } from '../../../../core/errors.ts';
 import type { LaunchCommand, LaunchOptions, ProcessLogger } from '../launcher.ts';
 import { DEFAULT_KERNEL_USER, type UserDirectories, userDirectoriesOf } from '../user-folders.ts';
 import {
+  buildKernelEnvVars,
   datasetVariables,
   extraVariableNamesFor,
   jupyterDataFolder,
-  kernelEnvironment,
   type PackageEnvironment,
 } from './environment.ts';
-import { ensurePackageEnvironment } from './packages.ts';
+import { ensurePackageEnvironment } from './package-environment.ts';
 
 /** Launch settings shared by all kernel processes of a host. */
 export interface HostLaunchSettings {
@@ -29,7 +29,7 @@ export interface HostLaunchSettings {
 }
 
 /** Creates the default package environment in the background, to speed up the first kernel. */
-export function prepareLaunch(host: HostLaunchSettings): void {
+export function precreateDefaultPackageEnv(host: HostLaunchSettings): void {
   const { python } = host;
   const user = userDirectoriesOf(host.workspace, DEFAULT_KERNEL_USER);
   if (python !== undefined) void packagesOf(host, user, { argv: [python], language: 'python' });
@@ -53,7 +53,7 @@ export async function buildKernelLaunch(
   const argv = [programOf(host, options.argv), ...options.argv.slice(1)];
   const user = userDirectoriesOf(workspace, options, rights.account);
   const place = await packagesOf(host, user, { ...options, argv }, makePlace);
-  const env: Record<string, string> = kernelEnvironment({
+  const env: Record<string, string> = buildKernelEnvVars({
     outer,
     named: extraVariableNamesFor(host, options),
     packages: user.packages,

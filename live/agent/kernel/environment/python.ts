@@ -7,7 +7,7 @@ import { inheritedEnvironment } from './environment.ts';
 type Variables = Readonly<Record<string, string | undefined>>;
 
 /** A Python that can run kernels. */
-export interface Interpreter {
+export interface PythonInterpreter {
   path: string;
   /** Python's full version, for example 3.11.7. */
   version: string;
@@ -21,7 +21,7 @@ export interface Interpreter {
 }
 
 /** Where `findPython` looks for an interpreter. */
-export interface PythonSearch {
+export interface PythonSearchOptions {
   /** The interpreter from --python, or '' to search for one. */
   python: string;
   outer: Variables;
@@ -55,7 +55,7 @@ const ENVIRONMENTS = ['.venv', 'venv'];
  * the active virtual environment, the active conda environment, .venv, venv and the PATH. Throws
  * `python-missing`, which says what each candidate lacks and how to get it.
  */
-export async function findPython(search: PythonSearch): Promise<Interpreter> {
+export async function findPython(search: PythonSearchOptions): Promise<PythonInterpreter> {
   const lacks: string[] = [];
   let pipFor = '';
   for (const candidate of await candidates(search)) {
@@ -82,7 +82,7 @@ export async function findPython(search: PythonSearch): Promise<Interpreter> {
 
 /** The usable virtual environments in the workspace, and the problems of the others. */
 export interface WorkspaceVenvs {
-  pythons: Interpreter[];
+  pythons: PythonInterpreter[];
   problems: string[];
 }
 
@@ -106,7 +106,7 @@ export async function probeWorkspaceVenvs(
   return beside;
 }
 
-async function candidates({ python, outer, cwd }: PythonSearch): Promise<string[]> {
+async function candidates({ python, outer, cwd }: PythonSearchOptions): Promise<string[]> {
   if (python !== '') return [await named(python, outer, cwd)];
   const beside = ENVIRONMENTS.map((name) => join(cwd, name));
   const inside = [outer['VIRTUAL_ENV'], outer['CONDA_PREFIX'], ...beside]
@@ -147,7 +147,7 @@ async function isProgram(path: string): Promise<boolean> {
 }
 
 /** Runs PROBE in an interpreter. Returns its properties, or an error text. */
-function probe(path: string, outer: Variables): Promise<Interpreter | string> {
+function probe(path: string, outer: Variables): Promise<PythonInterpreter | string> {
   const options = { env: inheritedEnvironment(outer), timeout: PROBE_MS };
   return new Promise((answer) => {
     execFile(path, ['-c', PROBE], options, (error, stdout, stderr) => {
@@ -158,7 +158,7 @@ function probe(path: string, outer: Variables): Promise<Interpreter | string> {
         return answer(line || `it ends with ${error.signal ?? error.code} and says nothing`);
       }
       try {
-        const found = JSON.parse(stdout.trim().split('\n').pop() ?? '') as Interpreter;
+        const found = JSON.parse(stdout.trim().split('\n').pop() ?? '') as PythonInterpreter;
         // Prefer sys.executable, because `path` may be a shim that starts another interpreter.
         answer({ ...found, path: found.path || path });
       } catch {

@@ -22,7 +22,10 @@ const ASSIGNMENTS = new Map<string, Assignment>([
 ]);
 
 /** Code that shows a kernel without the helper its GPUs. Undefined for an unknown language. */
-export function visibleGpusCode(language: string, devices: readonly number[]): string | undefined {
+export function setVisibleGpusSnippet(
+  language: string,
+  devices: readonly number[],
+): string | undefined {
   const assign = ASSIGNMENTS.get(language.toLowerCase());
   if (assign === undefined) return undefined;
   const order = assign('CUDA_DEVICE_ORDER', 'PCI_BUS_ID');

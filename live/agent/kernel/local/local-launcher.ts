@@ -1,5 +1,5 @@
 import { NbosError } from '../../../../core/errors.ts';
-import { canPrioritize } from '../cpu-share.ts';
+import { canRestoreCpuPriority } from '../cpu-priority.ts';
 import { buildKernelLaunch, type HostLaunchSettings } from '../environment/launch.ts';
 import type { KernelLauncher } from '../launcher.ts';
 import { killOrphanedKernels } from './orphaned-kernels.ts';
@@ -14,7 +14,7 @@ export function createLocalLauncher(host: HostLaunchSettings): KernelLauncher {
       if (account === undefined) return LocalKernelProcess.start(options);
       throw new NbosError('kernel-failed', `only a root agent can run kernels as ${account.name}`);
     },
-    canPrioritize,
+    canPrioritize: canRestoreCpuPriority,
     pausesPooled: false,
     advice:
       'Run its command by hand to see why it hangs, or choose another interpreter with --python.',

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { removeTree } from '../remove-tree.ts';
 import { killOrphanedCgroup } from '../tree/cgroup.ts';
 import { signalProcess, tryOrDefault } from '../tree/process-tree.ts';
-import { startTime } from './os-process.ts';
+import { readProcessStartTime } from './os-process.ts';
 
 /**
  * Kills the kernel processes that a killed agent left behind, removes their directories under
@@ -18,7 +18,7 @@ export async function killOrphanedKernels(root: string): Promise<number[]> {
     const directory = join(root, name);
     const { pid = 0, startedAt, cgroup } = await readPidFile(directory);
     // Compare start times, because the pid may have been reused.
-    const lives = pid > 1 && startedAt !== '' && (await startTime(pid)) === startedAt;
+    const lives = pid > 1 && startedAt !== '' && (await readProcessStartTime(pid)) === startedAt;
     if (lives && signalProcess(-pid, 'SIGKILL')) ended.push(pid);
     if (cgroup !== undefined) await killOrphanedCgroup(cgroup);
     await removeTree(directory);

@@ -12,20 +12,20 @@ import {
   LAST_OUTPUT_SEPARATOR,
   type ProcessExit,
 } from '../../../protocol/exit-diagnosis.ts';
-import { KernelCpuPriority, NICE_VALUES } from '../cpu-share.ts';
+import { KernelCpuPriority, NICE_VALUES } from '../cpu-priority.ts';
 import { helperCacheFolder } from '../helper-injection.ts';
 import {
-  type ProcessOptions,
   SIDE_COMMAND_GRACE_MS,
   SIDE_COMMAND_MAX_BYTES,
   type StartedProcess,
-  type StateFolders,
+  type StartProcessOptions,
+  type StateExchangeFolders,
 } from '../launcher.ts';
 import type { PortBridge } from '../runtime.ts';
 import { createStateFolders } from '../state/exchange-folders.ts';
 import { OomKillDetector } from '../tree/oom-watch.ts';
 import {
-  type ProcessAddress,
+  type KernelProcessLocator,
   type ProcessTree,
   signalProcess,
   type TreeTrackingHandle,
@@ -36,7 +36,7 @@ const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;
 
 /** The files that a process shares with its agent. */
-export interface ProcessFiles
+export interface ProcessExchangeFiles
   extends Pick<StartedProcess, 'answers' | 'give' | 'cache' | 'folders'> {
   /** Directories that the process inherits as file descriptors 3, 4, … */
   inherited: readonly string[];
@@ -46,8 +46,8 @@ export interface ProcessFiles
   remove(): Promise<void>;
 }
 
-/** ProcessFiles for a kernel that runs as the agent's own user, and so needs no change of owner. */
-function ownFiles(directory: string): ProcessFiles {
+/** ProcessExchangeFiles for a kernel that runs as the agent's own user, and so needs no change of owner. */
+function ownFiles(directory: string): ProcessExchangeFiles {
   return {
     inherited: [],
     asItsUser: (argv) => argv,
@@ -67,8 +67,8 @@ function ownFiles(directory: string): ProcessFiles {
 export class LocalKernelProcess implements StartedProcess {
   readonly pid: number;
   readonly #tree: ProcessTree;
-  readonly #options: ProcessOptions;
-  readonly #files: ProcessFiles;
+  readonly #options: StartProcessOptions;
+  readonly #files: ProcessExchangeFiles;
   readonly #share: KernelCpuPriority;
   readonly #oom: OomKillDetector;
   readonly #gone: Promise<string>;
@@ -77,7 +77,11 @@ export class LocalKernelProcess implements StartedProcess {
   #exit: string | undefined;
   #running = true;
 
-  private constructor(tree: ProcessTree, options: ProcessOptions, files: ProcessFiles) {
+  private constructor(
+    tree: ProcessTree,
+    options: StartProcessOptions,
+    files: ProcessExchangeFiles,
+  ) {
     this.#tree = tree;
     this.#files = files;
     this.#options = options;
@@ -102,7 +106,7 @@ export class LocalKernelProcess implements StartedProcess {
 
   /** Starts a kernel process. Rejects with `kernel-failed` when the program cannot be run. */
   static async start(
-    options: ProcessOptions,
+    options: StartProcessOptions,
     files = ownFiles(options.directory),
   ): Promise<LocalKernelProcess> {
     const { argv, env, cwd, directory } = options;
@@ -158,7 +162,7 @@ export class LocalKernelProcess implements StartedProcess {
     return this.#tree.anchor;
   }
 
-  get address(): ProcessAddress {
+  get address(): KernelProcessLocator {
     return { pid: this.pid, ...this.anchor };
   }
 
@@ -271,7 +275,7 @@ export class LocalKernelProcess implements StartedProcess {
     if (size > this.#options.logBytes) await truncate(file, 0);
   }
 
-  give(name: string, text: string): ReturnType<ProcessFiles['give']> {
+  give(name: string, text: string): ReturnType<ProcessExchangeFiles['give']> {
     return this.#files.give(name, text);
   }
 
@@ -279,7 +283,7 @@ export class LocalKernelProcess implements StartedProcess {
     return this.#files.cache();
   }
 
-  folders(blobs: string): Promise<StateFolders> {
+  folders(blobs: string): Promise<StateExchangeFolders> {
     return this.#files.folders(blobs);
   }
 
@@ -319,13 +323,13 @@ async function logTail(file: string): Promise<string> {
  */
 async function writePidFile(directory: string, { pid, anchor }: ProcessTree): Promise<void> {
   const file = join(directory, 'pid');
-  const startedAt = await startTime(pid);
+  const startedAt = await readProcessStartTime(pid);
   const text = `${JSON.stringify({ v: 1, pid, startedAt, cgroup: anchor.cgroup })}\n`;
   await writeFileAtomically(file, text, { durable: false });
 }
 
 /** A process's start time in the OS's own format, or '' if unknown or the process has ended. */
-export async function startTime(pid: number): Promise<string> {
+export async function readProcessStartTime(pid: number): Promise<string> {
   if (!existsSync('/proc/self/stat')) return startTimeByPs(pid);
   const line = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '');
   // The program name, in parentheses, may itself contain spaces and parentheses.

@@ -4,7 +4,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
-import type { ProcessLogger, StateFolders } from '../launcher.ts';
+import type { ProcessLogger, StateExchangeFolders } from '../launcher.ts';
 import { loadLibcudaStandIn } from './libcuda-stand-in.ts';
 import type { GpuMemoryRequest, GpuMemoryService } from './request.ts';
 import { RequestThrottle } from './request-throttle.ts';
@@ -63,7 +63,7 @@ export class GpuMemoryRequestSocket {
 
   /** Undefined if there is no library or socket. The kernel then works without them. */
   static async open(
-    { home, shown, inside }: Pick<StateFolders, 'home' | 'shown' | 'inside'>,
+    { home, shown, inside }: Pick<StateExchangeFolders, 'home' | 'shown' | 'inside'>,
     room: GpuMemoryService,
     log: ProcessLogger,
   ): Promise<GpuMemoryRequestSocket | undefined> {

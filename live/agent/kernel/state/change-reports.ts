@@ -2,12 +2,12 @@ import { closeSync, constants, fstatSync, openSync, read, readSync, rmSync } fro
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { NbosError } from '../../../../core/errors.ts';
-import { hasTooManyValues, parseObject } from '../../../protocol/jupyter/fields.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { hasTooManyValues, parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { parseInChunks } from '../../../protocol/log/chunked-json.ts';
 import type { Blob, Delta } from '../../../protocol/log/entries.ts';
-import { isDelta } from '../../../protocol/log/entry-shapes.ts';
+import { isDelta } from '../../../protocol/log/entry-validation.ts';
 import { pickPinFields } from '../../../protocol/log/process-pins.ts';
 import { isArrayOf, isCount, isDuration, isText } from '../../../protocol/log/value-checks.ts';
 import {
@@ -15,7 +15,7 @@ import {
   parseProcessFacts,
 } from '../../../protocol/wire/process-facts.ts';
 import { KERNEL_LIMITS } from '../limits.ts';
-import { type BlobFolders, moveSpooledBlobs } from './spooled-blobs.ts';
+import { type BlobSpoolFolders, moveSpooledBlobs } from './spooled-blobs.ts';
 
 /** Files up to this size are read synchronously, which is faster than using a thread. */
 const AT_ONCE_BYTES = 128 * 1024;
@@ -45,7 +45,7 @@ export interface ParsedChangeReport extends HelperProcessFacts {
  * validated, because its process runs user code. Throws `kernel-failed` for a damaged record.
  */
 export async function consumeChangeReportFile(
-  folders: BlobFolders,
+  folders: BlobSpoolFolders,
   name: string,
   maxBytes = KERNEL_LIMITS.recordBytes,
 ): Promise<ParsedChangeReport | undefined> {
@@ -62,7 +62,7 @@ export async function consumeChangeReportFile(
  * from the spool to the host's blob directory.
  */
 export async function ingestChangeReport(
-  folders: BlobFolders,
+  folders: BlobSpoolFolders,
   text: string,
   place: string,
 ): Promise<ParsedChangeReport> {

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { withDiskReserve } from '../../../../util/files/disk-reserve.ts';
-import type { StateFolders } from '../launcher.ts';
+import { retryWithDiskBallast } from '../../../../util/files/disk-ballast.ts';
+import type { StateExchangeFolders } from '../launcher.ts';
 import { removeTree } from '../remove-tree.ts';
 
 /**
@@ -10,10 +10,10 @@ import { removeTree } from '../remove-tree.ts';
  * the host's blobs directly. The kernel writes new blobs next to the host's: moving them needs one
  * file system, and a /tmp cleaner may delete the socket directory.
  */
-export async function createStateFolders(blobs: string): Promise<StateFolders> {
+export async function createStateFolders(blobs: string): Promise<StateExchangeFolders> {
   const home = join(dirname(blobs), '..', 'spool', randomUUID());
   const spool = join(home, 'spool');
-  await withDiskReserve(spool, () => mkdir(spool, { recursive: true, mode: 0o700 }));
+  await retryWithDiskBallast(spool, () => mkdir(spool, { recursive: true, mode: 0o700 }));
   return {
     home,
     spool,

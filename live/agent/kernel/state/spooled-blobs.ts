@@ -8,7 +8,7 @@ import type { Blob } from '../../../protocol/log/entries.ts';
 import { cacheBlobHash } from '../../blobs/hash-cache.ts';
 
 /** The directories through which a kernel's blobs pass. */
-export interface BlobFolders {
+export interface BlobSpoolFolders {
   /** Where the process writes blobs. User code can write anything here. */
   spool: string;
   /** Where the process reads blobs. It does not write a blob again that exists here. */
@@ -25,7 +25,7 @@ const BLOBS_PER_ITERATION = 32;
  * directory. Throws `kernel-failed` if a blob is not a regular file.
  */
 export async function moveSpooledBlobs(
-  folders: BlobFolders,
+  folders: BlobSpoolFolders,
   blobs: readonly Blob[],
 ): Promise<void> {
   let taken = 0;
@@ -36,7 +36,7 @@ export async function moveSpooledBlobs(
   }
 }
 
-async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
+async function takeBlob(folders: BlobSpoolFolders, hash: string): Promise<void> {
   const [from, target] = [join(folders.spool, hash), join(folders.blobs, hash)];
   const part = `${target}.${randomUUID().slice(0, 8)}.part`;
   try {
@@ -63,7 +63,7 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
  * Handles ENOENT when linking a blob from the spool. Either the blob was already moved with earlier
  * changes, or the host has since deleted it. A missing directory stays missing: its kernel is gone.
  */
-async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
+async function takeAgain(folders: BlobSpoolFolders, hash: string): Promise<void> {
   const { shown, blobs } = folders;
   const target = join(blobs, hash);
   if (existsSync(target)) return;

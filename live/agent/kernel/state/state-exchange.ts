@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob, Delta } from '../../../protocol/log/entries.ts';
 import { isCount } from '../../../protocol/log/value-checks.ts';
-import type { StateFolders } from '../launcher.ts';
+import type { StateExchangeFolders } from '../launcher.ts';
 import type { CellRunRequest, StateUpdate } from '../runtime.ts';
 import {
   consumeChangeReportFile,
@@ -11,17 +11,17 @@ import {
   isSafeReportName,
   type ParsedChangeReport,
 } from './change-reports.ts';
-import { markVerifiedBlobs, spillInlineBlobs } from './state-files.ts';
+import { markVerifiedBlobs, spillInlineBlobs } from './state-update-blobs.ts';
 
 /** Moves state between a kernel process and the host's blob directory. */
 export class StateExchange {
-  readonly folders: StateFolders;
+  readonly folders: StateExchangeFolders;
   readonly #blobs: string;
   readonly #recordBytes: number;
   /** True if a report of changed variables was lost, which the Python helper believes delivered. */
   #isBehind = false;
 
-  constructor(folders: StateFolders, blobs: string, recordBytes: number) {
+  constructor(folders: StateExchangeFolders, blobs: string, recordBytes: number) {
     this.#recordBytes = recordBytes;
     this.folders = folders;
     this.#blobs = blobs;

@@ -1,5 +1,8 @@
 import type { Delta } from '../../../protocol/log/entries.ts';
-import { shortagePins, unsavedForShortageText } from '../../../protocol/log/losses.ts';
+import {
+  diskOrMemoryPins,
+  unsavedForShortageText,
+} from '../../../protocol/log/state-loss-texts.ts';
 
 /** Warns the user, once for each cause, that variables are not being saved. */
 export class UnsavedVariableWarnings {
@@ -18,7 +21,7 @@ export class UnsavedVariableWarnings {
   }
 
   #aboutShortage(delta: Delta): string {
-    const variables = shortagePins(delta).map(({ variable }) => variable);
+    const variables = diskOrMemoryPins(delta).map(({ variable }) => variable);
     const isNews = variables.some((name) => !this.#toldVariables.has(name));
     this.#toldVariables = new Set(variables);
     if (!isNews) return '';

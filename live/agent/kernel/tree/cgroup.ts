@@ -14,12 +14,12 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { descendantsOf, readPidsFile } from './descendants.ts';
 import {
+  type KernelSpawnCommand,
   KILL_WAIT_MS,
   type ProcessTree,
   signalProcess,
   spawnRootProcess,
   startAgentExitWatcher,
-  type TreeCommand,
   tryOrDefault,
 } from './process-tree.ts';
 
@@ -39,14 +39,14 @@ let parent: string | undefined;
 let made = 0;
 
 /** The cgroup (version 2) above all kernels, inside the agent's own. '' if there can be none. */
-export function kernelsCgroup(): string {
+export function kernelsParentCgroup(): string {
   parent ??= tryOrDefault(makeParent, '');
   return parent;
 }
 
 /** Starts a kernel in a cgroup of its own. Undefined if this host does not allow that. */
-export async function startInCgroup(command: TreeCommand): Promise<ProcessTree | undefined> {
-  const cgroup = join(kernelsCgroup(), command.group ?? '', String(++made));
+export async function startInCgroup(command: KernelSpawnCommand): Promise<ProcessTree | undefined> {
+  const cgroup = join(kernelsParentCgroup(), command.group ?? '', String(++made));
   if (parent === '' || !tryOrDefault(() => mkdirSync(cgroup, { recursive: true }), ''))
     return undefined;
   const { pid, exited } = await spawnRootProcess(command).catch((error: unknown) => {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
-import type { MemoryLimit } from '../../../protocol/exit-diagnosis.ts';
+import type { ExceededMemoryLimit } from '../../../protocol/exit-diagnosis.ts';
 import { tryOrDefault, USER_CGROUP_PREFIX } from './process-tree.ts';
 
 type Counter = readonly [file: string, value: RegExp];
@@ -63,7 +63,7 @@ export class OomKillDetector {
   }
 
   /** The limit at which the OOM killer has just struck, or undefined without evidence of that. */
-  limitHit(): MemoryLimit | undefined {
+  limitHit(): ExceededMemoryLimit | undefined {
     const [before, now] = [this.#older, this.#read()];
     const rose = (at: number, counter: 'kills' | 'hits'): boolean =>
       now.cgroups[at]![counter] > before.cgroups[at]![counter];

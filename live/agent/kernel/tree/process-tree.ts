@@ -9,7 +9,7 @@ export const KILL_WAIT_MS = 5_000;
 export const USER_CGROUP_PREFIX = 'nbos-user-';
 
 /** The command, environment and file descriptors with which a kernel's process is spawned. */
-export interface TreeCommand {
+export interface KernelSpawnCommand {
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   readonly cwd: string;
@@ -30,7 +30,7 @@ export interface TreeTrackingHandle {
 }
 
 /** What another process of this host needs in order to find a kernel's processes. */
-export type ProcessAddress =
+export type KernelProcessLocator =
   | ({ readonly pid: number } & TreeTrackingHandle)
   | { readonly engine: string; readonly container: string };
 
@@ -50,7 +50,7 @@ export interface ProcessTree {
 
 /** Starts the kernel as a child of the agent. Rejects if its program cannot be run. */
 export async function spawnRootProcess(
-  command: TreeCommand,
+  command: KernelSpawnCommand,
 ): Promise<{ pid: number; exited: Promise<ProcessExitStatus> }> {
   const { argv, env, cwd, log, inherited } = command;
   const stdio = ['ignore' as const, log, log, ...inherited];

@@ -7,13 +7,13 @@ import { finishesWithin } from '../../../../util/async/with-timeout.ts';
 import { helperFolder } from '../../../helper/helper-folder.ts';
 import { descendantsOf } from './descendants.ts';
 import {
+  type KernelSpawnCommand,
   KILL_WAIT_MS,
   type ProcessExitStatus,
   type ProcessTree,
   signalProcess,
   spawnRootProcess,
   startAgentExitWatcher,
-  type TreeCommand,
 } from './process-tree.ts';
 
 /** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
@@ -22,7 +22,7 @@ const START_MS = 60_000;
 
 /** Starts a kernel under live/helper/reaper.py. Undefined if `python` cannot run that. */
 export async function startUnderReaper(
-  { argv, env, cwd, log, inherited }: TreeCommand,
+  { argv, env, cwd, log, inherited }: KernelSpawnCommand,
   python: string,
 ): Promise<ProcessTree | undefined> {
   const words = ['-I', '-S', join(helperFolder(), 'reaper.py'), String(process.pid), ...argv];
@@ -56,7 +56,7 @@ export async function startUnderReaper(
  * Starts a kernel that is tracked only by its process group and descendants, for systems with
  * neither cgroups nor a subreaper, such as macOS. Detached processes escape the tracking.
  */
-export async function startInProcessGroup(command: TreeCommand): Promise<ProcessTree> {
+export async function startInProcessGroup(command: KernelSpawnCommand): Promise<ProcessTree> {
   const { pid, exited } = await spawnRootProcess(command);
   const watcher = startAgentExitWatcher('read _; kill -s KILL -- "-$1"', String(pid));
   void exited.then(() => watcher.kill('SIGKILL'));

@@ -1,5 +1,5 @@
 import { startInCgroup } from './cgroup.ts';
-import { type ProcessTree, signalProcess, type TreeCommand } from './process-tree.ts';
+import { type KernelSpawnCommand, type ProcessTree, signalProcess } from './process-tree.ts';
 import { startInProcessGroup, startUnderReaper } from './reaper.ts';
 
 /** Preferred interpreter for reaper.py, because it is on a local disk and is no wrapper script. */
@@ -13,7 +13,7 @@ const trees = new Map<number, ProcessTree>();
  * else by process group. Rejects if the kernel's program cannot be run.
  */
 export async function startProcessTree(
-  command: TreeCommand,
+  command: KernelSpawnCommand,
   python?: string,
 ): Promise<ProcessTree> {
   const tree = (await startTracked(command, python)) ?? (await startInProcessGroup(command));
@@ -22,7 +22,7 @@ export async function startProcessTree(
 }
 
 async function startTracked(
-  command: TreeCommand,
+  command: KernelSpawnCommand,
   python: string | undefined,
 ): Promise<ProcessTree | undefined> {
   if (process.platform !== 'linux') return undefined;

@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import { cgroupPids, kernelsCgroup, moveIntoCgroup } from '../tree/cgroup.ts';
+import { cgroupPids, kernelsParentCgroup, moveIntoCgroup } from '../tree/cgroup.ts';
 import { readPidsFile } from '../tree/descendants.ts';
 import { tryOrDefault } from '../tree/process-tree.ts';
 
@@ -40,7 +40,7 @@ export function openCgroupControllers(): CgroupControllers {
     return path && join('/sys/fs/cgroup', name, path, 'nbos-users');
   });
   if (memory && cpu && cpuacct) return version1(memory, cpu, cpuacct);
-  if (kernelsCgroup() !== '') return cgroupV2Controllers(kernelsCgroup());
+  if (kernelsParentCgroup() !== '') return cgroupV2Controllers(kernelsParentCgroup());
   throw new NbosError(
     'file-unwritable',
     'cgroup v2 needs Linux 5.14, and Delegate=yes in the unit',

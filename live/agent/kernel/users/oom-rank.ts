@@ -8,7 +8,7 @@ const TEMPORARY_SCORE = 1000;
 /** A kernel is shielded from this total score on, which leaves it room to grow. */
 const SHIELDED_FROM_SCORE = 750;
 
-/** The usual adjustment, by process id, of the kernels that `shieldKernels` has set to 0. */
+/** The usual adjustment, by process id, of the kernels that `shieldKernelsFromOom` has set to 0. */
 const shielded = new Map<number, number>();
 
 function scoreOf(pid: number): number {
@@ -23,7 +23,7 @@ function setScore(pid: number, score: number): void {
 }
 
 /** Until `unshieldKernels`, Linux kills a temporary process before any of these kernels. */
-export function shieldKernels(pids: readonly number[], totalMb: number): void {
+export function shieldKernelsFromOom(pids: readonly number[], totalMb: number): void {
   for (const pid of pids) {
     const score = scoreOf(pid);
     const total = score + (1000 * (residentMb([pid]) ?? 0)) / totalMb;
@@ -44,7 +44,11 @@ export function restoreKernelOomScores(pids: readonly number[]): void {
  * highest sum of its share of the memory and its `oom_score_adj`, both in thousandths. With the
  * rest of the user's memory as adjustment, each user's largest process scores that user's total.
  */
-export function adjustOomScores(pids: readonly number[], userMb: number, hostMb: number): void {
+export function adjustOomScoresByUser(
+  pids: readonly number[],
+  userMb: number,
+  hostMb: number,
+): void {
   const all = pids.map((pid) => ({ pid, score: scoreOf(pid), mb: residentMb([pid]) ?? 0 }));
   const lasting = all.filter(({ score }) => score !== TEMPORARY_SCORE);
   const temporaryMb = all.reduce(

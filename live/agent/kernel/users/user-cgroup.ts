@@ -1,9 +1,9 @@
-import type { MemoryPool } from '../../../protocol/wire/memory-reserve.ts';
-import type { UserLimits, UserLoad } from '../../../protocol/wire/user-load.ts';
+import type { MemoryAvailability } from '../../../protocol/wire/host-ram-reserve.ts';
+import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-load.ts';
 import type { ProcessTree } from '../tree/process-tree.ts';
 import { residentMb } from '../tree/resident-memory.ts';
 import type { CgroupControllers, CgroupCounters } from './cgroup-controllers.ts';
-import { adjustOomScores } from './oom-rank.ts';
+import { adjustOomScoresByUser } from './oom-rank.ts';
 
 const NONE = Number.POSITIVE_INFINITY;
 /** A limit that is lowered stays this far above the memory in use, so that it kills nothing. */
@@ -89,13 +89,17 @@ export class UserCgroup {
     const hasChanged = Math.abs(memoryMb - this.#ranked.memoryMb) > RANK_SHARE * hostMb;
     if (hasChanged || at > this.#ranked.at + RANK_MS) {
       this.#ranked = { at, memoryMb };
-      adjustOomScores(this.#controllers.members(this.name).slice(0, MAX_RANKED), memoryMb, hostMb);
+      adjustOomScoresByUser(
+        this.#controllers.members(this.name).slice(0, MAX_RANKED),
+        memoryMb,
+        hostMb,
+      );
     }
     this.#limitMemory();
   }
 
   /** The user's memory limit and what is left of it. Undefined without a limit. */
-  pool(): MemoryPool | undefined {
+  pool(): MemoryAvailability | undefined {
     const totalMb = this.#limits.memoryMb;
     if (totalMb === 0) return undefined;
     const usedMb = this.#controllers.counters(this.name).memoryMb - this.#parkedMb();
@@ -103,7 +107,7 @@ export class UserCgroup {
   }
 
   /** The user's load since the last call. */
-  report(): Omit<UserLoad, 'user'> {
+  report(): Omit<UserResourceUsage, 'user'> {
     const before = this.#reported;
     const now = { ...this.#controllers.counters(this.name), at: performance.now() };
     this.#reported = now;

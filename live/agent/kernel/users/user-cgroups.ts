@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
-import type { MemoryPool } from '../../../protocol/wire/memory-reserve.ts';
-import type { UserLimits, UserLoad } from '../../../protocol/wire/user-load.ts';
+import type { MemoryAvailability } from '../../../protocol/wire/host-ram-reserve.ts';
+import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-load.ts';
 import { USER_CGROUP_PREFIX } from '../tree/process-tree.ts';
 import type { CgroupControllers } from './cgroup-controllers.ts';
 import { UserCgroup } from './user-cgroup.ts';
@@ -44,12 +44,12 @@ export class UserCgroups {
     this.#attempt(user, () => this.#groups.get(user)?.limit(limits));
   }
 
-  poolOf(user: string): MemoryPool | undefined {
+  poolOf(user: string): MemoryAvailability | undefined {
     return this.#groups.get(user)?.pool();
   }
 
   /** The load of each user who has a process, since the last call. */
-  report(): UserLoad[] {
+  report(): UserResourceUsage[] {
     return this.#inUse().map(([user, group]) => ({ user, ...group.report() }));
   }
 

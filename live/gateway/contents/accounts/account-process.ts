@@ -3,25 +3,25 @@ import { Socket } from 'node:net';
 import { basename, join, resolve } from 'node:path';
 import { succeeds } from '../../../../util/async/succeeds.ts';
 import { OpenFolder } from '../../../../util/files/open-folder.ts';
-import { switchToAccount } from '../../../protocol/grants/as-account.ts';
+import { switchToAccount } from '../../../protocol/grants/child-as-account.ts';
 import type { UnixAccount } from '../../../protocol/grants/grant.ts';
-import { createNotebookLocator } from '../../control/kernels/notebook.ts';
-import type { CreateKernelRequest } from '../../control/kernels/service.ts';
+import { createNotebookLocator } from '../../control/kernels/notebook-locator.ts';
+import type { CreateKernelRequest } from '../../control/kernels/service-interface.ts';
 import { HttpError } from '../../http/responses.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
 import { accountTrashFolder, ensureTrashFolder } from '../trash-folders.ts';
 import { findUserKernelSpecs } from '../user-kernelspecs.ts';
-import { Workspace } from '../workspace.ts';
+import { WorkspaceFileOperations } from '../workspace.ts';
+import { copyEtcSkelToHome, ensureHomeFolder } from './new-home.ts';
 import {
   type AccountProcessCall,
   type AccountProcessReply,
   type BrokerSettings,
   hasOwnFolder,
-  isUnconfined,
+  hasUnconfinedKernels,
   receiveFramedMessages,
   sendFramedMessage,
-} from './channel.ts';
-import { copySkeleton, ensureHomeFolder } from './new-home.ts';
+} from './protocol.ts';
 
 /** The child process that performs file operations as one account, until its socket closes. */
 
@@ -50,7 +50,7 @@ async function checkHome(
         `${shown} is not a directory and cannot be created for ${account.name}: ${code}`,
       );
     });
-    await copySkeleton(folder, account);
+    await copyEtcSkelToHome(folder, account);
   }
   return !account.folder.includes('/');
 }
@@ -84,7 +84,7 @@ async function perform(
     const path = inWorkspace(request.path);
     return createNotebookLocator(settings, [account.folder, ...shared])({ ...request, path });
   }
-  const workspace = new Workspace(reached, {
+  const workspace = new WorkspaceFileOperations(reached, {
     folders: call.seesAll ? undefined : [own, ...shared],
     home: isAtTop ? undefined : account.folder,
     hidden,
@@ -92,9 +92,9 @@ async function perform(
     hasAccount: true,
     showsHidden: call.isWhole === true || hasOwnFolder(settings, account),
     trashPlaces: [accountTrashFolder(reached, account)],
-    isUnconfined: isUnconfined(settings, account),
+    isUnconfined: hasUnconfinedKernels(settings, account),
   });
-  return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);
+  return Reflect.apply(workspace[call.name as keyof WorkspaceFileOperations], workspace, call.args);
 }
 
 async function serve(given: BrokerSettings, account: UnixAccount): Promise<void> {
@@ -108,7 +108,7 @@ async function serve(given: BrokerSettings, account: UnixAccount): Promise<void>
   // In a workspace that all share, the place would lie among the users' files.
   if (top !== undefined && !given.isShared) await succeeds(ensureTrashFolder(top, account));
   switchToAccount(account);
-  if (isNew) await copySkeleton(given.workspace, account);
+  if (isNew) await copyEtcSkelToHome(given.workspace, account);
   const settings = { ...given, folder: given.workspace, reached: top?.here ?? given.workspace };
   const socket = new Socket({ fd: 3 });
   socket.on('error', () => {}).on('close', () => process.exit(0));

@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
-import { forkSiblingModule } from '../../../protocol/grants/as-account.ts';
+import { forkSiblingModule } from '../../../protocol/grants/child-as-account.ts';
 import { assertUnprivilegedAccount, type UnixAccount } from '../../../protocol/grants/grant.ts';
-import { expiryOf } from '../../../protocol/grants/user-directory.ts';
-import type { BrokerSettings } from './channel.ts';
+import { readAccountExpiry } from '../../../protocol/grants/unix-user-lookup.ts';
+import type { BrokerSettings } from './protocol.ts';
 
 /**
  * The helper process that stays root after the gateway drops its privileges. It starts account
@@ -29,7 +29,8 @@ process.on('disconnect', () => process.exit(0));
 process.once('message', (settings: BrokerSettings) => {
   process.on('message', async ({ id, account }: { id: number; account: UnixAccount | string }) => {
     try {
-      if (typeof account === 'string') process.send!({ id, expiresAt: await expiryOf(account) });
+      if (typeof account === 'string')
+        process.send!({ id, expiresAt: await readAccountExpiry(account) });
       else start(settings, id, account);
     } catch (error) {
       process.send!({ id, failure: (error as Error).message });

@@ -12,7 +12,7 @@ const SKELETON = '/etc/skel';
  * Whether the workspace should have a link to this home. A workspace other than /home is meant to
  * be apart from the homes. A path such as /nonexistent stands for no home at all.
  */
-export function isHomeElsewhere(workspace: string, home: string): boolean {
+export function needsLinkToHome(workspace: string, home: string): boolean {
   return workspace === '/home' && /^\/.+\/./.test(home) && !isInsideFolder(home, workspace);
 }
 
@@ -26,7 +26,7 @@ export async function ensureHomeFolder(
   account: UnixAccount,
 ): Promise<boolean> {
   const { home, folder } = account;
-  if (!isHomeElsewhere(workspace, home)) return makeOwned(top, folder, account);
+  if (!needsLinkToHome(workspace, home)) return makeOwned(top, folder, account);
   if (await succeeds(lstat(top.at(folder)))) return false;
   const isNew = await makeElsewhere(account).catch(() => false);
   const found = await stat(home).catch(() => undefined);
@@ -59,7 +59,7 @@ async function makeOwned(folder: OpenFolder, path: string, account: UnixAccount)
  * As the account, copies /etc/skel into its new directory, if that is its home. An entry that the
  * account may not read is left out.
  */
-export async function copySkeleton(
+export async function copyEtcSkelToHome(
   workspace: string,
   { folder, home }: UnixAccount,
 ): Promise<void> {

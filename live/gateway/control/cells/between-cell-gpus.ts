@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../../core/backoff.ts';
 import { encodeUtf8, newHeader } from '../../../protocol/jupyter/headers.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import { defaultCellResources, type SubmitEntry } from '../../../protocol/log/entries.ts';
 import {
   BETWEEN_CELL_GPU_SESSION,
@@ -65,7 +65,7 @@ export class BetweenCellGpuRequests {
     if (refusal === '') this.#submit(kernel, need, wantsGpu === 'room');
     else if (wantsGpu === 'turn') {
       const text = `a widget's callback cannot have a GPU: ${refusal}`;
-      delivery.broadcast(kernel, streamNote('limit', text, encodeUtf8('{}'), kernel.id), -1);
+      delivery.broadcast(kernel, buildStreamNote('limit', text, encodeUtf8('{}'), kernel.id), -1);
       cells.interrupt(kernel);
     }
   }

@@ -1,12 +1,12 @@
+import { decodeUtf8 } from '../../../protocol/jupyter/headers.ts';
 import {
   hasTooManyValues,
   MAX_JSON_VALUES,
   parseObject,
   readField,
-} from '../../../protocol/jupyter/fields.ts';
-import { decodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+} from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
-import { type NoteKind, streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote, type NoteKind } from '../../../protocol/jupyter/user-notes.ts';
 import { requestFlagsOf } from '../../../protocol/log/cell-sender.ts';
 import { defaultCellResources, type SubmitEntry } from '../../../protocol/log/entries.ts';
 import { HISTORY_COMMAND_PRECHECK } from '../../../protocol/log/history-command.ts';
@@ -23,23 +23,23 @@ import {
   cellResourcesOf,
   cellSourceOf,
   hasExecutionCount,
-  hintsOf,
   isInteractive,
-  isPlainCell,
   precedingMessageId,
   requestBytes,
   resourcesOfGpus,
+  runsOnlyItsCode,
+  schedulingHintsOf,
   stopsOnError,
 } from '../kernels/execute-request.ts';
 import type { SchedulingHints } from '../kernels/hints.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { AttachedClient } from '../kernels/service.ts';
+import type { AttachedClient } from '../kernels/service-interface.ts';
 import { withdrawGpuRequest } from './between-cell-gpus.ts';
 import type { CellEffectRunner } from './cell-effect-runner.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
-import { othersUndoNotes } from './others-undos.ts';
 import type { RefusedCellResponder } from './refusals.ts';
 import { answerDuplicateRequest } from './replies.ts';
+import { undoByOtherClientNotes } from './undo-notes.ts';
 
 export interface CellAdmissionOptions
   extends PickDependencies<'table' | 'limits' | 'isDraining' | 'notifyLifecycle'> {
@@ -95,11 +95,11 @@ export class CellAdmission {
       refusals.abort(kernel, link, message);
       return;
     }
-    const hints = hintsOf(request);
+    const hints = schedulingHintsOf(request);
     const cellNeed = allowance.allowsGpusPerCell ? chosenNeed(kernel, hints) : undefined;
     const need = cellResourcesOf(cellNeed ?? defaultCellResources(kernel.meta), hints);
     const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
-    const mayStartWithoutGpus = allowance.isOnDemand(kernel) && isPlainCell(request);
+    const mayStartWithoutGpus = allowance.isOnDemand(kernel) && runsOnlyItsCode(request);
     const onDemand = isUsual && mayStartWithoutGpus;
     // Allocate whole GPUs only after the kernel's process has started, or they would idle
     // meanwhile.
@@ -171,13 +171,13 @@ export class CellAdmission {
     const isShown = isInteractive(cell.submit) || requestFlagsOf(cell.submit).isFromMenu === true;
     const isRead = isOwners && hasExecutionCount(cell.submit) && isShown;
     const intervened = isRead ? this.#options.interventions.takeNotes(kernel) : [];
-    const undone = othersUndoNotes(kernel, cell);
+    const undone = undoByOtherClientNotes(kernel, cell);
     if (all.length + missed.length + intervened.length + undone.length === 0) return;
     delivery.status(kernel, 'busy', requestHeaderOf(cell), cell.cell);
     const say = (kind: NoteKind, texts: readonly string[]): void =>
       delivery.broadcast(
         kernel,
-        streamNote(kind, texts, requestHeaderOf(cell), kernel.id),
+        buildStreamNote(kind, texts, requestHeaderOf(cell), kernel.id),
         cell.cell,
       );
     if (intervened.length > 0) say('administrator', intervened);

@@ -2,23 +2,23 @@ import type { AbortExecution, ExecuteCell, ReplyToCell } from '../../../../core/
 import { DELAY_REASONS } from '../../../../core/reasons.ts';
 import { hasRoomToAdopt } from '../../../../core/state/adoption-capacity.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
-import type { WorkOutcome } from '../../../../core/status/outcome.ts';
+import type { CellOrJobOutcome } from '../../../../core/status/outcome.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { StartEntry } from '../../../protocol/log/entries.ts';
-import { ENDLESS_GRACE, gracePeriodOf } from '../../../protocol/log/grace-period.ts';
+import { ENDLESS_GRACE, fixedGracePeriod } from '../../../protocol/log/grace-period.ts';
 import {
   ALL_VARIABLES_LOST_TEXT,
   rollbackPointText,
   unsavedLossSentences,
-} from '../../../protocol/log/losses.ts';
+} from '../../../protocol/log/state-loss-texts.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
-import type { AgentNotification, AppliedEntry } from '../../../protocol/wire/messages.ts';
+import type { AgentNotification, AppliedEntrySummary } from '../../../protocol/wire/messages.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { recordIfReplyMissed } from '../delivery/reattach.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
-import type { Provisioning } from '../hosts/provisioning.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
+import type { ProvisioningController } from '../hosts/provisioning.ts';
 import { couldContinueElsewhere } from '../hosts/silent-hosts.ts';
 import {
   currentCellResources,
@@ -34,26 +34,26 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { mustKeepProcess } from '../kernels/lifecycle/verification.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
-import { CellGpuTypes } from './gpu-type.ts';
+import { CellGpuTypeSelector } from './gpu-type.ts';
 import type { InputPromptTracker } from './input-prompts.ts';
+import type { LogProposalQueue } from './log-proposal-queue.ts';
+import { cellOutcome } from './notebook-state.ts';
 import { resourcesForGpuCount } from './on-demand-gpus.ts';
-import type { LogProposalQueue } from './proposals.ts';
 import { cacheAnsweredCell, sendReply } from './replies.ts';
 import type { SaveBeforeMove } from './save-before-move.ts';
-import { isSuspended, schedulerExecutionOf, submittedAtOf } from './scheduler-view.ts';
+import { isSuspended, schedulerExecutionOf, submittedAtOf } from './scheduler-queries.ts';
 import { sharedGpuClaimFor } from './shared-gpu-claim.ts';
 import { GpuSharingTerms } from './sharing-terms.ts';
 import { stateLossesAtStart } from './state-loss.ts';
-import { cellOutcome } from './states.ts';
 import {
   abortEntryOf,
   type CellEffect,
   type CellEvent,
-  INTERRUPTED_ENDING,
+  INTERRUPT_QUEUE_EFFECT,
   stepCell,
 } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
-import type { UnseenResults } from './unseen-results.ts';
+import type { UnsavedResultStore } from './unsaved-results.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
 /** The components through which `CellEffectRunner` schedules, logs and answers cells. */
@@ -62,17 +62,17 @@ export interface CellEffectRunnerOptions
     'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'isOutOfReach' | 'notifyLifecycle'
   > {
   hosts: HostRegistry;
-  provisioning: Provisioning;
+  provisioning: ProvisioningController;
   proposals: LogProposalQueue;
   delivery: MessageDelivery;
   notices: WaitNotices;
   suspensionNotices: SuspensionNotices;
   prompts: InputPromptTracker;
   savedFirst: SaveBeforeMove;
-  unseen: UnseenResults;
+  unseen: UnsavedResultStore;
   allowance: GpuRequestLimits;
   /** Called with the outcome of each cell of a notebook. */
-  onEnded: (session: number, cell: number, outcome: WorkOutcome) => void;
+  onEnded: (session: number, cell: number, outcome: CellOrJobOutcome) => void;
   /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
   lendVariables(
@@ -83,7 +83,7 @@ export interface CellEffectRunnerOptions
   ): Promise<void>;
 }
 
-type Of<T extends AppliedEntry['type']> = Extract<AppliedEntry, { type: T }>;
+type Of<T extends AppliedEntrySummary['type']> = Extract<AppliedEntrySummary, { type: T }>;
 
 const CLOSED = { reason: 'kernel-closed', message: 'the kernel was shut down' } as const;
 /** How long to wait for the last outputs of a process that died. */
@@ -95,7 +95,7 @@ const LAST_OUTPUTS_MS = 100;
  */
 export class CellEffectRunner {
   readonly #sharing = new GpuSharingTerms();
-  readonly #gpuTypes: CellGpuTypes;
+  readonly #gpuTypes: CellGpuTypeSelector;
   readonly #options: CellEffectRunnerOptions;
   /**
    * cells that were returned to the scheduler because running them on another replica could lose a
@@ -105,7 +105,7 @@ export class CellEffectRunner {
 
   constructor(options: CellEffectRunnerOptions) {
     this.#options = options;
-    this.#gpuTypes = new CellGpuTypes(options);
+    this.#gpuTypes = new CellGpuTypeSelector(options);
   }
 
   step(kernel: LiveKernel, cell: GatewayCell, event: CellEvent): void {
@@ -216,7 +216,7 @@ export class CellEffectRunner {
     const cell = kernel.cells.get(start.cell);
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
-    const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits.patienceLeastMs);
+    const patience = waits ? ENDLESS_GRACE : fixedGracePeriod(limits.patienceLeastMs);
     if (cell !== undefined) Object.assign(cell, { patience, isPreparing: true });
     const losses = cell && stateLossesAtStart(kernel, cell);
     const claim =
@@ -279,7 +279,7 @@ export class CellEffectRunner {
     if (note !== '')
       delivery.broadcast(
         kernel,
-        streamNote('gpu', note, requestHeaderOf(cell), kernel.id),
+        buildStreamNote('gpu', note, requestHeaderOf(cell), kernel.id),
         cell.cell,
       );
     cacheAnsweredCell(kernel, cell);
@@ -599,7 +599,7 @@ export class CellEffectRunner {
   interruptOnly(kernel: LiveKernel, cell: GatewayCell): void {
     if (cell === kernel.cells.values().next().value) this.interrupt(kernel);
     else if (isUnstarted(cell) && cell.ticket === 0)
-      this.withdraw(kernel, INTERRUPTED_ENDING, [cell]);
+      this.withdraw(kernel, INTERRUPT_QUEUE_EFFECT, [cell]);
     else this.step(kernel, cell, { kind: 'interrupted' });
   }
 

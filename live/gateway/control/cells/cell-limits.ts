@@ -2,16 +2,16 @@ import { formatDuration } from '../../../../core/config/duration.ts';
 import { totalSuspendedMs } from '../../../../core/state/execution.ts';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { CellEffectRunner } from './cell-effect-runner.ts';
-import { isSuspended, schedulerExecutionOf } from './scheduler-view.ts';
+import { isSuspended, schedulerExecutionOf } from './scheduler-queries.ts';
 
-export interface CellLimitsOptions extends PickDependencies<'loop' | 'table' | 'limits'> {
+export interface CellLimitEnforcerOptions extends PickDependencies<'loop' | 'table' | 'limits'> {
   cells: CellEffectRunner;
   delivery: MessageDelivery;
 }
@@ -38,13 +38,13 @@ interface Limit {
  * Interrupts cells that run too long, hold idle GPUs or produce too much output. The user is warned
  * first. The interrupt is an ordinary one, so variables stay as the cell left them.
  */
-export class CellLimits {
-  readonly #options: CellLimitsOptions;
+export class CellLimitEnforcer {
+  readonly #options: CellLimitEnforcerOptions;
   readonly #watched = new WeakMap<GatewayCell, Watched>();
   readonly #timer: PeriodicTimer;
   readonly #startedMs = Date.now();
 
-  constructor(options: CellLimitsOptions) {
+  constructor(options: CellLimitEnforcerOptions) {
     this.#options = options;
     this.#timer = new PeriodicTimer(POLL_MS, () => this.#poll());
   }
@@ -150,7 +150,7 @@ export class CellLimits {
   }
 
   #say(kernel: LiveKernel, cell: GatewayCell, what: string): void {
-    const note = streamNote(
+    const note = buildStreamNote(
       'limit',
       `this ${cellOrJobNoun(kernel.meta)} ${what}.`,
       requestHeaderOf(cell),

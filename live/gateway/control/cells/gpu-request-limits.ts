@@ -1,20 +1,20 @@
 import { NbosError } from '../../../../core/errors.ts';
 import {
   combineGpuTypes,
+  gpuBitsMatchingType,
   gpuTypeText,
   hasGpuType,
-  matchingGpus,
-} from '../../../../core/state/gpu-types.ts';
+} from '../../../../core/state/gpu-type-matching.ts';
 import { gpusText } from '../../../../core/text.ts';
 import { defaultCellResources, type KernelMeta } from '../../../protocol/log/entries.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import { type GpuList, gpuListOf, gpuListText, isGpuTypeLabel } from '../hosts/host-type.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
-import type { Provisioning } from '../hosts/provisioning.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
+import { gpuListOf, gpuListText, type HostGpuSpecs, isGpuTypeLabel } from '../hosts/host-type.ts';
+import type { ProvisioningController } from '../hosts/provisioning.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
-import { cellSourceOf, hintsOf } from '../kernels/execute-request.ts';
+import { cellSourceOf, schedulingHintsOf } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { Quotas } from '../quotas.ts';
+import type { QuotaEnforcer } from '../quotas.ts';
 import { startsWithoutGpus, type TakeGpusMode } from './on-demand-gpus.ts';
 
 /**
@@ -24,8 +24,8 @@ const NAMES_GPU = /cuda|\bgpus?\b|device_put|device_map|looked for one/i;
 
 export interface GpuRequestLimitsOptions extends PickDependencies<'loop' | 'expected'> {
   hosts: HostRegistry;
-  provisioning: Provisioning;
-  quotas: Quotas;
+  provisioning: ProvisioningController;
+  quotas: QuotaEnforcer;
   takeGpus: TakeGpusMode;
 }
 
@@ -86,14 +86,15 @@ export class GpuRequestLimits {
     const { hosts, sessions, executions, up } = this.#options.loop.core.state;
     const { gpuMillis } = submit.need;
     if (gpuMillis === 0 || up.length === 0) return '';
-    const chosen = hintsOf(submit).gpus ?? defaultCellResources(kernel.meta).gpuMillis / 1000;
+    const chosen =
+      schedulingHintsOf(submit).gpus ?? defaultCellResources(kernel.meta).gpuMillis / 1000;
     if (chosen * 1000 < gpuMillis - 1) return 'This cell uses variables that are on a GPU.';
     const idle = hosts.map((host) => (host.state === 'up' ? host.idle.gpuMillis : 0));
     const free = Math.floor(Math.max(0, ...idle) / 1000);
     const isOverQuota = executions.slots[sessions[kernel.session]?.active ?? -1]?.isOverQuota;
     if (!isOverQuota && free > 0 && free * 1000 < gpuMillis)
       return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
-    if (hintsOf(submit).gpus !== undefined) return '';
+    if (schedulingHintsOf(submit).gpus !== undefined) return '';
     const why = gpuReason ? `This cell takes a GPU, because ${gpuReason}. ` : '';
     // The advice below is for a cell that may have been given its GPU by mistake.
     if (NAMES_GPU.test(`${gpuReason} ${cellSourceOf(submit).code}`)) return why.trimEnd();
@@ -132,7 +133,7 @@ export class GpuRequestLimits {
   }
 
   /** The GPUs of each host that has reported, and of each type of machine that can be rented. */
-  gpuLists(): GpuList[] {
+  gpuLists(): HostGpuSpecs[] {
     const { hosts, loop, provisioning } = this.#options;
     const { config, hostTypes } = loop.core.state;
     const real = hosts
@@ -179,7 +180,7 @@ export class GpuRequestLimits {
     const hello = this.#options.hosts.get(host)?.hello;
     const here = hello && gpuListOf(hello);
     if (kernel.unsavedStateText === '' || here === undefined) return '';
-    const matching = matchingGpus(here, asked);
+    const matching = gpuBitsMatchingType(here, asked);
     if (matching !== 0 && (position?.kept?.cards ?? []).every((gpu) => matching & (1 << gpu)))
       return '';
     return `moving to a GPU ${gpuTypeText(asked)} would lose unsaved state: ${kernel.unsavedStateText}. End that, or restart the kernel.`;

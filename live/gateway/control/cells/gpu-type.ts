@@ -1,9 +1,9 @@
-import { combineGpuTypes, hasGpuType } from '../../../../core/state/gpu-types.ts';
-import { parseObject } from '../../../protocol/jupyter/fields.ts';
+import { combineGpuTypes, hasGpuType } from '../../../../core/state/gpu-type-matching.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import { gbText, OUT_OF_MEMORY_PATTERN } from '../../../protocol/wire/gpu-memory.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import { cellSourceOf } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -16,7 +16,7 @@ import { hashCellCode } from './gpu-failure-history.ts';
 const LARGER_BY = 1.1;
 
 /** Says which GPUs suit a cell: those that were asked for, and none that its code has outgrown. */
-export class CellGpuTypes {
+export class CellGpuTypeSelector {
   readonly #parts: PickDependencies<'loop'> & { hosts: HostRegistry };
   /** by kernel, the last code that ran out of memory, and the size of its GPU */
   readonly #outgrown = new WeakMap<LiveKernel, { hash: string; sizeMb: number }>();

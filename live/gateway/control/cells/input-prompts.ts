@@ -1,9 +1,9 @@
-import { readField } from '../../../protocol/jupyter/fields.ts';
+import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { SchedulerLoop } from '../scheduler-loop.ts';
-import { schedulerExecutionOf } from './scheduler-view.ts';
+import { schedulerExecutionOf } from './scheduler-queries.ts';
 
 /** Time without debugger requests after which a cell at a breakpoint may be suspended. */
 const DEBUGGER_QUIET_MS = 2_000;

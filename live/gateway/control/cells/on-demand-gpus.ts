@@ -2,7 +2,7 @@ import type { ResourceVector } from '../../../../core/state/resources.ts';
 import { defaultCellResources } from '../../../protocol/log/entries.ts';
 import type { AgentHello } from '../../../protocol/wire/messages.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
-import { hintsOf, resourcesOfGpus } from '../kernels/execute-request.ts';
+import { resourcesOfGpus, schedulingHintsOf } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** When a cell takes its kernel's GPUs. `auto` is `when-needed` on hosts with real GPUs. */
@@ -26,13 +26,13 @@ export function resourcesForGpuCount(
 }
 
 /** Why a cell took GPUs or none, for `nbos explain`; '' if that is not known. */
-export function gpuReasonOf({ submit, gpuReason, devices, attempt }: GatewayCell): string {
+export function gpuNeedReasonText({ submit, gpuReason, devices, attempt }: GatewayCell): string {
   if (gpuReason) return `it needs a GPU, because ${gpuReason}`;
   if (submit.onDemand && !submit.asksForGpus)
     return attempt > 0 && devices.length === 0 ? 'it takes no GPU, because it can reach none' : '';
   // A cell that ended under an earlier gateway has no time, and no request either.
   if (submit.need.gpuMillis === 0 || submit.submittedAt === 0) return '';
-  return hintsOf(submit).gpus === undefined
+  return schedulingHintsOf(submit).gpus === undefined
     ? "it takes its kernel's GPUs without a check of its code (see --take-gpus)"
     : 'it takes the GPUs that it asks for';
 }

@@ -2,7 +2,7 @@ import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { AttachedClient } from '../kernels/service.ts';
+import type { AttachedClient } from '../kernels/service-interface.ts';
 
 /**
  * The execute_requests of one "Run All" in a notebook are assumed to arrive less than this many ms

@@ -1,5 +1,5 @@
 import type { SubmitEntry } from '../../../protocol/log/entries.ts';
-import { isEndedByServerStop, SERVER_STOP_ERROR } from '../../../protocol/log/server-stop.ts';
+import { isEndedByServerStop, SERVER_STOP_ERROR } from '../../../protocol/log/server-stop-error.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildAbortReply, buildResponseMessage } from '../delivery/jupyter-replies.ts';

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../../core/errors.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import { unsavedCellsText } from '../../../protocol/log/process-pins.ts';
-import type { SaveAnswer } from '../../../protocol/wire/messages.ts';
+import type { SaveCheckAnswer } from '../../../protocol/wire/messages.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import { replicaStartRequest } from '../kernels/start-request.ts';
+import { replicaStartRequest } from '../kernels/replica-start-request.ts';
 
 export interface SaveBeforeMoveOptions
   extends PickDependencies<'links' | 'log' | 'limits' | 'waiters' | 'notifyLifecycle'> {
@@ -66,7 +66,7 @@ export class SaveBeforeMove {
    * Resolves once the member's log, as of now, is in the store. Retries transient errors for
    * `saveMs`, then rejects with the store's or the host's error.
    */
-  save(kernel: LiveKernel, member: ReplicaRecord): Promise<SaveAnswer | undefined> {
+  save(kernel: LiveKernel, member: ReplicaRecord): Promise<SaveCheckAnswer | undefined> {
     const { waiters, isLost } = this.#options;
     const over = new AbortController();
     const lost = waiters.until(() => member.givenUp || isLost(member.host), undefined, over.signal);
@@ -155,7 +155,7 @@ export class SaveBeforeMove {
       `the store did not take it (${code}: ${message}).`;
     this.#options.delivery.broadcast(
       kernel,
-      streamNote('variables', text, requestHeaderOf(cell), kernel.id),
+      buildStreamNote('variables', text, requestHeaderOf(cell), kernel.id),
       cell.cell,
     );
   }

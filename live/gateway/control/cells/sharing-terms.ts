@@ -1,7 +1,7 @@
 import type { CellSubmitted } from '../../../../core/events.ts';
 import type { SchedulerState } from '../../../../core/state/state.ts';
-import { parseObject } from '../../../protocol/jupyter/fields.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
+import { parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import { mayBeOutOfMemoryError } from '../../../protocol/wire/gpu-memory.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import {

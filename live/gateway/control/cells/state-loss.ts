@@ -1,4 +1,4 @@
-import type { AbortReason, StartLosses } from '../../../protocol/log/entries.ts';
+import type { AbortReason, LossesBeforeCellStart } from '../../../protocol/log/entries.ts';
 import { historyCommandOf } from '../../../protocol/log/history-command.ts';
 import { isStoppedByLoss } from '../../../protocol/log/stop-on-error.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
@@ -17,7 +17,10 @@ function runsUsersCode({ submit }: GatewayCell): boolean {
 }
 
 /** Tells a starting cell what its kernel has lost, and which losses the user has accepted. */
-export function stateLossesAtStart(kernel: LiveKernel, cell: GatewayCell): StartLosses | undefined {
+export function stateLossesAtStart(
+  kernel: LiveKernel,
+  cell: GatewayCell,
+): LossesBeforeCellStart | undefined {
   const { accepted, lossTexts } = kernel.notices;
   if (kernel.isJob || (accepted === undefined && lossTexts.length === 0)) return undefined;
   return { texts: runsUsersCode(cell) ? lossTexts : [], ...(accepted && { accepted }) };

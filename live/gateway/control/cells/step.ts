@@ -1,8 +1,8 @@
 import type { AbortEntry, LogEntry, SubmitEntry } from '../../../protocol/log/entries.ts';
 import {
+  abortsQueuedCells,
   isErrorReply,
   NON_STOPPING_ABORTS,
-  stopsQueue,
 } from '../../../protocol/log/stop-on-error.ts';
 import {
   type CellAbortReason,
@@ -15,7 +15,7 @@ import {
 } from '../kernels/cell.ts';
 import { hasExecutionCount, stopsOnError } from '../kernels/execute-request.ts';
 import type { UntimedEvent } from '../scheduler-loop.ts';
-import { cellPhaseDurations } from './scheduler-view.ts';
+import { cellPhaseDurations } from './scheduler-queries.ts';
 
 /** Inputs of a cell's state machine. */
 export type CellEvent =
@@ -133,14 +133,14 @@ const STOPPED: CellEffect = {
   behind: 'stop-on-error',
   message: 'a cell before it failed',
 };
-export const INTERRUPTED_ENDING: CellEffect & QueueAbortReason = {
+export const INTERRUPT_QUEUE_EFFECT: CellEffect & QueueAbortReason = {
   kind: 'stop-queue',
   first: 'interrupted',
   behind: 'stop-on-error',
   message: 'interrupted while it waited; nothing of it ran',
 };
 /** Ends a waiting cell that the log has marked as queued behind a failed one. */
-export const EARLIER_FAILURE_ENDING = {
+export const EARLIER_CELL_FAILED_EVENT = {
   kind: 'withdrawn',
   hasLog: true,
   reason: 'stop-on-error',
@@ -174,7 +174,7 @@ export function stepCell(
       if (event.isStopped)
         return [
           { kind: 'propose', entry: cell.submit },
-          ...end(line, cell, EARLIER_FAILURE_ENDING, !line.isPerCell, now),
+          ...end(line, cell, EARLIER_CELL_FAILED_EVENT, !line.isPerCell, now),
         ];
       return [{ kind: 'propose', entry: cell.submit }, { kind: 'schedule' }];
     case 'taken-over':
@@ -352,7 +352,7 @@ function interrupted(line: CellQueueState, cell: GatewayCell, now: number): Cell
   // A proposed START cannot be cancelled, so the cell is interrupted once it runs.
   const isProposed = cell.attempt > 0 && cell.ticket > 0;
   cell.interrupt = isProposed || cell.mayHaveBegun;
-  return isProposed ? [] : [INTERRUPTED_ENDING];
+  return isProposed ? [] : [INTERRUPT_QUEUE_EFFECT];
 }
 
 function submitted(
@@ -481,9 +481,9 @@ function decided(
   line.executed++;
   const missedInterrupt =
     cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isErrorReply(entry.reply.content);
-  const fails = stopsQueue({ entry, goesOn: !stopsOnError(cell.submit) });
+  const fails = abortsQueuedCells({ entry, goesOn: !stopsOnError(cell.submit) });
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
-  if (missedInterrupt) return [INTERRUPTED_ENDING, ...after];
+  if (missedInterrupt) return [INTERRUPT_QUEUE_EFFECT, ...after];
   return fails ? [STOPPED, ...after] : after;
 }
 

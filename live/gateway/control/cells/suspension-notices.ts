@@ -4,20 +4,20 @@ import {
   gotGpusMidRun,
   totalSuspendedMs,
 } from '../../../../core/state/execution.ts';
-import { scheduledCell } from '../../../../core/status/notebook-state.ts';
+import { schedulerCellStatusOf } from '../../../../core/status/notebook-state.ts';
 import { STATE_LABELS, WAITING_FOR_LABELS } from '../../../../core/status/state-labels.ts';
 import { type ExplanationAudience, FREE_GPU_ADVICE } from '../../../../core/wait-text.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
-import { readField } from '../../../protocol/jupyter/fields.ts';
-import { displayNote, type UserNote } from '../../../protocol/jupyter/user-notes.ts';
+import { readField } from '../../../protocol/jupyter/json-fields.ts';
+import { buildDisplayNote, type UserNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { schedulerExecutionOf } from './scheduler-view.ts';
-import { waitReason } from './wait-reason.ts';
+import { schedulerExecutionOf } from './scheduler-queries.ts';
+import { cellWaitReasonText } from './wait-reason.ts';
 
 export interface SuspensionNoticesOptions extends PickDependencies<'loop' | 'table'> {
   hosts: HostRegistry;
@@ -72,7 +72,7 @@ export class SuspensionNotices {
     const report = execution.state === 'suspended' ? loop.core.whyWaits(execution) : undefined;
     const isForCells = report?.cause === 'running-cells' || report?.cause === 'waiting-cell';
     const holders = isForCells ? ' that other cells hold' : '';
-    const { pause } = scheduledCell(execution);
+    const { pause } = schedulerCellStatusOf(execution);
     const since = {
       'other-work': `${STATE_LABELS.suspended} for ${secondsIn(ms)} so far.`,
       memory: `${STATE_LABELS.waiting} ${secondsIn(ms)} so far for ${WAITING_FOR_LABELS.memory}${holders}.`,
@@ -86,7 +86,7 @@ export class SuspensionNotices {
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (report === undefined) return [since, 'It is giving way to another notebook.'];
     const kernel = table.bySession(execution.session)!;
-    const why = waitReason(report, kernel, hosts, reader);
+    const why = cellWaitReasonText(report, kernel, hosts, reader);
     const advice = reader === 'owner' ? this.#aboutFreeGpu(kernel, execution) : '';
     return [since, why, advice].filter(Boolean);
   }
@@ -209,7 +209,7 @@ export class SuspensionNotices {
     isUpdate: boolean,
   ): void {
     if (!isInteractive(cell.submit)) return;
-    const message = displayNote(note, {
+    const message = buildDisplayNote(note, {
       parent: requestHeaderOf(cell),
       session: kernel.id,
       id,
@@ -229,7 +229,7 @@ function suspendedSince({ beforeAdoption }: GatewayCell, { turn }: Execution): n
 }
 
 function isForMemory(execution: Execution): boolean {
-  return scheduledCell(execution).pause === 'memory';
+  return schedulerCellStatusOf(execution).pause === 'memory';
 }
 
 function resumedText(

@@ -1,12 +1,12 @@
 import type { ParkExecution, ResumeExecution } from '../../../../core/effects.ts';
 import { deviceBitsOf } from '../../../../core/state/gpu.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
-import { displayNote, streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildDisplayNote, buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 
 import type { AnswerTo, ReplicaHeartbeat } from '../../../protocol/wire/messages.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import { isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -14,7 +14,7 @@ import type { CellEffectRunner } from './cell-effect-runner.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
 import type { InputPromptTracker } from './input-prompts.ts';
 import { resourcesForGpuCount } from './on-demand-gpus.ts';
-import { schedulerExecutionOf } from './scheduler-view.ts';
+import { schedulerExecutionOf } from './scheduler-queries.ts';
 import { sharedGpuClaimFor } from './shared-gpu-claim.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 
@@ -106,7 +106,7 @@ export class SuspensionReconciler {
       const text = `this cell is interrupted, because it needs a GPU: ${limit}`;
       delivery.broadcast(
         kernel,
-        streamNote('limit', text, requestHeaderOf(cell), kernel.id),
+        buildStreamNote('limit', text, requestHeaderOf(cell), kernel.id),
         cell.cell,
       );
       cells.interrupt(kernel);
@@ -137,7 +137,7 @@ export class SuspensionReconciler {
     if (kernel.running !== cell || !isInteractive(cell.submit)) return;
     const text = `another notebook had to wait for GPUs, because this ${cellOrJobNoun(kernel.meta)} could not be suspended: ${reason}.`;
     const id = `nbos-unsuspended-${cell.cell}`;
-    const message = displayNote(
+    const message = buildDisplayNote(
       { kind: 'gpu', text },
       { parent: requestHeaderOf(cell), session: kernel.id, id, isUpdate: this.#refused.has(cell) },
     );

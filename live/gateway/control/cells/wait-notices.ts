@@ -1,25 +1,25 @@
 import { hasPartitionedReplica } from '../../../../core/hosts/admission.ts';
 import type { SchedulerCore } from '../../../../core/scheduler.ts';
-import { gpuTypeText, isOfGpuType } from '../../../../core/state/gpu-types.ts';
+import { gpuTypeText, isOfGpuType } from '../../../../core/state/gpu-type-matching.ts';
 import { STATE_LABELS } from '../../../../core/status/state-labels.ts';
 import { gpusText } from '../../../../core/text.ts';
 import type { ExplanationAudience } from '../../../../core/wait-text.ts';
 import { HOST_SHORTAGE_HINT } from '../../../protocol/api/host-shortage.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
 import {
-  displayNote,
-  streamNote,
+  buildDisplayNote,
+  buildStreamNote,
   type WaitNoteKind,
 } from '../../../protocol/jupyter/user-notes.ts';
-import { hibernationLosses } from '../../../protocol/log/losses.ts';
+import { hibernationLossSentences } from '../../../protocol/log/state-loss-texts.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
-import { shortageNotice } from '../hosts/shortage.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
+import { shortageNotice } from '../hosts/host-shortage.ts';
 import { excludedGpuNotices } from '../hosts/unusable-gpus.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import { hasExecutionCount, isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { hostOutageNotice } from '../kernels/lifecycle/host-outage.ts';
+import { kernelAwaitsHostNotice } from '../kernels/lifecycle/host-outage.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import {
   isNoticeForJobs,
@@ -29,7 +29,7 @@ import {
 } from '../kernels/pending-notices.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
 import { lossNoticesAfterCell } from './state-loss.ts';
-import { waitReason } from './wait-reason.ts';
+import { cellWaitReasonText } from './wait-reason.ts';
 
 const POLL_MS = 500;
 const WAITING = `${STATE_LABELS.waiting} `;
@@ -120,7 +120,8 @@ export class WaitNotices {
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
       else if (running?.inputShown) this.endWait(kernel);
-      else if (running === undefined || loadProgressText(kernel) !== '') this.#say(kernel, first);
+      else if (running === undefined || variableLoadProgressText(kernel) !== '')
+        this.#say(kernel, first);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -162,7 +163,7 @@ export class WaitNotices {
 
   /** The note under a running cell whose host is out of reach. */
   cutOffText(kernel: LiveKernel): string {
-    return `this ${cellOrJobNoun(kernel.meta)} may be paused, because a host is out of reach.\n${hostOutageNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+    return `this ${cellOrJobNoun(kernel.meta)} may be paused, because a host is out of reach.\n${kernelAwaitsHostNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
   }
 
   #sayCutOff(kernel: LiveKernel, cell: GatewayCell): void {
@@ -196,7 +197,7 @@ export class WaitNotices {
   #send(kernel: LiveKernel, cell: GatewayCell, text: string, kind: WaitNoteKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
     const note = { kind, text: [this.#woke.get(cell), text].filter(Boolean).join('\n') };
-    const message = displayNote(note, {
+    const message = buildDisplayNote(note, {
       parent: requestHeaderOf(cell),
       session: kernel.id,
       id,
@@ -225,7 +226,7 @@ export class WaitNotices {
         const id = `nbos-${each.kind}-${cell.cell}`;
         const { kind, text } = noteForNotice(each);
         // A client that prints plain text would otherwise begin the cell's output on the same line.
-        const message = displayNote(
+        const message = buildDisplayNote(
           { kind, text: `${text}\n` },
           {
             parent: requestHeaderOf(cell),
@@ -239,7 +240,7 @@ export class WaitNotices {
       this.#warn(kernel, cell, all.filter(isWarning));
     }
     if (notices.hasSlept && isInteractive(cell.submit)) {
-      const lost = ['', ...hibernationLosses(kernel.report)].join(' ');
+      const lost = ['', ...hibernationLossSentences(kernel.report)].join(' ');
       const except =
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const { slept } = kernel.life;
@@ -257,7 +258,7 @@ export class WaitNotices {
       if (text !== '')
         this.#delivery.broadcast(
           kernel,
-          streamNote(kind, text, requestHeaderOf(cell), kernel.id),
+          buildStreamNote(kind, text, requestHeaderOf(cell), kernel.id),
           cell.cell,
         );
   }
@@ -297,7 +298,7 @@ export class WaitNotices {
     const execution = state.executions.slots[state.sessions[kernel.session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
     return [
-      waitReason(this.#core.whyWaits(execution), kernel, this.#hosts, reader),
+      cellWaitReasonText(this.#core.whyWaits(execution), kernel, this.#hosts, reader),
       this.#hostNotices.renting(),
       ...excludedGpuNotices(this.#hosts.all()),
     ].filter(Boolean);
@@ -312,7 +313,8 @@ export class WaitNotices {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
-    if (kernel.life.awaited !== undefined) return because(hostOutageNotice(kernel, this.#hosts));
+    if (kernel.life.awaited !== undefined)
+      return because(kernelAwaitsHostNotice(kernel, this.#hosts));
     if (kernel.meta.replicas > 1 && session !== undefined && hasPartitionedReplica(state, session))
       return because(
         'the hosts of this kernel cannot reach each other.',
@@ -359,7 +361,7 @@ export class WaitNotices {
       !kernel.isPerCell
     )
       return { lead: WAITING, why: 'for the kernel to start.', hint: SLOW_START };
-    const loading = loadProgressText(kernel);
+    const loading = variableLoadProgressText(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return because(`${loading}.`);
     if (kernel.notices.hasSlept && kernel.servingReplica() === undefined)
       return { lead: '', why: 'the kernel is waking up from hibernation.' };
@@ -419,7 +421,7 @@ function replicaTrouble({ members }: LiveKernel): string | undefined {
 }
 
 /** The progress text of a process that is slow to load the variables for a cell, or ''. */
-export function loadProgressText({ running, members }: LiveKernel): string {
+export function variableLoadProgressText({ running, members }: LiveKernel): string {
   const awaited = running === undefined ? [...members.values()] : [members.get(running.executor)];
   const loading = awaited.map((member) => member?.position?.loading);
   return loading.find((each) => typeof each === 'string') ?? '';

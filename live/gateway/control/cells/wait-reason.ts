@@ -1,13 +1,13 @@
 import type { WaitReport } from '../../../../core/state/plan.ts';
 import { cellWaitText, type ExplanationAudience } from '../../../../core/wait-text.ts';
 import { gbText } from '../../../protocol/wire/gpu-memory.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
 /**
  * Explains a cell's wait in words: the scheduler's reason, plus details from the kernel's hosts.
  */
-export function waitReason(
+export function cellWaitReasonText(
   report: WaitReport,
   { members }: LiveKernel,
   hosts: HostRegistry,

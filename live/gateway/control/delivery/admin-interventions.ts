@@ -5,10 +5,10 @@ import {
   type AdminIntervention,
   INTERVENTION_VERBS,
   interventionText,
-} from '../../../protocol/api/interventions.ts';
+} from '../../../protocol/api/admin-interventions.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
-import { displayNote } from '../../../protocol/jupyter/user-notes.ts';
-import { formatUtcDay, type ShutdownState } from '../../../protocol/log/entries.ts';
+import { buildDisplayNote } from '../../../protocol/jupyter/user-notes.ts';
+import { formatUtcDay, type ShutdownStateRef } from '../../../protocol/log/entries.ts';
 import { type StateFile, stateFile } from '../../state-file.ts';
 import type { User } from '../../users/known-users.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
@@ -40,7 +40,7 @@ type Entry = Stored['interventions'][number];
 export type InterventionsFile = StateFile<Stored>;
 
 interface Details {
-  kept?: ShutdownState | undefined;
+  kept?: ShutdownStateRef | undefined;
   /** the cell under which the note appears; by default the first unanswered one */
   cell?: GatewayCell | undefined;
 }
@@ -80,7 +80,7 @@ export class AdminInterventions {
     const isUntold = !isJob && (action !== 'interrupt' || audience.links.size === 0);
     const entry = this.#add({ ...about, ...(isJob && { job: meta.name }) }, isUntold);
     if (isJob) return;
-    const message = displayNote(
+    const message = buildDisplayNote(
       { kind: 'administrator', text: noteText(entry) },
       {
         parent: cell === undefined ? encodeUtf8('{}') : requestHeaderOf(cell),

@@ -1,5 +1,5 @@
 import { CellOutputCollector } from '../../../protocol/jupyter/output-collector.ts';
-import { noteContent } from '../../../protocol/jupyter/user-notes.ts';
+import { stderrNoteContent } from '../../../protocol/jupyter/user-notes.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
@@ -16,13 +16,13 @@ export function lacksBufferedOutputs({
 }
 
 /** A cell's outputs so far, as a notebook shows them. A note stands for those that are gone. */
-export function outputsOf(kernel: LiveKernel, cell: GatewayCell): CellOutputCollector {
+export function collectCellOutputs(kernel: LiveKernel, cell: GatewayCell): CellOutputCollector {
   const { replay } = kernel.clients;
   if (!lacksBufferedOutputs(cell) && !cell.stored?.isOver) return replay.outputsOf(cell.cell);
   const stored = cell.stored?.outputs();
   if (stored !== undefined && cell.stored!.isOver) return stored;
   const outputs = stored ?? new CellOutputCollector();
-  if (stored === undefined) outputs.addOutput('stream', noteContent(NOT_KEPT), 'output-lost');
+  if (stored === undefined) outputs.addOutput('stream', stderrNoteContent(NOT_KEPT), 'output-lost');
   for (const { type, content, note } of replay.outputsOf(cell.cell).messages())
     outputs.addOutput(type, content, note);
   return outputs;

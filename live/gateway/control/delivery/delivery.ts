@@ -1,18 +1,18 @@
 import type { Logger } from 'pino';
 import type { NbosError } from '../../../../core/errors.ts';
-import { readField } from '../../../protocol/jupyter/fields.ts';
+import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage } from '../../../protocol/jupyter/message.ts';
-import { noteKindOf, streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote, noteKindOf } from '../../../protocol/jupyter/user-notes.ts';
 import type { KernelReport } from '../../../protocol/wire/messages.ts';
+import type { AgentConnections } from '../agent-connections.ts';
 import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
-import type { AttachedClient, ClientTransport } from '../kernels/service.ts';
-import type { AgentConnections } from '../links.ts';
-import { replayEarlierOutputs } from './earlier-outputs.ts';
+import type { AttachedClient, ClientTransport } from '../kernels/service-interface.ts';
 import { withFixedSessionId } from './fixed-session-id.ts';
 import { type JupyterExecutionState, statusMessage } from './jupyter-replies.ts';
 import { droppedMessagesNote, messagesMissedBy } from './missed-messages.ts';
+import { replayEarlierOutputs } from './redisplay-outputs.ts';
 import { ReplayBudget, type ReplayLimits } from './replay-budget.ts';
 
 export interface DeliveryOptions extends ReplayLimits {
@@ -449,7 +449,7 @@ export class MessageDelivery {
     const text = `${count} messages of output were lost here.`;
     this.broadcast(
       kernel,
-      streamNote('output-lost', text, requestHeaderOf(cell), kernel.id),
+      buildStreamNote('output-lost', text, requestHeaderOf(cell), kernel.id),
       cell.cell,
     );
   }

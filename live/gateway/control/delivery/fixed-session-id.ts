@@ -1,6 +1,6 @@
-import { withField } from '../../../protocol/jupyter/fields.ts';
+import { replaceStringField } from '../../../protocol/jupyter/json-fields.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { ClientTransport } from '../kernels/service.ts';
+import type { ClientTransport } from '../kernels/service-interface.ts';
 
 /**
  * Wraps a client so that all messages have the same `header.session`, whichever replica or gateway
@@ -19,7 +19,7 @@ export function withFixedSessionId(kernel: LiveKernel, client: ClientTransport):
       return client.backlog;
     },
     send(channel, message) {
-      const header = withField(message.header, 'session', sessionOf(kernel));
+      const header = replaceStringField(message.header, 'session', sessionOf(kernel));
       return client.send(channel, { ...message, header });
     },
     close: (code, reason) => client.close(code, reason),

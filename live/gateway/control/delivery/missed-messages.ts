@@ -1,8 +1,8 @@
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
-import type { ClientTransport } from '../kernels/service.ts';
+import type { ClientTransport } from '../kernels/service-interface.ts';
 
 /**
  * The buffered messages that a reconnecting client has missed. A new client gets the messages of
@@ -42,5 +42,5 @@ export function droppedMessagesNote(
   const text =
     `${cut.dropped} messages before this one came while you were away and are not` +
     ' kept for you; nbos logs shows the latest.';
-  return streamNote('output-lost', text, cut.entry.message.parent, kernel.id);
+  return buildStreamNote('output-lost', text, cut.entry.message.parent, kernel.id);
 }

@@ -1,13 +1,13 @@
 import { shellQuote } from '../../../../core/config/shell-quote.ts';
 import type { CellOutputs, RecentCell } from '../../../protocol/api/notebook-status.ts';
-import { withoutVsCodeIds } from '../../../protocol/api/session-path.ts';
+import { withoutVsCodeIds } from '../../../protocol/api/vscode-session-path.ts';
 import { withSenderPrefix } from '../../../protocol/jupyter/user-notes.ts';
 import { isErrorReply } from '../../../protocol/log/stop-on-error.ts';
 import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached-cells.ts';
-import { cellSourceOf, isInNotebook, isInteractive } from '../kernels/execute-request.ts';
+import { cellSourceOf, isInteractive, isShownInNotebook } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { outputsOf } from './cell-outputs.ts';
+import { collectCellOutputs } from './cell-outputs.ts';
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
 
@@ -21,11 +21,14 @@ const FOLLOWERS_KEPT = 8;
 const SESSION_CHARS = 128;
 
 function notebookCells({ cells, cellQueue: { decided } }: LiveKernel): GatewayCell[] {
-  return [...decided.values(), ...cells.values()].filter(({ submit }) => isInNotebook(submit));
+  return [...decided.values(), ...cells.values()].filter(({ submit }) => isShownInNotebook(submit));
 }
 
 /** Gives a reloaded page the cells whose outputs the notebook's file may lack, oldest first. */
-export function reattachCells(kernel: LiveKernel, session: string | undefined): RecentCell[] {
+export function cellsForReloadedPage(
+  kernel: LiveKernel,
+  session: string | undefined,
+): RecentCell[] {
   kernel.mutable.clients.reattached = session;
   return notebookCells(kernel)
     .filter(({ outputs }) => outputs !== 'saved')
@@ -48,10 +51,10 @@ export function followersAfterReattach(
 }
 
 /** A cell's state and outputs at this moment; undefined if the cell is no longer known. */
-export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | undefined {
+export function cellStateAndOutputs(kernel: LiveKernel, msgId: string): CellOutputs | undefined {
   const cell = [...kernel.cellQueue.known.values()].find(({ submit }) => submit.msgId === msgId);
   if (cell === undefined) return undefined;
-  const messages = outputsOf(kernel, cell).messages();
+  const messages = collectCellOutputs(kernel, cell).messages();
   const loss = cell.attempt > 0 && cell.decision?.type === 'abort' ? cell.decision : undefined;
   if (loss !== undefined && messages.at(-1)?.type !== 'error') {
     const text = `\n${withSenderPrefix(`this cell was lost, because ${loss.entry.message}.`)}\n`;
@@ -80,7 +83,7 @@ export function handlePageConnected({ cells }: LiveKernel, session: string): voi
 /** Notes for the next cell that a browser page runs, about cells that ended while it was away. */
 export function missedCellNotes(kernel: LiveKernel, { submit }: GatewayCell): string[] {
   const missed = [...kernel.cellQueue.known.values()].filter(({ outputs }) => outputs === 'missed');
-  if (missed.length === 0 || !isInNotebook(submit)) return [];
+  if (missed.length === 0 || !isShownInNotebook(submit)) return [];
   for (const cell of missed) cell.outputs = 'sent';
   const ofOthers = missed.filter((cell) => cell.submit.session !== submit.session);
   return [...ofOthers.map(lostNote), fetchNote(kernel, ofOthers, submit.session)].filter(Boolean);

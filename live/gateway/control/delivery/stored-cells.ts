@@ -9,7 +9,7 @@ import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
 import { parseVersionedJson } from '../../../../util/files/format-version.ts';
 import { CellOutputCollector } from '../../../protocol/jupyter/output-collector.ts';
 import type { SubmitEntry } from '../../../protocol/log/entries.ts';
-import { isEntry } from '../../../protocol/log/entry-shapes.ts';
+import { isEntry } from '../../../protocol/log/entry-validation.ts';
 import type { CellFinalEntry } from '../kernels/cell.ts';
 
 export const STORED_CELL_FORMAT = 1;
@@ -31,7 +31,7 @@ const OUTPUTS = '.outputs.json';
 const CELL_FILE = /^\d+\.json$/;
 
 /** The files in which cells and their outputs outlast the gateway. */
-export class StoredCells {
+export class CellFileStore {
   readonly #folder: string;
   readonly #maxBytes: number;
   readonly #log: Logger;

@@ -3,14 +3,14 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { stateFile } from '../../state-file.ts';
 import type { SchedulerLoop } from '../scheduler-loop.ts';
-import type { LiveHost } from './hosts.ts';
+import type { LiveHost } from './host-registry.ts';
 
 const FILE = 'drained-hosts.json';
 const IDS = z.array(z.string()).readonly();
 const DRAINED = z.object({ v: z.literal(1), hosts: IDS });
 
 /** Takes all drained hosts. */
-export type OnDrained = (hosts: readonly string[]) => void;
+export type DrainedHostsListener = (hosts: readonly string[]) => void;
 
 /**
  * Hosts that an operator has drained. The scheduler empties and releases them, and drains them
@@ -21,9 +21,9 @@ export class DrainedHosts {
   readonly #ids = new Set<string>();
   readonly #leaving = new Set<string>();
   readonly #loop: SchedulerLoop;
-  readonly #onChanged: OnDrained;
+  readonly #onChanged: DrainedHostsListener;
 
-  constructor(loop: SchedulerLoop, onChanged: OnDrained) {
+  constructor(loop: SchedulerLoop, onChanged: DrainedHostsListener) {
     this.#loop = loop;
     this.#onChanged = onChanged;
   }
@@ -104,7 +104,11 @@ export class DrainedHosts {
  * Loads the drained hosts from a file. If the file is lost, all hosts return to service. Returns
  * the function that saves each change.
  */
-export function persistDrainedHosts(folder: string, drains: DrainedHosts, log: Logger): OnDrained {
+export function persistDrainedHosts(
+  folder: string,
+  drains: DrainedHosts,
+  log: Logger,
+): DrainedHostsListener {
   const file = stateFile(join(folder, FILE), DRAINED, (fields) =>
     log.warn(fields, 'hosts out of service are not known'),
   );

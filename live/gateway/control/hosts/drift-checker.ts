@@ -1,8 +1,8 @@
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import type { HostDifference } from '../../../protocol/api/admin-types.ts';
-import type { HostSetup, PythonSetup } from '../../../protocol/grants/host-setup.ts';
-import type { AgentConnections } from '../links.ts';
-import type { HostRegistry, LiveHost } from './hosts.ts';
+import type { HostSetupReport, PythonSetup } from '../../../protocol/grants/host-setup.ts';
+import type { AgentConnections } from '../agent-connections.ts';
+import type { HostRegistry, LiveHost } from './host-registry.ts';
 
 const COMPARE_MS = 15_000;
 const ANSWER_MS = 15_000;
@@ -12,7 +12,7 @@ const MAX_PACKAGES_NAMED = 5;
 export class HostDriftChecker {
   readonly #hosts: HostRegistry;
   readonly #links: AgentConnections;
-  readonly #setups = new Map<string, HostSetup>();
+  readonly #setups = new Map<string, HostSetupReport>();
   readonly #timer = new PeriodicTimer(COMPARE_MS, () => void this.refresh()).unref();
 
   constructor(hosts: HostRegistry, links: AgentConnections) {

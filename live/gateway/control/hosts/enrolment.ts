@@ -22,7 +22,7 @@ import {
 import { loadEncryptionKey } from '../../../protocol/keys/store-encryption.ts';
 import type { MachineRentals } from './rentals.ts';
 
-export interface EnrolmentOptions {
+export interface HostEnrollerOptions {
   keysFolder: string;
   /** the gateway's key pair */
   keys: KeyPair;
@@ -38,13 +38,13 @@ const INVITE = "Run nbos invite on the gateway's machine.";
 const ANOTHER_ID = 'Choose another id with --host (for nbos install: --join ID)';
 
 /** Enrols invited hosts: adds their keys to the allow list, and returns their configuration. */
-export class Enrolment {
-  readonly #options: EnrolmentOptions;
+export class HostEnroller {
+  readonly #options: HostEnrollerOptions;
   readonly #invitations: InvitationList;
   /** Serializes joins, so that of two hosts with the same id only the first gets it. */
   readonly #queue = pLimit(1);
 
-  constructor(options: EnrolmentOptions) {
+  constructor(options: HostEnrollerOptions) {
     this.#options = options;
     this.#invitations = new InvitationList(options.keysFolder);
     this.#invitations.makeFolder();

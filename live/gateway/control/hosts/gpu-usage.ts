@@ -2,22 +2,22 @@ import { clusterUsage, sumMb } from '../../../../core/gpus/usage.ts';
 import type { NotebookState } from '../../../../core/status/notebook-state.ts';
 import {
   addNamesToUsage,
-  type NamedGpu,
+  type GpuWithNamedHolders,
+  type NamedClusterGpuUsage,
   type NamedGpuHolder,
-  type NamedGpuUsage,
 } from '../../../protocol/api/gpu-usage.ts';
-import type { GpuReport } from '../../../protocol/wire/gpu-memory.ts';
+import type { HostGpuMemoryReport } from '../../../protocol/wire/gpu-memory.ts';
 import type { User } from '../../users/known-users.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { HostRegistry } from './hosts.ts';
+import type { HostRegistry } from './host-registry.ts';
 
 /** Who is on the GPUs now. Only administrators get the names of other users' work and programs. */
 export function currentGpuUsage(
   { loop, table, hosts }: PickDependencies<'loop' | 'table'> & { hosts: HostRegistry },
   viewer: User,
   states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
-): NamedGpuUsage {
+): NamedClusterGpuUsage {
   const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
   const usage = addNamesToUsage(
     clusterUsage(loop.core.state, loop.now()),
@@ -40,7 +40,11 @@ export function currentGpuUsage(
  * Adds what only the host knows. The scheduler has no names of outside programs, rounds their
  * memory, and under some policies tracks no memory at all.
  */
-function withReport(gpu: NamedGpu, report: GpuReport | undefined, viewer: User): NamedGpu {
+function withReport(
+  gpu: GpuWithNamedHolders,
+  report: HostGpuMemoryReport | undefined,
+  viewer: User,
+): GpuWithNamedHolders {
   const use = report?.gpus[gpu.gpu];
   if (report === undefined || report.isStale || use === undefined) return gpu;
   const kernels = gpu.holders.filter(({ state }) => state !== 'outside');

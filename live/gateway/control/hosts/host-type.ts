@@ -1,13 +1,13 @@
 import { hostTypesOf } from '../../../../core/config/config.ts';
 import type { HostType } from '../../../../core/config/options.ts';
-import { matchingGpus } from '../../../../core/state/gpu-types.ts';
+import { gpuBitsMatchingType } from '../../../../core/state/gpu-type-matching.ts';
 import { MAX_DEVICES } from '../../../../core/state/host.ts';
 import type { SchedulerState } from '../../../../core/state/state.ts';
 import type { AgentHello } from '../../../protocol/wire/messages.ts';
 
 /** Turns what an agent says about its machine into a host type for the scheduler. */
 
-export type GpuList = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb' | 'gpuLabel'>;
+export type HostGpuSpecs = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb' | 'gpuLabel'>;
 
 const NVIDIA_MODEL = /\b([ABHKLPTV]\d|G[BH]\d|[RG]TX)/i;
 
@@ -17,7 +17,7 @@ export function isGpuTypeLabel(gpuType: string): boolean {
 }
 
 /** The names and sizes of a host's first `most` GPUs; undefined unless they are real. */
-export function gpuListOf(hello: AgentHello, max = MAX_DEVICES): GpuList | undefined {
+export function gpuListOf(hello: AgentHello, max = MAX_DEVICES): HostGpuSpecs | undefined {
   const gpus = (hello.gpuList ?? []).slice(0, max);
   if (gpus.length === 0) return undefined;
   const gpuModels = gpus.map(({ model }) => model);
@@ -40,7 +40,7 @@ export function hostTypeFromReport(
   if (real === undefined && (!lendsAll || (hasTypes && config.fixed))) return undefined;
   const gpus = lendsAll || hasTypes ? Math.min(hello.gpus, MAX_DEVICES) : requested.gpus;
   const configured = config.hostTypes.find(
-    (type) => type.gpus === gpus && matchingGpus(real ?? {}, type.gpuType) !== 0,
+    (type) => type.gpus === gpus && gpuBitsMatchingType(real ?? {}, type.gpuType) !== 0,
   );
   // Hosts get labels in the order of `hostTypes`, except those that a renting site owns.
   const keepsLabel = isGpuTypeLabel(requested.gpuType) && (config.fixed || !lendsAll);
@@ -60,7 +60,7 @@ export function hostTypeFromReport(
 }
 
 /** Describes a host's GPUs for people, as in "2 × NVIDIA L4 (22 GB)". */
-export function gpuListText({ gpuModels = [], gpuSizesMb = [] }: GpuList): string {
+export function gpuListText({ gpuModels = [], gpuSizesMb = [] }: HostGpuSpecs): string {
   const names = gpuModels.map(
     (model, gpu) => `${model || 'GPU'} (${Math.round(gpuSizesMb[gpu]! / 1024)} GB)`,
   );

@@ -2,15 +2,15 @@ import type { HostDifference } from '../../../protocol/api/admin-types.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import type { HostRegistry, LiveHost } from './hosts.ts';
-import { type GiveUpReplica, replicaWaitMs } from './silent-hosts.ts';
+import type { HostRegistry, LiveHost } from './host-registry.ts';
+import { type GiveUpReplicaCallback, replicaWaitMs } from './silent-hosts.ts';
 
 /** A shorter gap is only a link that is being made, so it is neither reported nor acted on. */
 const SETTLED_MS = 3_000;
 
 type Parts = PickDependencies<'loop' | 'table' | 'limits'> & {
   hosts: HostRegistry;
-  giveUp: GiveUpReplica;
+  giveUp: GiveUpReplicaCallback;
 };
 
 /**

@@ -2,7 +2,7 @@ import type { StartContainer, StopContainer } from '../../../../core/effects.ts'
 import type { Container } from '../../../../core/state/container.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from './hosts.ts';
+import type { HostRegistry } from './host-registry.ts';
 
 export interface PrewarmPoolsOptions
   extends PickDependencies<'loop' | 'links' | 'log' | 'limits' | 'specs'> {

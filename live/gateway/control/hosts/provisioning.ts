@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../../core/backoff.ts';
-import { matchingGpus } from '../../../../core/state/gpu-types.ts';
+import { gpuBitsMatchingType } from '../../../../core/state/gpu-type-matching.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { DrainedHosts } from './drains.ts';
+import type { HostRegistry, LiveHost } from './host-registry.ts';
 import { gpuListOf, gpuListText, isGpuTypeLabel } from './host-type.ts';
-import type { HostRegistry, LiveHost } from './hosts.ts';
 import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
 import { MachineRentals } from './rentals.ts';
 import { schedulingStatusText } from './scheduling-status.ts';
 import { SpareHostProvisioner } from './spare-host-provisioner.ts';
 
-export interface ProvisioningOptions
+export interface ProvisioningControllerOptions
   extends PickDependencies<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
   hosts: HostRegistry;
   drains: DrainedHosts;
@@ -29,8 +29,8 @@ export interface ProvisioningOptions
 /**
  * Acquires hosts when the scheduler asks for them, and stops them when the scheduler releases them.
  */
-export class Provisioning {
-  readonly #options: ProvisioningOptions;
+export class ProvisioningController {
+  readonly #options: ProvisioningControllerOptions;
   readonly #provisioner: Provisioner | undefined;
   readonly #closing = new AbortController();
   /** hosts that the provisioner is stopping */
@@ -40,7 +40,7 @@ export class Provisioning {
   #underWay = 0;
   #ready: Promise<void> | undefined;
 
-  constructor(options: ProvisioningOptions) {
+  constructor(options: ProvisioningControllerOptions) {
     this.#options = options;
     const { hosts, drains, table } = options;
     this.#provisioner = options.provisioner?.({
@@ -114,7 +114,7 @@ export class Provisioning {
     const hello = hosts.get(id)?.hello;
     const real = hello && gpuListOf(hello);
     if (isGpuTypeLabel(gpuType)) return '';
-    if (!real || matchingGpus(real, gpuType) !== 0) return '';
+    if (!real || gpuBitsMatchingType(real, gpuType) !== 0) return '';
     return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
   }
 
@@ -291,7 +291,7 @@ export class Provisioning {
     const { hosts } = this.#options;
     if (gpuType === '' || this.#provisioner === undefined) return;
     const suits = ({ hello }: LiveHost): boolean =>
-      matchingGpus(gpuListOf(hello!) ?? {}, gpuType) !== 0;
+      gpuBitsMatchingType(gpuListOf(hello!) ?? {}, gpuType) !== 0;
     // Offer the spare host later, because the scheduler may be in the middle of a step.
     queueMicrotask(() => {
       const spare = hosts.free().find(suits);

@@ -27,7 +27,7 @@ const RENTALS = z.object({
   useless: z.object({ count: z.number(), host: z.string(), failure: z.string() }).optional(),
 });
 
-export type Rental = z.infer<typeof RENTAL>;
+export type RentedMachineRecord = z.infer<typeof RENTAL>;
 export type RentalsFile = StateFile<z.infer<typeof RENTALS>>;
 
 /** Gives access to rented-hosts.json. */

@@ -6,7 +6,7 @@ import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import type { HostDifference } from '../../../protocol/api/admin-types.ts';
 import type { GatewayLimits } from '../../limits.ts';
 import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
-import type { Rental, RentalsFile } from './rental-list.ts';
+import type { RentalsFile, RentedMachineRecord } from './rental-list.ts';
 
 /** Starts and stops machines. Both calls reject on failure, and promptly after `signal` aborts. */
 export interface CloudProvider {
@@ -31,7 +31,7 @@ export interface RentalsOptions {
 
 /** A rented machine with its state in memory. Times are on the monotonic clock. */
 interface Machine {
-  rental: Rental;
+  rental: RentedMachineRecord;
   /** `up` or `down` is under way, or the machine's agent is awaited */
   isBusy: boolean;
   /** when the machine was last of use, or was released */
@@ -75,7 +75,7 @@ export class MachineRentals implements Provisioner {
     this.#closing.abort();
   }
 
-  #add(rental: Rental): Machine {
+  #add(rental: RentedMachineRecord): Machine {
     const usedAt = rental.state === 'released' ? Number.NEGATIVE_INFINITY : performance.now();
     const machine = { rental, isBusy: false, usedAt, failedReleases: 0, releaseAgainAt: 0 };
     this.#machines.set(rental.host, machine);
@@ -108,7 +108,7 @@ export class MachineRentals implements Provisioner {
   }
 
   /** The record of a host's latest rental; undefined if the host was never rented. */
-  get(host: string): Readonly<Rental> | undefined {
+  get(host: string): Readonly<RentedMachineRecord> | undefined {
     return this.#machines.get(host)?.rental;
   }
 
@@ -312,7 +312,7 @@ export class MachineRentals implements Provisioner {
       this.#update(machine, { kernels });
   }
 
-  #update(machine: Machine, fields: Partial<Rental>): void {
+  #update(machine: Machine, fields: Partial<RentedMachineRecord>): void {
     // After this gateway has closed, only its successor may write the list of rented machines.
     if (this.#closing.signal.aborted) return;
     machine.rental = { ...machine.rental, ...fields };

@@ -1,11 +1,11 @@
 import type { VacateGpu } from '../../../../core/effects.ts';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
-import { type GpuReport, MAX_VACATE_MS } from '../../../protocol/wire/gpu-memory.ts';
+import { type HostGpuMemoryReport, MAX_VACATE_MS } from '../../../protocol/wire/gpu-memory.ts';
 import type { UnfitGpu } from '../../../protocol/wire/unfit-gpu.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { SchedulerLoop } from '../scheduler-loop.ts';
-import type { HostRegistry, LiveHost } from './hosts.ts';
+import type { HostRegistry, LiveHost } from './host-registry.ts';
 
 /** Smaller changes are not told to the scheduler, because each event is written to the journal. */
 const OUTSIDE_STEP_MB = 64;
@@ -32,7 +32,7 @@ export function reportGpuMemory(loop: SchedulerLoop, host: LiveHost): void {
   loop.post({ kind: 'gpus-measured', host: host.number, gpus, parkableMb });
 }
 
-function memoryOf(report: GpuReport | undefined, gpu: number): GpuMemory {
+function memoryOf(report: HostGpuMemoryReport | undefined, gpu: number): GpuMemory {
   const use = report?.gpus[gpu];
   if (use === undefined) return UNMEASURED;
   const outsideMb = Math.ceil(use.outsideMb / OUTSIDE_STEP_MB) * OUTSIDE_STEP_MB;
@@ -56,7 +56,7 @@ export function faultExcludesGpu(
 }
 
 /** Asks an idle process to leave the GPU of a long cell. Its host may decline. */
-export function vacateGpu(
+export function askIdleProcessToVacateGpu(
   {
     loop,
     table,

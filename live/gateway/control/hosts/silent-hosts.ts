@@ -1,14 +1,14 @@
 import { pluralize } from '../../../../core/text.ts';
-import { JOB_SESSION } from '../../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
-import { hasRetries } from '../kernels/execute-request.ts';
+import { isJobWithRetries } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { outageGraceMs, waitsThroughOutage } from '../kernels/lifecycle/host-outage.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import type { HostRegistry, LiveHost } from './hosts.ts';
+import type { HostRegistry, LiveHost } from './host-registry.ts';
 
-export type GiveUpReplica = (kernel: LiveKernel, member: ReplicaRecord) => void;
+export type GiveUpReplicaCallback = (kernel: LiveKernel, member: ReplicaRecord) => void;
 
 /** The kernels that have a running cell on the host. */
 export function kernelsRunningOn(kernels: Iterable<LiveKernel>, host: string): LiveKernel[] {
@@ -38,7 +38,7 @@ export function replicaWaitMs(
 }
 
 /** Tells the user what becomes of a running cell whose host is out of reach; '' if it does not wait. */
-export function outageNotice(
+export function runningCellOutageNotice(
   { limits, hosts }: PickDependencies<'limits'> & { hosts: HostRegistry },
   kernel: LiveKernel,
 ): string {
@@ -64,11 +64,11 @@ export function noMajorityNotice(hosts: HostRegistry, { members, isPerCell }: Li
  * Whether any kernel still waits for a silent host. If so, gives up the replicas whose own wait is
  * over: a running cell may get minutes, but the host's other kernels need not wait as long.
  */
-export function reviewSilentHostWait(
+export function updateSilentHostWait(
   parts: PickDependencies<'loop' | 'table' | 'limits'> & { hosts: HostRegistry },
   { id }: LiveHost,
   silentMs: number,
-  giveUp: GiveUpReplica,
+  giveUp: GiveUpReplicaCallback,
 ): boolean {
   const over: [LiveKernel, ReplicaRecord][] = [];
   let waits = silentMs < parts.limits.patienceLeastMs;
@@ -92,6 +92,6 @@ export function couldContinueElsewhere(
   if (meta.replicas > 1) return true;
   if (hosts.isOneServer) return false;
   if (meta.visits) return true;
-  if (meta.sessionType === JOB_SESSION) return hasRetries(submit);
+  if (meta.sessionType === JOB_SESSION_ID) return isJobWithRetries(submit);
   return meta.language === 'python' && host?.hello?.store !== 'none';
 }

@@ -1,12 +1,12 @@
-import { failsToStart } from '../../../../core/hosts/start-failures.ts';
+import { hasRepeatedStartFailures } from '../../../../core/hosts/start-failures.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
 import type { Host } from '../../../../core/state/host.ts';
 import type { SchedulerState } from '../../../../core/state/state.ts';
 import type { HostStatus, HostStatusState } from '../../../protocol/api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
-import type { LiveHost } from './hosts.ts';
-import { isShortOfMemory } from './memory-plan.ts';
-import type { Rental } from './rental-list.ts';
+import type { LiveHost } from './host-registry.ts';
+import { isShortOfMemory } from './memory-eviction.ts';
+import type { RentedMachineRecord } from './rental-list.ts';
 import { schedulingStatusText } from './scheduling-status.ts';
 import { kernelsRunningOn } from './silent-hosts.ts';
 import { unusableGpusNote } from './unusable-gpus.ts';
@@ -85,7 +85,10 @@ export function driverProblem({ id, driverError }: HostStatus): { what: string; 
   return [{ what, advice }];
 }
 
-function rentalNote({ provisioning, hosts }: ControlPlane, { host, state, since }: Rental): string {
+function rentalNote(
+  { provisioning, hosts }: ControlPlane,
+  { host, state, since }: RentedMachineRecord,
+): string {
   if (state === 'released') return 'given back';
   const rented = `rented since ${new Date(since).toISOString().slice(0, 16)}Z`;
   if (state === 'starting') return `${rented}, starting`;
@@ -147,7 +150,7 @@ function memoryNote({ memory }: LiveHost): string {
 
 function stateOf({ loop, hosts, drains }: ControlPlane, { id, number }: LiveHost): HostStatusState {
   const used = loop.core.state.hosts[number];
-  if (used?.state === 'up') return failsToStart(used) ? 'failing' : 'up';
+  if (used?.state === 'up') return hasRepeatedStartFailures(used) ? 'failing' : 'up';
   if (number !== -1) return 'draining';
   if (!hosts.isHeard(id)) return 'down';
   return drains.has(id) ? 'drained' : 'idle';

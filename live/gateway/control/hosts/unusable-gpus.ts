@@ -1,8 +1,8 @@
-import { awaitedGpus } from '../../../../core/gpus/gpu-choice.ts';
+import { gpuBitsAwaitedBySuspended } from '../../../../core/gpus/gpu-choice.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
 import type { UnfitGpu } from '../../../protocol/wire/unfit-gpu.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { LiveHost } from './hosts.ts';
+import type { LiveHost } from './host-registry.ts';
 
 type Parts = PickDependencies<'loop' | 'table' | 'log'>;
 
@@ -55,7 +55,7 @@ function deviceFor({ loop, table }: Parts, host: number, { gpu, cause, cells }: 
   const allocated = state.hosts[host];
   if (allocated === undefined) return -1;
   // Excluding a GPU that a suspended cell waits for would end that cell.
-  const awaited = awaitedGpus(state, allocated);
+  const awaited = gpuBitsAwaitedBySuspended(state, allocated);
   const spared = cause === 'dead' ? awaited & ~(1 << gpu) : awaited;
   const free = deviceIdsInBits(allocated.freeDevices & ~spared);
   return free.includes(gpu) ? gpu : (free.at(-1) ?? -1);

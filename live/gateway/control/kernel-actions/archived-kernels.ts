@@ -2,13 +2,13 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
-import { pickHistoryReport } from '../../../protocol/log/summaries.ts';
-import type { KernelReport, StoredKernel } from '../../../protocol/wire/messages.ts';
+import { pickUndoHistorySizeReport } from '../../../protocol/log/summaries.ts';
+import type { KernelReport, StoredKernelSummary } from '../../../protocol/wire/messages.ts';
 import { type StateFile, stateFile } from '../../state-file.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { kernelFromReport } from '../kernels/reports.ts';
+import { kernelFromReport } from '../kernels/recovery-from-reports.ts';
 
 export interface ArchivedKernelsOptions
   extends PickDependencies<'loop' | 'table' | 'log' | 'onNamed'> {
@@ -17,7 +17,7 @@ export interface ArchivedKernelsOptions
 }
 
 /** The file that lists the archived kernels. */
-export type ArchivedKernelsFile = StateFile<{ v: 1; kernels: readonly StoredKernel[] }>;
+export type ArchivedKernelsFile = StateFile<{ v: 1; kernels: readonly StoredKernelSummary[] }>;
 
 /**
  * The list of archived kernels: idle for so long that their logs and variables are only in the
@@ -26,7 +26,7 @@ export type ArchivedKernelsFile = StateFile<{ v: 1; kernels: readonly StoredKern
  */
 export class ArchivedKernels {
   readonly #options: ArchivedKernelsOptions;
-  #kernels = new Map<string, StoredKernel>();
+  #kernels = new Map<string, StoredKernelSummary>();
 
   constructor(options: ArchivedKernelsOptions) {
     this.#options = options;
@@ -67,7 +67,11 @@ export class ArchivedKernels {
       activeAt: kernel.activity.lastActivityMs,
     };
     this.#write(
-      new Map(this.#kernels).set(id, { ...stored, ...flags, ...pickHistoryReport(kernel.report) }),
+      new Map(this.#kernels).set(id, {
+        ...stored,
+        ...flags,
+        ...pickUndoHistorySizeReport(kernel.report),
+      }),
     );
   }
 
@@ -105,7 +109,7 @@ export class ArchivedKernels {
    */
   update({ id, meta, cellQueue: { count }, report, life: { beginsEmpty } }: LiveKernel): void {
     const { stateBytes } = report;
-    const { historyBytes } = pickHistoryReport(report);
+    const { historyBytes } = pickUndoHistorySizeReport(report);
     const changed = { meta, count, stateBytes, beginsEmpty, historyBytes };
     this.#write(new Map(this.#kernels).set(id, { ...this.#kernels.get(id)!, ...changed }));
   }
@@ -148,7 +152,7 @@ export class ArchivedKernels {
     this.#write(others);
   }
 
-  #write(kernels: Map<string, StoredKernel>): void {
+  #write(kernels: Map<string, StoredKernelSummary>): void {
     try {
       this.#options.file?.write({ v: 1, kernels: [...kernels.values()] });
     } catch (error) {

@@ -1,13 +1,13 @@
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { ForkAnswer, ForkRequest } from '../../../protocol/wire/fork.ts';
-import type { ForkedState, ForkSource } from '../../../protocol/wire/messages.ts';
+import type { ForkedState, ForkPointOptions } from '../../../protocol/wire/messages.ts';
 import type { User } from '../../users/known-users.ts';
-import type { LogProposalQueue } from '../cells/proposals.ts';
+import type { LogProposalQueue } from '../cells/log-proposal-queue.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import type { KernelControl } from './kernels.ts';
+import type { KernelControl } from './kernel-control.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 
 export interface ForkDependencies extends PickDependencies<'links' | 'limits' | 'isUp'> {
@@ -55,7 +55,7 @@ export async function copyVariables(
   parts: ForkDependencies,
   source: LiveKernel,
   to: LiveKernel,
-  which: ForkSource,
+  which: ForkPointOptions,
 ): Promise<ForkedState> {
   const { lifecycle, links, limits, isUp } = parts;
   // If the source kernel must first be restored from the store, count this copy in `waitingForks`,

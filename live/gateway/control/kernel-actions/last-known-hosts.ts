@@ -2,8 +2,8 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import type { KernelMeta } from '../../../protocol/log/entries.ts';
-import { isKernelMeta } from '../../../protocol/log/entry-shapes.ts';
-import type { KernelReport, StoredKernel } from '../../../protocol/wire/messages.ts';
+import { isKernelMeta } from '../../../protocol/log/entry-validation.ts';
+import type { KernelReport, StoredKernelSummary } from '../../../protocol/wire/messages.ts';
 import { type StateFile, stateFile } from '../../state-file.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { hasStateToKeep } from '../kernels/lifecycle/host-outage.ts';
@@ -55,7 +55,7 @@ export class LastKnownKernelHosts {
   }
 
   /** For each other listed kernel, its hosts and what is known of it without them. */
-  spreadKernels(): [readonly string[], StoredKernel][] {
+  spreadKernels(): [readonly string[], StoredKernelSummary][] {
     return this.#spread.map(({ hosts, ...known }) => [
       hosts,
       { ...standInFor({ ...known, host: '', member: 0, hasStore: false }), members: [] },

@@ -1,20 +1,24 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../../core/errors.ts';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
-import { lossesAndCaveatsText } from '../../../protocol/log/losses.ts';
+import { lossesAndCaveatsText } from '../../../protocol/log/state-loss-texts.ts';
 import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
-import type { LogProposalQueue } from '../cells/proposals.ts';
-import type { CellLogReconciler } from '../cells/reconcile.ts';
+import type { LogProposalQueue } from '../cells/log-proposal-queue.ts';
+import type { CellLogReconciler } from '../cells/log-reconciler.ts';
 import type { SaveBeforeMove } from '../cells/save-before-move.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
 import type { PrewarmPools } from '../hosts/prewarm-pools.ts';
-import type { Provisioning } from '../hosts/provisioning.ts';
+import type { ProvisioningController } from '../hosts/provisioning.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
-import type { EffectResult, LifecycleEffect, LifecycleEvent } from '../kernels/lifecycle/events.ts';
-import { whyNotHibernate } from '../kernels/lifecycle/status.ts';
+import type {
+  LifecycleEffect,
+  LifecycleEffectResult,
+  LifecycleEvent,
+} from '../kernels/lifecycle/events.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/predicates.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
@@ -26,7 +30,7 @@ const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';
 export interface LifecycleRunnerOptions
   extends PickDependencies<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
   hosts: HostRegistry;
-  provisioning: Provisioning;
+  provisioning: ProvisioningController;
   pools: PrewarmPools;
   cells: CellEffectRunner;
   router: KernelMessageRouter;
@@ -182,11 +186,11 @@ export class LifecycleRunner {
   }
 
   /** Performs an effect, and gives its outcome back to the state machine. */
-  #follow(kernel: LiveKernel, effect: LifecycleEffect, outcome: EffectResult): void {
+  #follow(kernel: LiveKernel, effect: LifecycleEffect, outcome: LifecycleEffectResult): void {
     const { log } = this.#options;
     const ended = (result: { error?: NbosError; answer?: unknown }): void => {
       if (outcome.kind === 'rest-ended') this.#ending.delete(outcome.replica);
-      this.step(kernel, { ...outcome, ...result } as EffectResult);
+      this.step(kernel, { ...outcome, ...result } as LifecycleEffectResult);
     };
     const failed = (error: NbosError): void => {
       const what = effect.kind === 'ask' ? `${effect.request.t} on ${effect.host}` : effect.kind;

@@ -1,18 +1,21 @@
-import { keepLevelOf, unsavedStateText } from '../../../protocol/log/process-pins.ts';
-import type { LiveHost } from '../hosts/hosts.ts';
+import { maxPinKeepLevel, unsavedStateText } from '../../../protocol/log/process-pins.ts';
+import type { LiveHost } from '../hosts/host-registry.ts';
 import {
   chooseEmergencyEvictions,
   chooseEvictions,
   type EvictionCandidate,
   type HostMemoryState,
-  MIN_IDLE_MS,
+  MIN_IDLE_BEFORE_EVICTION_MS,
   type ParkingCandidate,
-} from '../hosts/memory-plan.ts';
+} from '../hosts/memory-eviction.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
-import { hibernatesByMemory, STANDBYS_ONLY_LEVEL } from '../kernels/lifecycle/hibernation-cause.ts';
-import { cannotHibernate } from '../kernels/lifecycle/status.ts';
+import {
+  hibernatesOnMemoryPressure,
+  STANDBYS_ONLY_KEEP_LEVEL,
+} from '../kernels/lifecycle/hibernation-decision.ts';
+import { cannotHibernate } from '../kernels/lifecycle/predicates.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 
 /** How long after a process has ended its host's heartbeats may still show its memory as used. */
@@ -64,7 +67,7 @@ export function memoryPressureEvents(
     const lossy = pool.candidates.filter(({ keepLevel }) => keepLevel > 0 && keepLevel !== PINNED);
     if (pool.isGrowing) ending.push(...chooseEmergencyEvictions(pool, lossy, ending));
     for (const each of ending)
-      if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY_LEVEL))
+      if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY_KEEP_LEVEL))
         chosen.set(each.kernel, each);
     for (const { kernel, host, keepLevel } of chooseEvictions(pool, pool.candidates))
       if (keepLevel > 0 && !ending.some((each) => each.kernel === kernel))
@@ -74,7 +77,7 @@ export function memoryPressureEvents(
     const { relief } = kernel.life;
     // Standbys stay ended until the kernel is used, or they would cause the next shortage.
     const spared = relief &&
-      kernel.servingReplica() && { ...relief, keepLevel: STANDBYS_ONLY_LEVEL };
+      kernel.servingReplica() && { ...relief, keepLevel: STANDBYS_ONLY_KEEP_LEVEL };
     const next = chosen.get(kernel) ?? spared;
     if (next !== undefined && next.keepLevel !== relief?.keepLevel)
       events.push([kernel, { kind: 'memory-needed', host: next.host, keepLevel: next.keepLevel }]);
@@ -88,7 +91,8 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   const isParkingAwaited = awaitsParking(kernels, moment);
   // Agents on one machine report the same memory, which must be freed only once.
   const measured = hosts.filter(
-    ({ id, memory }) => memory && moment.view.isHeard(id) && hibernatesByMemory(moment.view, id),
+    ({ id, memory }) =>
+      memory && moment.view.isHeard(id) && hibernatesOnMemoryPressure(moment.view, id),
   );
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
     const pool = pools.get(memory!.pool) ?? {
@@ -127,7 +131,7 @@ function awaitsParking(
 }
 
 function hasJustFailed({ cellQueue: line, activity }: LiveKernel, dateMs: number): boolean {
-  return line.lacksGpuMemory && dateMs - activity.lastActivityMs < MIN_IDLE_MS;
+  return line.lacksGpuMemory && dateMs - activity.lastActivityMs < MIN_IDLE_BEFORE_EVICTION_MS;
 }
 
 function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, moment: Moment): void {
@@ -153,17 +157,18 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: ReplicaRecord, mome
 
   // Verification needs either the standbys, or room for a second process.
   if (isPending && (!isFront || (awaitsRoom && verifyMb > pool.availableMb))) return;
-  const isBeingVerified = isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY_LEVEL) >= 0;
+  const isBeingVerified =
+    isPending && (kernel.life.relief?.keepLevel ?? STANDBYS_ONLY_KEEP_LEVEL) >= 0;
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
   if (kernel.isNeeded || hasRefused || isMoving) return;
-  const ownLevel = unsavedStateText(kernel.report) === '' ? keepLevelOf(kernel.report) : PINNED;
+  const ownLevel = unsavedStateText(kernel.report) === '' ? maxPinKeepLevel(kernel.report) : PINNED;
   const idleMs = dateMs - kernel.activity.lastActivityMs;
   pool.candidates.push({
     kernel,
     host,
     mb,
     idleMs,
-    keepLevel: isFront ? ownLevel : STANDBYS_ONLY_LEVEL,
+    keepLevel: isFront ? ownLevel : STANDBYS_ONLY_KEEP_LEVEL,
   });
 }

@@ -5,12 +5,12 @@ import { processInContainer } from '../../../../core/state/gpu.ts';
 import type { NotebookState } from '../../../../core/status/notebook-state.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
 import {
-  CELL_OUTPUTS,
-  NOTEBOOK_REPLY,
-  type NotebookReply,
+  CELL_OUTPUTS_MSG_TYPE,
+  NOTEBOOK_REPLY_MSG_TYPE,
+  type NotebookControlReply,
   type NotebookStatus,
 } from '../../../protocol/api/notebook-status.ts';
-import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { defaultCellResources, shutdownStateName } from '../../../protocol/log/entries.ts';
 import { caveatsOf, unsavedCellsText, withoutCaveats } from '../../../protocol/log/process-pins.ts';
@@ -18,25 +18,29 @@ import { jupyterMessageToFrames } from '../../../protocol/wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../../protocol/wire/fork.ts';
 import type { User } from '../../users/known-users.ts';
 import type { GpuRequestLimits } from '../cells/gpu-request-limits.ts';
-import { isSuspended, schedulerExecutionOf } from '../cells/scheduler-view.ts';
-import type { KernelStates } from '../cells/states.ts';
+import type { NotebookStateResolver } from '../cells/notebook-state.ts';
+import { isSuspended, schedulerExecutionOf } from '../cells/scheduler-queries.ts';
 import type { AdminInterventions } from '../delivery/admin-interventions.ts';
 import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
-import { cellOutputs, followersAfterReattach, reattachCells } from '../delivery/reattach.ts';
+import {
+  cellStateAndOutputs,
+  cellsForReloadedPage,
+  followersAfterReattach,
+} from '../delivery/reattach.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { currentCellResources } from '../kernels/cell.ts';
-import { GPU_TYPE, resourcesOfGpus } from '../kernels/execute-request.ts';
+import { GPU_TYPE_SCHEMA, resourcesOfGpus } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { whyNotHibernate } from '../kernels/lifecycle/status.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/predicates.ts';
 import { shutdownStateOf } from '../kernels/retained-kernels.ts';
-import type { AttachedClient } from '../kernels/service.ts';
-import type { Quotas } from '../quotas.ts';
+import type { AttachedClient } from '../kernels/service-interface.ts';
+import type { QuotaEnforcer } from '../quotas.ts';
 
-export interface NotebookRequestsOptions
+export interface NotebookRequestHandlerOptions
   extends PickDependencies<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
   allowance: GpuRequestLimits;
-  quotas: Quotas;
-  states: KernelStates;
+  quotas: QuotaEnforcer;
+  states: NotebookStateResolver;
   interventions: AdminInterventions;
   hibernate: (kernel: LiveKernel, force: boolean, by: User) => Promise<void>;
   fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
@@ -52,7 +56,7 @@ export const FORK_REQUEST_SCHEMA = z.strictObject({
 
 const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
-  gpuType: GPU_TYPE.optional(),
+  gpuType: GPU_TYPE_SCHEMA.optional(),
   hibernate: z.literal([true, 'force']).optional(),
   wholeGpus: z.boolean().optional(),
   keepsRunning: z.boolean().optional(),
@@ -83,13 +87,13 @@ const COARSE_STATES: Readonly<Record<NotebookState['is'], NotebookStatus['state'
  * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
  * own state, so a busy kernel causes no delay and a hibernated one is not woken.
  */
-export class NotebookRequests {
-  readonly #options: NotebookRequestsOptions;
+export class NotebookRequestHandler {
+  readonly #options: NotebookRequestHandlerOptions;
   /** by kernel: the message header of the latest unanswered `nbos.status()` call */
   readonly #asked = new Map<LiveKernel, Uint8Array>();
   readonly #hibernating = new Set<LiveKernel>();
 
-  constructor(options: NotebookRequestsOptions) {
+  constructor(options: NotebookRequestHandlerOptions) {
     this.#options = options;
   }
 
@@ -106,7 +110,7 @@ export class NotebookRequests {
     const { client } = link;
     const answered = this.#perform(kernel, content, client.user)
       .then(
-        async (request): Promise<NotebookReply> => ({
+        async (request): Promise<NotebookControlReply> => ({
           status: 'ok',
           ...(request.fork && {
             fork: await this.#options.fork(kernel, client.user, request.fork),
@@ -116,7 +120,7 @@ export class NotebookRequests {
         }),
       )
       .catch(
-        ({ code, message }: NbosError): NotebookReply => ({
+        ({ code, message }: NbosError): NotebookControlReply => ({
           status: 'error',
           ename: code,
           evalue: message,
@@ -126,7 +130,7 @@ export class NotebookRequests {
       .then((reply) =>
         client.send(
           channel,
-          buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, JSON.stringify(reply)),
+          buildResponseMessage(NOTEBOOK_REPLY_MSG_TYPE, kernel.id, header, JSON.stringify(reply)),
         ),
       );
     runInBackground(this.#options.log, 'a notebook got no status', answered, { kernel: kernel.id });
@@ -158,7 +162,9 @@ export class NotebookRequests {
     this.#options.links.notify(
       host,
       { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
-      jupyterMessageToFrames(buildResponseMessage(NOTEBOOK_REPLY, kernel.id, header, reply)),
+      jupyterMessageToFrames(
+        buildResponseMessage(NOTEBOOK_REPLY_MSG_TYPE, kernel.id, header, reply),
+      ),
     );
   }
 
@@ -272,24 +278,24 @@ function reattach(
   { client }: AttachedClient,
   header: Uint8Array,
   request: Request,
-  { notifyLifecycle, onSaved }: NotebookRequestsOptions,
+  { notifyLifecycle, onSaved }: NotebookRequestHandlerOptions,
 ) {
   for (const cell of kernel.cellQueue.decided.values())
     if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
   if (request.saved !== undefined) onSaved(kernel);
   if (request.outputs !== undefined) {
-    const outputs = cellOutputs(kernel, request.outputs);
+    const outputs = cellStateAndOutputs(kernel, request.outputs);
     if (outputs === undefined)
       throw new NbosError('request-refused', 'the outputs of this cell are no longer kept');
     const content = JSON.stringify({ msgId: request.outputs, ...outputs });
-    client.send('iopub', buildResponseMessage(CELL_OUTPUTS, kernel.id, header, content));
+    client.send('iopub', buildResponseMessage(CELL_OUTPUTS_MSG_TYPE, kernel.id, header, content));
   }
   if (!request.cells) return {};
   const session = readField(header, 'session');
   const followers = followersAfterReattach(kernel, session);
   if (followers !== undefined)
     notifyLifecycle(kernel, { kind: 'annotated', fields: { followers } });
-  return { cells: reattachCells(kernel, session) };
+  return { cells: cellsForReloadedPage(kernel, session) };
 }
 
 function pendingInput({ running, routing }: LiveKernel): Pick<NotebookStatus, 'input'> {

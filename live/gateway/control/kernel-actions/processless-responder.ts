@@ -1,11 +1,11 @@
-import { KERNEL_INFO_FEATURE } from '../../../protocol/api/notebook-status.ts';
-import { parseObject } from '../../../protocol/jupyter/fields.ts';
+import { NBOS_SUPPORTED_FEATURE } from '../../../protocol/api/notebook-status.ts';
+import { parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import { languageInfoOf } from '../../../protocol/jupyter/language-info.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import { buildResponseMessage, statusMessage } from '../delivery/jupyter-replies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { AttachedClient } from '../kernels/service.ts';
+import type { AttachedClient } from '../kernels/service-interface.ts';
 
 type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKernel) => object>;
 
@@ -94,6 +94,6 @@ function infoOf(language: string): object {
     banner: 'NotebookOS: a process is started for each cell.',
     help_links: [],
     debugger: false,
-    supported_features: [KERNEL_INFO_FEATURE],
+    supported_features: [NBOS_SUPPORTED_FEATURE],
   };
 }

@@ -1,13 +1,13 @@
 import { NbosError } from '../../../../core/errors.ts';
-import type { KernelReport, StoredKernel } from '../../../protocol/wire/messages.ts';
-import type { CellLogReconciler } from '../cells/reconcile.ts';
+import type { KernelReport, StoredKernelSummary } from '../../../protocol/wire/messages.ts';
+import type { CellLogReconciler } from '../cells/log-reconciler.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { HostRegistry } from '../hosts/hosts.ts';
+import type { HostRegistry } from '../hosts/host-registry.ts';
+import { hostShortageText } from '../hosts/host-shortage.ts';
 import { schedulingStatusText } from '../hosts/scheduling-status.ts';
-import { hostShortage } from '../hosts/shortage.ts';
 import { type LiveKernel, replicaId } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import { kernelFromReport } from '../kernels/reports.ts';
+import { kernelFromReport } from '../kernels/recovery-from-reports.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
 import type { StartupRecovery } from './startup-recovery.ts';
 
@@ -119,7 +119,7 @@ export class QuorumLossRecovery {
   /**
    * Looks a kernel up in the store. Rejects with `change-refused` if absent, or the store's error.
    */
-  async #storedOf(id: string): Promise<StoredKernel> {
+  async #storedOf(id: string): Promise<StoredKernelSummary> {
     const { hosts, links, limits } = this.#options;
     const host = hosts.all().find((each) => hosts.isUp(each.id));
     if (host === undefined)
@@ -142,7 +142,7 @@ export class QuorumLossRecovery {
     if (life.restoreError !== undefined) throw life.restoreError;
     const [member] = members.values();
     if (!kernel.restoring && member !== undefined) return member;
-    const shortage = hostShortage(this.#options.loop.core.state, this.#options.hosts, kernel);
+    const shortage = hostShortageText(this.#options.loop.core.state, this.#options.hosts, kernel);
     const why = shortage ? `it ${shortage}` : kernel.life.lastFailure || 'no host has room for it';
     throw new NbosError(
       'kernel-failed',

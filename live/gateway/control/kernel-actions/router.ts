@@ -1,15 +1,18 @@
 import { NbosError } from '../../../../core/errors.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
-import { KERNEL_INFO_FEATURE, NOTEBOOK_REQUEST } from '../../../protocol/api/notebook-status.ts';
-import { parseObject, readField } from '../../../protocol/jupyter/fields.ts';
+import {
+  NBOS_SUPPORTED_FEATURE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+} from '../../../protocol/api/notebook-status.ts';
 import { buildMessage, newHeader } from '../../../protocol/jupyter/headers.ts';
-import { inboxFullResponse, isInboxFull } from '../../../protocol/jupyter/inbox.ts';
+import { inboxFullResponse, isInboxFull } from '../../../protocol/jupyter/inbox-limits.ts';
+import { parseObject, readField } from '../../../protocol/jupyter/json-fields.ts';
 import {
   type Channel,
   type JupyterMessage,
   messageBytes,
 } from '../../../protocol/jupyter/message.ts';
-import { answersPrompt } from '../../../protocol/jupyter/open-prompt.ts';
+import { answersPrompt } from '../../../protocol/jupyter/pending-input-prompt.ts';
 import { jupyterMessageToFrames } from '../../../protocol/wire/codec.ts';
 import type { User } from '../../users/known-users.ts';
 import type { CellAdmission } from '../cells/cell-admission.ts';
@@ -22,8 +25,8 @@ import { handlePageConnected } from '../delivery/reattach.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import type { AttachedClient } from '../kernels/service.ts';
-import type { NotebookRequests } from './notebook-requests.ts';
+import type { AttachedClient } from '../kernels/service-interface.ts';
+import type { NotebookRequestHandler } from './notebook-requests.ts';
 import type { ProcesslessResponder } from './processless-responder.ts';
 import { UndeliveredByteCounter } from './undelivered-bytes.ts';
 
@@ -37,7 +40,7 @@ export interface RouterOptions
   interventions: AdminInterventions;
   delivery: MessageDelivery;
   withoutProcess: ProcesslessResponder;
-  notebookRequests: NotebookRequests;
+  notebookRequests: NotebookRequestHandler;
   /** called when a client sends a shutdown_request */
   onShutdown: (kernel: LiveKernel, restart: boolean, user: User) => Promise<void>;
 }
@@ -82,7 +85,7 @@ export class KernelMessageRouter {
         `a message on ${channel} without msg_type and msg_id, or on a channel that takes none`,
       );
     }
-    if (type === NOTEBOOK_REQUEST && channel !== 'stdin') {
+    if (type === NOTEBOOK_REQUEST_MSG_TYPE && channel !== 'stdin') {
       this.#options.notebookRequests.fromClient(kernel, link, channel, message);
       return;
     }
@@ -277,6 +280,9 @@ export class KernelMessageRouter {
 function withFeature(info: JupyterMessage): JupyterMessage {
   const fields = info.content.length > INFO_BYTES ? undefined : parseObject(info.content);
   if (fields === undefined) return info;
-  fields['supported_features'] = [fields['supported_features'] ?? [], KERNEL_INFO_FEATURE].flat();
+  fields['supported_features'] = [
+    fields['supported_features'] ?? [],
+    NBOS_SUPPORTED_FEATURE,
+  ].flat();
   return { ...info, content: Buffer.from(JSON.stringify(fields)) };
 }

@@ -1,22 +1,22 @@
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
-import { isEndedByServerStop } from '../../../protocol/log/server-stop.ts';
+import { isEndedByServerStop } from '../../../protocol/log/server-stop-error.ts';
 import type {
   AgentHello,
   AgentNotification,
   KernelReport,
-  OpenCell,
-  StoredKernel,
+  StoredKernelSummary,
+  UnfinishedCellSummary,
 } from '../../../protocol/wire/messages.ts';
 import { ConditionWaiters } from '../../waiters.ts';
 import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
-import { type CellLogReconciler, finishedCellFromReport } from '../cells/reconcile.ts';
+import { type CellLogReconciler, finishedCellFromReport } from '../cells/log-reconciler.ts';
 import { markAnswered } from '../cells/replies.ts';
-import { startedAtOf, submittedAtOf } from '../cells/scheduler-view.ts';
-import { EARLIER_FAILURE_ENDING } from '../cells/step.ts';
-import type { UnseenResults } from '../cells/unseen-results.ts';
+import { startedAtOf, submittedAtOf } from '../cells/scheduler-queries.ts';
+import { EARLIER_CELL_FAILED_EVENT } from '../cells/step.ts';
+import type { UnsavedResultStore } from '../cells/unsaved-results.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
-import type { LiveHost } from '../hosts/hosts.ts';
+import type { LiveHost } from '../hosts/host-registry.ts';
 import type { PrewarmPools } from '../hosts/prewarm-pools.ts';
 import { newCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -31,7 +31,7 @@ import {
   highestRepliedIndex,
   isReplyLikelyUnsent,
   kernelFromReport,
-} from '../kernels/reports.ts';
+} from '../kernels/recovery-from-reports.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import type { LastKnownKernelHosts } from './last-known-hosts.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
@@ -44,7 +44,7 @@ export interface StartupRecoveryOptions
   pools: PrewarmPools;
   reconciler: CellLogReconciler;
   delivery: MessageDelivery;
-  unseen: UnseenResults;
+  unseen: UnsavedResultStore;
   archived: ArchivedKernels;
   homes: LastKnownKernelHosts;
   lifecycle: LifecycleRunner;
@@ -78,7 +78,7 @@ export class StartupRecovery {
   /** ids of unknown kernels for which a report was requested */
   readonly #askedFor = new Set<string>();
   /** Listed kernels that nobody has reported, by id, with their listed hosts. */
-  readonly #sought = new Map<string, { hosts: readonly string[]; stored: StoredKernel }>();
+  readonly #sought = new Map<string, { hosts: readonly string[]; stored: StoredKernelSummary }>();
   /** By host that has reported: the kernels whose log it cannot read, if its agent says so. */
   readonly #unreadLogs = new Map<string, readonly string[] | undefined>();
   #tracking: PeriodicTimer | undefined;
@@ -328,7 +328,7 @@ export class StartupRecovery {
   }
 
   /** Adds a kernel whose hosts have all lost its log. Its next cell restores it from the store. */
-  #addLost(stored: StoredKernel): void {
+  #addLost(stored: StoredKernelSummary): void {
     const { table, loop, log, onNamed } = this.#options;
     if (this.#isForeign(stored)) return;
     const kernel = kernelFromReport(stored, table.newSession(), 'unreported');
@@ -366,7 +366,7 @@ export class StartupRecovery {
    * Whether the kernel and the current policy differ in whether a process lives only for one cell.
    * This gateway cannot take over such a kernel, which stays untouched on its hosts.
    */
-  #isForeign({ meta }: StoredKernel): boolean {
+  #isForeign({ meta }: StoredKernelSummary): boolean {
     const { kernel } = meta;
     const { log } = this.#options;
     const isPerCell = meta.visits === true;
@@ -397,7 +397,7 @@ export class StartupRecovery {
     }
   }
 
-  #takeOpen(kernel: LiveKernel, open: OpenCell, isStopped: boolean): void {
+  #takeOpen(kernel: LiveKernel, open: UnfinishedCellSummary, isStopped: boolean): void {
     const { cells, loop, lifecycle } = this.#options;
     const { submit, attempt, executor, devices, count } = open;
     const cell = newCell(submit, undefined);
@@ -409,7 +409,7 @@ export class StartupRecovery {
     kernel.cellQueue.add(cell);
     kernel.clients.expect(submit.session);
     if (attempt === 0) {
-      if (isStopped) cells.step(kernel, cell, EARLIER_FAILURE_ENDING);
+      if (isStopped) cells.step(kernel, cell, EARLIER_CELL_FAILED_EVENT);
       else cells.step(kernel, cell, { kind: 'taken-over' });
       return;
     }

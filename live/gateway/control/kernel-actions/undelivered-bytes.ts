@@ -1,4 +1,4 @@
-import type { AgentConnections } from '../links.ts';
+import type { AgentConnections } from '../agent-connections.ts';
 
 const MARK_BYTES = 2 ** 20;
 /**

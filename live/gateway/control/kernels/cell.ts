@@ -2,8 +2,8 @@ import { type ResourceVector, ZERO_RESOURCES } from '../../../../core/state/reso
 import type { CellOutputCollector } from '../../../protocol/jupyter/output-collector.ts';
 import type { AbortReason, SubmitEntry } from '../../../protocol/log/entries.ts';
 import type { GracePeriod } from '../../../protocol/log/grace-period.ts';
-import type { AppliedEntry } from '../../../protocol/wire/messages.ts';
-import type { AttachedClient } from './service.ts';
+import type { AppliedEntrySummary } from '../../../protocol/wire/messages.ts';
+import type { AttachedClient } from './service-interface.ts';
 
 /**
  * How far a cell is. Only `stepCell` changes that.
@@ -34,7 +34,7 @@ export type CellState =
   | 'answered';
 
 /** The Raft log entry that finishes a cell: END with a result, or ABORT without one. */
-export type CellFinalEntry = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
+export type CellFinalEntry = Extract<AppliedEntrySummary, { type: 'end' | 'abort' }>;
 
 /** Why a cell ends without a result, and what its user is told. */
 export interface CellAbortReason {

@@ -1,7 +1,7 @@
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { OutputSequencer } from './output-sequencer.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
-import type { AttachedClient } from './service.ts';
+import type { AttachedClient } from './service-interface.ts';
 
 /** A kernel's clients, and what each has received. Only `delivery/` writes it. */
 export class KernelClients {

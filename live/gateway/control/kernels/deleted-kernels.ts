@@ -2,7 +2,7 @@ import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { parseVersionedJson } from '../../../../util/files/format-version.ts';
-import { writeWholeFile } from '../../../../util/files/output.ts';
+import { writeFileAtomicallySync } from '../../../../util/files/output.ts';
 import type { KernelTable } from './table.ts';
 
 /** Most ids of deleted kernels that are loaded from the file `removed-kernels` at startup. */
@@ -35,7 +35,8 @@ export function persistDeletedKernelIds(
   const ids = lines.filter((line) => UUID.test(line)).slice(-MAX_KEPT);
   for (const id of ids) table.markRemoved(id);
   try {
-    if (lines.length > 2 * MAX_KEPT) writeWholeFile(path, `${[HEAD, ...ids].join('\n')}\n`);
+    if (lines.length > 2 * MAX_KEPT)
+      writeFileAtomicallySync(path, `${[HEAD, ...ids].join('\n')}\n`);
   } catch (error) {
     log.warn({ err: error, path }, 'the list of removed kernels was not shortened');
   }

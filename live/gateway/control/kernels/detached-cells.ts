@@ -1,7 +1,7 @@
 import type { GatewayCell } from './cell.ts';
-import { cellSourceOf, hintsOf, isInteractive } from './execute-request.ts';
+import { cellSourceOf, isInteractive, schedulingHintsOf } from './execute-request.ts';
 import type { LiveKernel } from './kernel.ts';
-import type { ClientLeaveReason } from './service.ts';
+import type { ClientLeaveReason } from './service-interface.ts';
 
 const TITLE_CHARS = 40;
 
@@ -11,7 +11,7 @@ const TITLE_CHARS = 40;
  */
 export function cellsOutliveClient({ cells, meta }: LiveKernel, how: ClientLeaveReason): boolean {
   return [...cells.values()].some(({ submit }) => {
-    if (meta.keepsRunning || hintsOf(submit).detach) return true;
+    if (meta.keepsRunning || schedulingHintsOf(submit).detach) return true;
     // Nobody would come back for the results of a batch client that was killed.
     return how === 'gone' && (meta.file !== undefined || isInteractive(submit));
   });

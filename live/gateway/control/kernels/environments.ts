@@ -1,7 +1,7 @@
 import { NbosError } from '../../../../core/errors.ts';
-import type { ContainerOverrides, HostEnvironment } from '../../../protocol/grants/grant.ts';
+import type { ContainerOverrides, HostPrewarmEnvironment } from '../../../protocol/grants/grant.ts';
 import type { EnvironmentSettings, GrantSettings } from '../../../protocol/grants/settings.ts';
-import type { KernelSpec, KernelSpecs } from './service.ts';
+import type { KernelSpec, KernelSpecs } from './service-interface.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;
 
@@ -41,7 +41,7 @@ export function environmentKernelSpecs(environments: Environments): KernelSpecs[
 /**
  * Converts the site's kernel environments to what hosts need to pull images and prewarm processes.
  */
-export function environmentsForHosts(environments: Environments): HostEnvironment[] {
+export function environmentsForHosts(environments: Environments): HostPrewarmEnvironment[] {
   return Object.entries(environments).map(([spec, environment]) => {
     const { image, prewarm, env } = environment;
     return { spec, argv: ipykernelArgvOf(environment), env, prewarm, ...(image && { image }) };

@@ -1,6 +1,6 @@
 import { type JupyterMessage, messageBytes } from '../../../protocol/jupyter/message.ts';
 import { CellOutputCollector } from '../../../protocol/jupyter/output-collector.ts';
-import { noteContent } from '../../../protocol/jupyter/user-notes.ts';
+import { stderrNoteContent } from '../../../protocol/jupyter/user-notes.ts';
 
 interface OfCell {
   readonly folded: CellOutputCollector;
@@ -49,7 +49,7 @@ export class EvictedOutputs {
     const known = this.#cells.get(cell);
     const copy = known?.folded.copy() ?? new CellOutputCollector();
     const text = 'some output was too large or too old to be kept, and is missing here.';
-    if (known?.hasGap) copy.addOutput('stream', noteContent(text), 'output-lost');
+    if (known?.hasGap) copy.addOutput('stream', stderrNoteContent(text), 'output-lost');
     return copy;
   }
 

@@ -1,11 +1,11 @@
 import { z } from 'zod';
 import {
   copyVector,
+  defaultResourcesForGpus,
   type ResourceVector,
-  vectorForGpus,
   ZERO_RESOURCES,
 } from '../../../../core/state/resources.ts';
-import { isFromGuestClient } from '../../../protocol/jupyter/guest.ts';
+import { isFromGuestClient } from '../../../protocol/jupyter/guest-client.ts';
 import { BUFFER_OVERHEAD_BYTES, type JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { KernelMeta, SubmitEntry } from '../../../protocol/log/entries.ts';
 import {
@@ -14,7 +14,7 @@ import {
   restoreArgumentsOf,
 } from '../../../protocol/log/history-command.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
-import { readHints, type SchedulingHints } from './hints.ts';
+import { parseSchedulingHints, type SchedulingHints } from './hints.ts';
 
 /** The fields of an execute_request's content that the gateway reads. */
 
@@ -27,13 +27,13 @@ interface Wanted {
 }
 
 /** A request's scheduling hints, from its code and its metadata. The metadata takes precedence. */
-export function hintsOf({
+export function schedulingHintsOf({
   content,
   metadata,
 }: Pick<SubmitEntry, 'content' | 'metadata'>): SchedulingHints {
   const request = parse(content) as Wanted;
   if (!countsAsCell(request)) return { gpus: 0, notes: [] };
-  const hints = readHints(typeof request.code === 'string' ? request.code : '');
+  const hints = parseSchedulingHints(typeof request.code === 'string' ? request.code : '');
   const { gpus, background } = nbosOf(parse(metadata)) as { gpus?: unknown; background?: unknown };
   if (typeof gpus === 'number' && gpus >= 0) hints.gpus = gpus;
   if (background === true) hints.background = true;
@@ -52,7 +52,9 @@ export function cellResourcesOf(
 /** The resources for a number of GPUs. Below 1 it is a share of a GPU; above 1 it is rounded up. */
 export function resourcesOfGpus(gpus: number): ResourceVector {
   if (gpus === 0) return copyVector(ZERO_RESOURCES);
-  return vectorForGpus(Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)));
+  return defaultResourcesForGpus(
+    Math.max(1, Math.round((gpus > 1 ? Math.ceil(gpus) : gpus) * 1000)),
+  );
 }
 
 /** Silent requests, and those without history, get no execution count and no GPUs. */
@@ -66,7 +68,7 @@ export function hasExecutionCount(submit: Pick<SubmitEntry, 'content'>): boolean
 }
 
 /** Whether a request is no job, and runs nothing but its code. */
-export function isPlainCell({ content, metadata }: Pick<SubmitEntry, 'content' | 'metadata'>) {
+export function runsOnlyItsCode({ content, metadata }: Pick<SubmitEntry, 'content' | 'metadata'>) {
   const { user_expressions: expressions } = parse(content) as Wanted;
   return !('job' in nbosOf(parse(metadata))) && Object.keys(expressions ?? {}).length === 0;
 }
@@ -76,7 +78,7 @@ export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJ
   const { background } = nbosOf(parse(submit.metadata)) as { background?: unknown };
   const isBackground = isBetweenCellGpuRequest(submit)
     ? background === true
-    : hintsOf(submit).background;
+    : schedulingHintsOf(submit).background;
   return {
     ...(isBackground && { background: true }),
     ...((nbosOf(parse(submit.metadata)) as { job?: unknown }).job === true && { isJob: true }),
@@ -88,7 +90,7 @@ export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJ
  * does one GPU with `sharesGpu` in the metadata, as replayed cells ask for.
  */
 export function wantsWholeGpus({ wholeGpus }: KernelMeta, submit: SubmitEntry): boolean {
-  const { gpus = 0 } = hintsOf(submit);
+  const { gpus = 0 } = schedulingHintsOf(submit);
   if (gpus === 1 && jobSharingOf(submit) !== undefined) return false;
   return gpus >= 1 || (gpus === 0 && wholeGpus === true);
 }
@@ -129,7 +131,7 @@ export function isInteractive(submit: SubmitEntry): boolean {
 }
 
 /** Whether a notebook shows the cell. A guest, such as `nbos exec`, fetches its outputs itself. */
-export function isInNotebook(submit: SubmitEntry): boolean {
+export function isShownInNotebook(submit: SubmitEntry): boolean {
   return isInteractive(submit) && hasExecutionCount(submit) && !isFromGuestClient(submit);
 }
 
@@ -163,12 +165,12 @@ export function precedingMessageId({ metadata }: Pick<SubmitEntry, 'metadata'>):
 }
 
 /** Whether the request is that of a job which starts again when its host is lost. */
-export function hasRetries({ metadata }: SubmitEntry): boolean {
+export function isJobWithRetries({ metadata }: SubmitEntry): boolean {
   return (nbosOf(parse(metadata)) as { hasRetries?: unknown }).hasRetries === true;
 }
 
 /** A type or least size of GPU in a client's request. */
-export const GPU_TYPE = z
+export const GPU_TYPE_SCHEMA = z
   .string()
   .trim()
   .regex(/^[\w .()/-]{0,100}$/, 'expected a type or size of GPU, such as A100 or 40GB');

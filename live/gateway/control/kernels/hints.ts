@@ -1,5 +1,5 @@
-import { normalizeGpuSizes } from '../../../../core/state/gpu-types.ts';
-import { HISTORY_MAGIC, historyCommandOf } from '../../../protocol/log/history-command.ts';
+import { normalizeGpuSizeText } from '../../../../core/state/gpu-type-matching.ts';
+import { HISTORY_MAGIC_PATTERN, historyCommandOf } from '../../../protocol/log/history-command.ts';
 
 /**
  * Parses scheduling hints in a cell's code: `# nbos: gpus=2 background`, `%%gpus 2` and `%gpus 2`.
@@ -59,7 +59,7 @@ const BARE_TYPE = /^(any|(?=.*\d)(?=.*[a-zA-Z])\w[\w.-]*)$/;
  * Parses a cell's scheduling hints. `# nbos:` comments and `%%gpus` apply only above the first line
  * of code. `%gpus` applies on any line of its own.
  */
-export function readHints(code: string): SchedulingHints {
+export function parseSchedulingHints(code: string): SchedulingHints {
   const hints: SchedulingHints = { notes: [] };
   if (!MAY_HAVE_HINTS.test(code)) return hints;
   if (historyCommandOf(code) !== undefined) return { ...hints, isOnlyMagic: true };
@@ -108,7 +108,7 @@ function openQuotes(line: string, before: string): string {
 
 function wordsOf(text: string): string[] {
   const bare = text.split('#')[0]!.replaceAll(/\s*=\s*/g, '=');
-  return normalizeGpuSizes(bare)
+  return normalizeGpuSizeText(bare)
     .split(/[\s,]+/)
     .filter((word) => word !== '');
 }
@@ -194,7 +194,7 @@ function otherLine(hints: SchedulingHints, line: string, isHead: boolean): void 
       note(hints, `"${unknown}" in "${line}" is ignored. Did you mean "${meant(line)}"?`);
     return;
   }
-  if (HISTORY_MAGIC.test(line)) note(hints, `"${line}" works only alone in its cell.`);
+  if (HISTORY_MAGIC_PATTERN.test(line)) note(hints, `"${line}" works only alone in its cell.`);
   const magic = NEARLY_MAGIC.exec(line);
   if (magic !== null)
     note(hints, `"${line}" is ignored. Did you mean "${magic[1]}gpus ${magic[2]}"?`);

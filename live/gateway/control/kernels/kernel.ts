@@ -1,8 +1,8 @@
-import { JOB_SESSION } from '../../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../../protocol/api/saving-status.ts';
 import type { KernelMeta } from '../../../protocol/log/entries.ts';
-import { knownLosses, withoutCaveats } from '../../../protocol/log/process-pins.ts';
-import type { StateReport } from '../../../protocol/wire/messages.ts';
+import { lossesAndCaveats, withoutCaveats } from '../../../protocol/log/process-pins.ts';
+import type { SavedStateReport } from '../../../protocol/wire/messages.ts';
 import type { GatewayCell } from './cell.ts';
 import { KernelCellQueue } from './cell-queue.ts';
 import { KernelActivity, KernelClients, MessageRoutingState } from './clients.ts';
@@ -65,7 +65,7 @@ export class LiveKernel {
     return this.life.members;
   }
 
-  get report(): Readonly<StateReport> {
+  get report(): Readonly<SavedStateReport> {
     return this.life.report;
   }
 
@@ -239,7 +239,7 @@ export class LiveKernel {
 
   /** Describes what would be lost if the kernel's processes ended, as last reported; or ''. */
   get unsavedStateText(): string {
-    return knownLosses(this.currentReport)[0] ?? '';
+    return lossesAndCaveats(this.currentReport)[0] ?? '';
   }
 
   get saving(): SavingStatus {
@@ -286,17 +286,17 @@ export class LiveKernel {
 
   /** Whether the kernel runs a job, whose user has no use for advice on magics and variables. */
   get isJob(): boolean {
-    return this.meta.sessionType === JOB_SESSION;
+    return this.meta.sessionType === JOB_SESSION_ID;
   }
 }
 
 /** A kernel as `lifecycle/` gets it. */
-export interface KernelWithLifecycle extends LiveKernel {
+export interface KernelWithMutableLifecycle extends LiveKernel {
   readonly life: KernelLifecycleState;
   readonly members: Map<number, ReplicaRecord>;
 }
 
-interface WritableKernel extends KernelWithLifecycle {
+interface WritableKernel extends KernelWithMutableLifecycle {
   readonly cellQueue: KernelCellQueue;
   readonly clients: KernelClients;
   readonly routing: MessageRoutingState;

@@ -6,7 +6,7 @@ import type {
   KernelReport,
   MemberAddress,
   ReplicaHeartbeat,
-  StateReport,
+  SavedStateReport,
 } from '../../../protocol/wire/messages.ts';
 
 /** A kernel's lifecycle state. Only `lifecycle/` writes it. Times are on the monotonic clock. */
@@ -172,7 +172,7 @@ export class KernelLifecycleState {
    */
   minority: Map<string, KernelReport> | undefined;
   /** what the executor last reported on the kernel's variables */
-  report: Readonly<StateReport> = { unreplicated: [], pinned: [], stateBytes: 0 };
+  report: Readonly<SavedStateReport> = { unreplicated: [], pinned: [], stateBytes: 0 };
   savedMs = 0;
 
   log: RaftLogLocation;

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { WorkspaceSettings } from '../../users/folders.ts';
-import { gatewayPathOf, type KernelFolder, notebookCopyAdvice } from './folders.ts';
+import { gatewayPathOf, type KernelFolder, notebookCopyAdvice } from './working-directory.ts';
 
 const MAX_DEPTH = 4;
 const MAX_FOLDERS = 2_000;

@@ -2,8 +2,8 @@ import { LAST_OUTPUT_SEPARATOR } from '../../../protocol/exit-diagnosis.ts';
 import type { NoteKind, UserNote } from '../../../protocol/jupyter/user-notes.ts';
 import {
   formatUtcDay,
-  type ShutdownState,
-  type StartLosses,
+  type LossesBeforeCellStart,
+  type ShutdownStateRef,
   shutdownStateName,
 } from '../../../protocol/log/entries.ts';
 
@@ -15,7 +15,7 @@ export type KernelNotice =
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }
   /** The notebook was reopened after a shutdown. `loss` names the cells that the shutdown ended. */
-  | { kind: 'fresh-start'; state: ShutdownState; loss: string | undefined }
+  | { kind: 'fresh-start'; state: ShutdownStateRef; loss: string | undefined }
   /** The notebook has a kernel back that was left behind. `isByName`: the file may be another. */
   | { kind: 'reopened'; isByName: boolean; lacksUnsaved?: boolean }
   /** The notebook was reopened in another directory. */
@@ -75,10 +75,10 @@ export class PendingNotices {
   #holder: (Process & { lost: string; exit?: string }) | undefined;
   /** The last notice about a pin that kept the kernel awake. */
   #toldAwake = '';
-  #accepted: StartLosses['accepted'];
+  #accepted: LossesBeforeCellStart['accepted'];
 
   /** What must not stop the user's next cell. */
-  get accepted(): StartLosses['accepted'] {
+  get accepted(): LossesBeforeCellStart['accepted'] {
     return this.has('forked') ? 'all' : this.#accepted;
   }
 

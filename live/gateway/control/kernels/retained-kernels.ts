@@ -1,9 +1,9 @@
-import { isFromGuestClient } from '../../../protocol/jupyter/guest.ts';
-import type { KernelMeta, ShutdownState } from '../../../protocol/log/entries.ts';
+import { isFromGuestClient } from '../../../protocol/jupyter/guest-client.ts';
+import type { KernelMeta, ShutdownStateRef } from '../../../protocol/log/entries.ts';
 import type { NotebookIdentity } from '../../../protocol/notebook/notebook-identity.ts';
 import type { LiveKernel } from './kernel.ts';
-import { cannotHibernate } from './lifecycle/status.ts';
-import { isSameNotebook } from './notebook.ts';
+import { cannotHibernate } from './lifecycle/predicates.ts';
+import { isSameNotebook } from './notebook-locator.ts';
 import type { KernelTable } from './table.ts';
 
 /**
@@ -71,11 +71,11 @@ function isFree(kernel: LiveKernel, wanted: KernelMeta, { file }: NotebookIdenti
   // JupyterLab abandons a session when a change of the kernel fails, and then asks for a new one.
   const isAbandoned =
     wanted.path === meta.path && !['', meta.jupyterSession].includes(wanted.jupyterSession);
-  return isUnused(kernel) && (meta.jupyterSession === '' || isMoved || isAbandoned);
+  return hasNoClients(kernel) && (meta.jupyterSession === '' || isMoved || isAbandoned);
 }
 
 /** Whether the kernel has started, and no client is connected to it or about to connect. */
-export function isUnused({
+export function hasNoClients({
   life,
   cellQueue: line,
   clients: audience,
@@ -106,14 +106,14 @@ export function isSavingAfterShutdown(
 export function nextShutdownState(
   { meta, cellQueue: line, life }: LiveKernel,
   until: number,
-): ShutdownState | undefined {
+): ShutdownStateRef | undefined {
   // A minority of the replicas may not know of the cells that have run.
   if (line.count === 0 && life.minority === undefined) return meta.shutdownState;
   return { number: (meta.shutdownState?.number ?? 0) + 1, until };
 }
 
 /** The state with the variables from before the last shutdown, unless it is known to be gone. */
-export function shutdownStateOf({ meta, report }: LiveKernel): ShutdownState | undefined {
+export function shutdownStateOf({ meta, report }: LiveKernel): ShutdownStateRef | undefined {
   const state = meta.shutdownState;
   return report.hasNamedStates && state && state.until > Date.now() ? state : undefined;
 }
@@ -137,7 +137,7 @@ export function queueReopenedNotice(kernel: LiveKernel, file: string, path: stri
  * The same notebook's earlier kernels that are shut down but still have their variables. Callers
  * delete them, so that the notebook cannot get old variables back after a restart.
  */
-export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKernel[] {
+export function earlierKernelsOfNotebook(table: KernelTable, { meta }: LiveKernel): LiveKernel[] {
   if (meta.file === undefined) return [];
   const notebook = { file: meta.file, isBlank: false };
   return [...table].filter((each) => each.isRetained && isSameNotebook(each.meta, meta, notebook));

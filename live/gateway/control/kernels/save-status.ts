@@ -13,7 +13,7 @@ export function saveStatusOf(kernel: LiveKernel): { store?: StoreSaveStatus } {
 }
 
 /** How far the store is behind the kernels, for Prometheus. */
-export function storeMetrics(table: KernelTable): [string, string, () => number][] {
+export function storeLagMetrics(table: KernelTable): [string, string, () => number][] {
   const unsaved = (): StoreSaveStatus[] =>
     [...table].flatMap((kernel) => {
       const { store } = saveStatusOf(kernel);

@@ -1,5 +1,5 @@
-import { derivedId } from '../../../protocol/log/derived-id.ts';
-import { scheduledUser } from '../../../protocol/log/entries.ts';
+import { deterministicKernelId } from '../../../protocol/log/derived-id.ts';
+import { schedulingUserName } from '../../../protocol/log/entries.ts';
 import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
@@ -56,13 +56,13 @@ export class KernelTable {
 
   /** Remembers, with the deleted kernels, that a kernel went on without this member's log. */
   disown(kernel: string, member: number): void {
-    const id = derivedId('log', kernel, member);
+    const id = deterministicKernelId('log', kernel, member);
     this.markRemoved(id);
     this.#onRemoved(id);
   }
 
   isDisowned(kernel: string, member: number): boolean {
-    return this.wasRemoved(derivedId('log', kernel, member));
+    return this.wasRemoved(deterministicKernelId('log', kernel, member));
   }
 
   get(id: string): LiveKernel | undefined {
@@ -76,7 +76,7 @@ export class KernelTable {
   /** The number by which the scheduling policy knows the session's user. */
   userNumberOf(session: number): number | undefined {
     const meta = this.#bySession.get(session)?.meta;
-    return meta && this.numberOfUser(scheduledUser(meta));
+    return meta && this.numberOfUser(schedulingUserName(meta));
   }
 
   numberOfUser(user: string): number {

@@ -4,11 +4,11 @@ import type { Registry } from 'prom-client';
 import type { EffectiveSettings } from '../../../protocol/api/admin-types.ts';
 import type { AdminService } from '../../admin.ts';
 import { type ContentsDependencies, contentsRoutes } from '../../contents/routes.ts';
-import type { Enrolment } from '../../control/hosts/enrolment.ts';
-import type { KernelService } from '../../control/kernels/service.ts';
+import type { HostEnroller } from '../../control/hosts/enrolment.ts';
+import type { KernelService } from '../../control/kernels/service-interface.ts';
 import type { UnixAccounts } from '../../grants/accounts.ts';
 import type { LocalLogin } from '../../grants/local-login.ts';
-import type { Secrets } from '../../grants/secrets.ts';
+import type { UserSecretStore } from '../../grants/secrets.ts';
 import {
   type AuthenticatedRequest,
   isBrowserNavigation,
@@ -22,7 +22,7 @@ import type { HttpMetrics } from '../../http/metrics.ts';
 import { isTopLevelPageRequest } from '../../http/plain-page.ts';
 import {
   type ApiContext,
-  type ApiEnvironment,
+  type HonoRequestTypes,
   HttpError,
   type Route,
   respondWithError,
@@ -31,37 +31,37 @@ import {
   wrongHostError,
 } from '../../http/responses.ts';
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
-import type { JobControl } from '../../jobs/jobs.ts';
+import type { JobControl } from '../../jobs/job-control.ts';
 import { jobRoutes } from '../../jobs/routes.ts';
-import type { Leadership } from '../../leadership/leadership.ts';
+import type { LeaderElection } from '../../leadership/leadership.ts';
 import type { WorkspaceSettings } from '../../users/folders.ts';
-import type { Users } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/users.ts';
 import { workloadRoutes } from '../../workloads/routes.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
 import type { AppServer } from '../apps/app-server.ts';
 import { appRoutes } from '../apps/routes.ts';
-import { courseRoutes } from '../lab/course-link.ts';
 import { exportRoutes } from '../lab/export.ts';
-import type { ServedJupyterLab } from '../lab/lab.ts';
+import { nbgitpullerRoutes } from '../lab/nbgitpuller.ts';
 import { labRoutes } from '../lab/routes.ts';
+import type { ServedJupyterLab } from '../lab/served-jupyterlab.ts';
 import { terminalRoutes } from '../lab/terminals.ts';
 import { PythonToolRunner } from '../lab/tool-runner.ts';
 import { errorPage, signOutPage } from '../openid/pages.ts';
 import type { OpenIdSignIn } from '../openid/sign-in.ts';
 import { adminRoutes } from './admin-routes.ts';
 import { dashboardRoutes } from './dashboard-routes.ts';
-import { frontPage, isFrontPageUrl, publicLoginRoute } from './front-page.ts';
-import { publicJoinRoute } from './join-route.ts';
+import { addPublicLoginRoute, frontPage, isFrontPageUrl } from './front-page.ts';
+import { addPublicJoinRoute } from './join-route.ts';
 import type { JournalStreams } from './journal-streams.ts';
 import { kernelRoutes } from './kernel-routes.ts';
 import { kernelspecRoutes } from './kernelspec-routes.ts';
-import { publicLocalLoginRoute } from './local-login-route.ts';
+import { addPublicLocalLoginRoute } from './local-login-route.ts';
 import { secretRoutes } from './secret-routes.ts';
-import { healthOf, serverRoutes } from './server-info.ts';
+import { healthzResponse, serverInfoRoutes } from './server-info.ts';
 import { sessionRoutes } from './sessions.ts';
 import { tokenRoutes } from './token-routes.ts';
 
-type App = Hono<ApiEnvironment>;
+type App = Hono<HonoRequestTypes>;
 
 function apiPolicy(basePath: string): string {
   return `frame-ancestors 'self'; report-uri ${basePath}/api/security/csp-report; default-src 'none'`;
@@ -71,13 +71,13 @@ function apiPolicy(basePath: string): string {
 export interface HttpAppDependencies extends ContentsDependencies {
   accounts?: UnixAccounts | undefined;
   localLogin?: LocalLogin | undefined;
-  secrets?: Secrets | undefined;
+  secrets?: UserSecretStore | undefined;
   jobs?: JobControl | undefined;
   lab?: ServedJupyterLab | undefined;
   apps: AppServer;
   service: KernelService;
   admin: AdminService;
-  users: Users;
+  users: UserTokenStore;
   admission: RequestAuthenticator;
   receiving: InboundByteLimiter;
   signIn?: OpenIdSignIn | undefined;
@@ -88,10 +88,10 @@ export interface HttpAppDependencies extends ContentsDependencies {
   workspace: WorkspaceSettings;
   enableFaults: boolean;
   /** leader election; set only if the system has two gateways */
-  leadership?: Pick<Leadership, 'check' | 'keep'> | undefined;
+  leadership?: Pick<LeaderElection, 'check' | 'keep'> | undefined;
   workloads?: WorkloadControl;
   /** admits new hosts; set only if hosts may join by invitation */
-  enrolment?: Enrolment | undefined;
+  enrolment?: HostEnroller | undefined;
   settings?: (() => EffectiveSettings) | undefined;
   version: string;
   streams: JournalStreams;
@@ -144,11 +144,13 @@ export function authenticatedRoutes(parts: HttpAppDependencies): Route[] {
     parts.jobs && parts.lab && new PythonToolRunner(parts.jobs, parts.lab, parts.limits);
   return [
     ...dashboardRoutes(parts.lab),
-    ...(tools ? [...exportRoutes(tools, parts.files), ...courseRoutes(tools, parts.files)] : []),
+    ...(tools
+      ? [...exportRoutes(tools, parts.files), ...nbgitpullerRoutes(tools, parts.files)]
+      : []),
     ...(parts.lab ? labRoutes({ ...parts, lab: parts.lab }) : []),
     ...(parts.jobs ? terminalRoutes(parts.jobs, parts.limits) : []),
     ...(parts.signIn?.routes() ?? []),
-    ...serverRoutes(parts.service, parts.registry, parts.version, new Date()),
+    ...serverInfoRoutes(parts.service, parts.registry, parts.version, new Date()),
     ...kernelspecRoutes(parts.service, parts.limits),
     ...kernelRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
     ...sessionRoutes({ ...parts, takesWork: () => takesWork(parts.admin) }),
@@ -213,13 +215,13 @@ function guard(app: App, parts: HttpAppDependencies): void {
   );
   app.get('/healthz', (context) => {
     context.set('route', '/healthz');
-    const { status, body } = healthOf(admin);
+    const { status, body } = healthzResponse(admin);
     return context.json(body, status);
   });
   signIn?.open(app);
-  publicLoginRoute(app, admission);
-  publicJoinRoute(app, parts.enrolment);
-  publicLocalLoginRoute(app, parts);
+  addPublicLoginRoute(app, admission);
+  addPublicJoinRoute(app, parts.enrolment);
+  addPublicLocalLoginRoute(app, parts);
   app.use(async (context, next) => {
     const { incoming } = context.env;
     const url = new URL(context.req.url);

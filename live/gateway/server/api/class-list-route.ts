@@ -4,12 +4,12 @@ import { NbosError } from '../../../../core/errors.ts';
 import { decodeText } from '../../../../traces/tables/text.ts';
 import { rejectNonTraceFile } from '../../../../util/files/non-trace-files.ts';
 import { detectCompression } from '../../../../util/files/unpack.ts';
-import type { ClassList } from '../../../protocol/api/people.ts';
+import type { ClassRosterResponse } from '../../../protocol/api/sign-in-links-and-csv.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import type { Route } from '../../http/responses.ts';
 import { parseUserName, userNamesInClassList } from '../../users/class-list.ts';
-import { AmbiguousColumnError, readClassTable } from '../../users/class-table.ts';
+import { AmbiguousColumnError, readClassTable } from '../../users/class-list-table.ts';
 
 export const CLASS_LIST_BODY = z.strictObject({
   names: z.array(z.string()).default([]),
@@ -42,7 +42,7 @@ async function classListOf({
   names,
   file,
   column,
-}: z.output<typeof CLASS_LIST_BODY>): Promise<ClassList> {
+}: z.output<typeof CLASS_LIST_BODY>): Promise<ClassRosterResponse> {
   const typed = names.map((name) => parseUserName(name));
   if (file === undefined) return { names: [...new Set(typed)], notes: [] };
   const bytes = Buffer.from(file.data, 'base64');

@@ -1,5 +1,5 @@
 import { withTimeout } from '../../../../util/async/with-timeout.ts';
-import type { KernelModel } from '../../control/kernels/service.ts';
+import type { KernelModel } from '../../control/kernels/service-interface.ts';
 import { type ApiContext, HttpError } from '../../http/responses.ts';
 
 /** A signal that aborts if the client disconnects before the response is sent. */

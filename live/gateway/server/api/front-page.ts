@@ -2,7 +2,7 @@ import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { isBrowserNavigation, type RequestAuthenticator } from '../../http/authenticator.ts';
 import { pageAfterLogin } from '../../http/lab-paths.ts';
-import { type ApiContext, type ApiEnvironment, HttpError } from '../../http/responses.ts';
+import { type ApiContext, type HonoRequestTypes, HttpError } from '../../http/responses.ts';
 import { loginPage } from '../openid/pages.ts';
 
 const FORM_BYTES = 4096;
@@ -45,7 +45,10 @@ export function frontPage(context: ApiContext, status: 200 | 403): Response | Pr
 }
 
 /** Takes the login form. A POST keeps the token out of browser histories and proxy logs. */
-export function publicLoginRoute(app: Hono<ApiEnvironment>, admission: RequestAuthenticator): void {
+export function addPublicLoginRoute(
+  app: Hono<HonoRequestTypes>,
+  admission: RequestAuthenticator,
+): void {
   const tooLarge = (): never => {
     throw new HttpError(413, `The login form has at most ${FORM_BYTES} bytes`);
   };

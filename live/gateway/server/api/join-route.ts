@@ -2,14 +2,17 @@ import { TLSSocket } from 'node:tls';
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
 import { certificatePinOf, JOIN_REQUEST_SCHEMA } from '../../../protocol/keys/invitation.ts';
-import type { Enrolment } from '../../control/hosts/enrolment.ts';
-import { type ApiEnvironment, HttpError } from '../../http/responses.ts';
+import type { HostEnroller } from '../../control/hosts/enrolment.ts';
+import { type HonoRequestTypes, HttpError } from '../../http/responses.ts';
 
 const PATH = '/nbos/join';
 const BODY_BYTES = 1024;
 
 /** The route by which invited hosts join. It needs no token: the invitation is in the body. */
-export function publicJoinRoute(app: Hono<ApiEnvironment>, enrolment: Enrolment | undefined): void {
+export function addPublicJoinRoute(
+  app: Hono<HonoRequestTypes>,
+  enrolment: HostEnroller | undefined,
+): void {
   const tooLarge = (): never => {
     throw new HttpError(413, `A request to join has at most ${BODY_BYTES} bytes`);
   };

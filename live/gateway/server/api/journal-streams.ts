@@ -1,5 +1,5 @@
 import { type SSEStreamingApi, streamSSE } from 'hono/streaming';
-import type { JournalSession } from '../../../../core/record/journal.ts';
+import type { JournalSessionLine } from '../../../../core/record/journal.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type {
@@ -178,7 +178,7 @@ function visible(lines: string, user: User): string {
   if (user.admin) return lines;
   const all = lines.split('\n').filter((line) => {
     if (!PERSONAL.test(line)) return true;
-    return (JSON.parse(line) as JournalSession).user === user.id;
+    return (JSON.parse(line) as JournalSessionLine).user === user.id;
   });
   const [first = ''] = all;
   if (first.startsWith(START))

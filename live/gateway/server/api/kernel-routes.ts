@@ -5,7 +5,7 @@ import {
   KERNEL_ID_PATTERN,
   type KernelModel,
   type KernelService,
-} from '../../control/kernels/service.ts';
+} from '../../control/kernels/service-interface.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, noSuchKernelError, type Route } from '../../http/responses.ts';

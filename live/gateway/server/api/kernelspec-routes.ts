@@ -1,8 +1,8 @@
 import { readdir } from 'node:fs/promises';
 import { extname } from 'node:path';
 import { withTimeout } from '../../../../util/async/with-timeout.ts';
-import { Workspace } from '../../contents/workspace.ts';
-import type { KernelService, KernelSpecs } from '../../control/kernels/service.ts';
+import { WorkspaceFileOperations } from '../../contents/workspace.ts';
+import type { KernelService, KernelSpecs } from '../../control/kernels/service-interface.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import { splitSecretPath } from '../../http/secret-path.ts';
@@ -45,7 +45,7 @@ export function kernelspecRoutes(service: KernelService, limits: HttpLimits): Ro
         const file = context.req.param('file') ?? '';
         const notFound = new HttpError(404, `Kernel spec resource not found: ${file}`);
         if (folder === '') throw notFound;
-        const files = new Workspace(folder, { hidden: [], isOfOthers: () => false });
+        const files = new WorkspaceFileOperations(folder, { hidden: [], isOfOthers: () => false });
         const bytes = await files.read(file, limits.contentsBytes).catch((error) => {
           throw error instanceof HttpError && error.status === 404 ? notFound : error;
         });

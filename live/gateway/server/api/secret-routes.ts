@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { Secrets } from '../../grants/secrets.ts';
+import type { UserSecretStore } from '../../grants/secrets.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { HttpError, type Route } from '../../http/responses.ts';
@@ -7,7 +7,7 @@ import { HttpError, type Route } from '../../http/responses.ts';
 export const SET_SECRET_BODY = z.strictObject({ value: z.string() });
 
 /** /nbos/secrets: the caller's secrets. No route returns a value, not even to an administrator. */
-export function secretRoutes(secrets: Secrets | undefined, limits: HttpLimits): Route[] {
+export function secretRoutes(secrets: UserSecretStore | undefined, limits: HttpLimits): Route[] {
   if (secrets === undefined) return [];
   return [
     {

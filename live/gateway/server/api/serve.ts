@@ -9,24 +9,24 @@ import { NbosError } from '../../../../core/errors.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
 import { bracketIpv6 } from '../../../protocol/wire/addresses.ts';
 import type { AdminService } from '../../admin.ts';
-import { UserFiles } from '../../contents/user-files.ts';
-import type { KernelService } from '../../control/kernels/service.ts';
+import { UserFileAccess } from '../../contents/user-files.ts';
+import type { KernelService } from '../../control/kernels/service-interface.ts';
 import { RequestAuthenticator } from '../../http/authenticator.ts';
-import { basePathOf, trailingSlashRedirect, withoutBase } from '../../http/base-path.ts';
+import { basePathOf, trailingSlashRedirect, withoutBasePath } from '../../http/base-path.ts';
 import { InboundByteLimiter } from '../../http/inbound-limiter.ts';
 import { type HubSettings, JupyterHub } from '../../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../../http/limits.ts';
 import { listen } from '../../http/listen.ts';
-import { type HttpMetrics, httpMetrics } from '../../http/metrics.ts';
-import type { OneTimeLink } from '../../http/one-time-link.ts';
+import { type HttpMetrics, registerHttpMetrics } from '../../http/metrics.ts';
+import type { OneTimeAdminLink } from '../../http/one-time-link.ts';
 import { unavailableError } from '../../http/responses.ts';
 import { isLoopback } from '../../http/secret-path.ts';
 import type { WorkspaceSettings } from '../../users/folders.ts';
-import type { Users } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/users.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
 import { AppServer } from '../apps/app-server.ts';
-import { LabSockets } from '../lab/sockets.ts';
-import type { OpenIdSettings } from '../openid/provider.ts';
+import { LabNonKernelSockets } from '../lab/sockets.ts';
+import type { OpenIdSettings } from '../openid/client.ts';
 import { OpenIdSignIn } from '../openid/sign-in.ts';
 import { KernelChannelsEndpoint } from '../websocket/upgrade.ts';
 import { type HttpAppDependencies, httpApp } from './app.ts';
@@ -49,7 +49,7 @@ export interface HttpOptions
   > {
   service: KernelService;
   admin: AdminService;
-  users: Users;
+  users: UserTokenStore;
   /** address to bind; beyond loopback it needs `tls` or `behindProxy` */
   host: string;
   /** port to listen on; 0 for any free port */
@@ -68,14 +68,14 @@ export interface HttpOptions
   /** the gateway's public URL, without a trailing slash; it may have a path */
   publicUrl?: string;
   behindProxy?: boolean;
-  /** where users' web apps are served; see `AppSettings` */
+  /** where users' web apps are served; see `WebAppServerSettings` */
   appUrl?: string | undefined;
   appPort?: number | undefined;
   /** a JupyterHub whose tokens are accepted */
   jupyterhub?: HubSettings;
   /** an OpenID provider for logins */
   openid?: OpenIdSettings;
-  oneTimeLink?: OneTimeLink | undefined;
+  oneTimeLink?: OneTimeAdminLink | undefined;
   limits?: Partial<HttpLimits>;
 }
 
@@ -101,7 +101,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const { service, admin, users, host, log } = options;
   const limits = { ...HTTP_LIMITS, ...options.limits };
   refuseInsecureBind(options);
-  const metrics = httpMetrics(options.metrics);
+  const metrics = registerHttpMetrics(options.metrics);
   const hub = options.jupyterhub && new JupyterHub(options.jupyterhub, users, limits);
   const behindProxy = options.behindProxy === true;
   const { openid: settings, publicUrl } = options;
@@ -141,10 +141,10 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     gatewayPort: () => (server.address() as AddressInfo).port,
     newServer: (listener) => newServer(options, limits, listener),
   });
-  const labSockets = options.jobs && new LabSockets(options.jobs, limits.pingMs, log);
+  const labSockets = options.jobs && new LabNonKernelSockets(options.jobs, limits.pingMs, log);
   const channels = new KernelChannelsEndpoint({ ...shared, publicUrl, labSockets });
   const streams = new JournalStreams(() => admin.parts, limits);
-  const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
+  const files = options.files ?? new UserFileAccess(options.workspace, (name) => users.has(name));
   const dropBrowsers = (user: string): void => {
     channels.connections.dropBrowsers(user);
     streams.drop(user);
@@ -171,11 +171,11 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const server = newServer(options, limits, (request, response) => {
     const location = trailingSlashRedirect(request.url ?? '', basePath);
     if (location !== undefined) return void response.writeHead(307, { location }).end();
-    request.url = withoutBase(request.url ?? '', basePath);
+    request.url = withoutBasePath(request.url ?? '', basePath);
     void listener(request, response);
   });
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    request.url = withoutBase(request.url ?? '', basePath);
+    request.url = withoutBasePath(request.url ?? '', basePath);
     channels.upgrade(request, socket, head);
   });
   countGarbage(server, metrics);

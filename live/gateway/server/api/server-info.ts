@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
 import type { AdminService } from '../../admin.ts';
-import type { KernelService } from '../../control/kernels/service.ts';
+import type { KernelService } from '../../control/kernels/service-interface.ts';
 import { HttpError, type Route } from '../../http/responses.ts';
 
 /** The jupyter_server version whose API the gateway implements. Clients check it. */
@@ -10,7 +10,7 @@ const JUPYTER_API = '2.21.0';
 const USERS_LINES = /^(# [A-Z]+ )?nbos_user_.*\n/gm;
 
 /** /api, /api/status, /api/me and /metrics. */
-export function serverRoutes(
+export function serverInfoRoutes(
   service: KernelService,
   metrics: Registry,
   version: string,
@@ -83,7 +83,7 @@ function asked(permissions: string | undefined): unknown {
 }
 
 /** The response of /healthz, which needs no token. */
-export function healthOf(admin: AdminService): { status: 200 | 503; body: object } {
+export function healthzResponse(admin: AdminService): { status: 200 | 503; body: object } {
   const { ready, draining, reason } = admin.health();
   if (ready && !draining) return { status: 200, body: { status: 'ok' } };
   return { status: 503, body: { status: ready ? 'draining' : 'starting', reason } };

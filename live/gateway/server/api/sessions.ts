@@ -7,7 +7,7 @@ import {
   type KernelModel,
   type KernelService,
   type SessionFields,
-} from '../../control/kernels/service.ts';
+} from '../../control/kernels/service-interface.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type { User } from '../../users/known-users.ts';

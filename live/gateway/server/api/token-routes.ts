@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { UserFiles } from '../../contents/user-files.ts';
+import type { UserFileAccess } from '../../contents/user-files.ts';
 import type { UnixAccounts } from '../../grants/accounts.ts';
 import type { RequestAuthenticator } from '../../http/authenticator.ts';
 import { readJsonBody } from '../../http/bodies.ts';
@@ -7,7 +7,7 @@ import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import {
   type RemoveUserDependencies,
-  refuseUncleanedName,
+  refuseNameWithLeftoverData,
   releaseUserName,
   removeUser,
 } from '../../users/remove-user.ts';
@@ -22,19 +22,19 @@ const TOKEN = z.strictObject({
 export const RELEASE_NAME_BODY = z.strictObject({ keepFiles: z.boolean().default(false) });
 
 /** The body of a request for a new token. */
-export function tokenRequest(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
+export function newTokenBodySchema(limits: Pick<HttpLimits, 'mostTokenDays' | 'tokenDays'>) {
   return TOKEN.extend({
     days: z.number().int().min(1).max(limits.mostTokenDays).default(limits.tokenDays),
   });
 }
 
 /** The body of a request to extend a token. */
-export function renewRequest(limits: Parameters<typeof tokenRequest>[0]) {
-  return tokenRequest(limits).pick({ label: true, days: true });
+export function renewTokenBodySchema(limits: Parameters<typeof newTokenBodySchema>[0]) {
+  return newTokenBodySchema(limits).pick({ label: true, days: true });
 }
 
 interface TokenParts extends Omit<RemoveUserDependencies, 'whenKernelsKnown'> {
-  files: UserFiles;
+  files: UserFileAccess;
   accounts?: UnixAccounts | undefined;
   limits: HttpLimits;
   admission: RequestAuthenticator;
@@ -57,7 +57,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
     given.whenReady().catch((refusal) => refuseHalfRemoved(name, refusal));
   const parts = { ...given, whenKernelsKnown };
   const { users, limits, files, accounts, admission, dropUser } = parts;
-  const schema = tokenRequest(limits);
+  const schema = newTokenBodySchema(limits);
   const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
   return [
     classListRoute(limits),
@@ -74,7 +74,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
       handle: async (context) => {
         const { name, admin, days, label } = await readJsonBody(context, schema, limits.bodyBytes);
         await accounts?.of(users.nameFor(name));
-        await refuseUncleanedName(parts, users.nameFor(name));
+        await refuseNameWithLeftoverData(parts, users.nameFor(name));
         const record = await users.add(name, admin, days, label);
         const folders = await files.welcome({ id: record.name, admin });
         return context.json({ ...record, ...folders }, 201);
@@ -98,7 +98,11 @@ export function tokenRoutes(given: TokenParts): Route[] {
       path: '/nbos/tokens/:name/renew',
       admin: true,
       handle: async (context) => {
-        const { label, days } = await readJsonBody(context, renewRequest(limits), limits.bodyBytes);
+        const { label, days } = await readJsonBody(
+          context,
+          renewTokenBodySchema(limits),
+          limits.bodyBytes,
+        );
         return context.json(await users.renew(userIn(context), label, days));
       },
     },

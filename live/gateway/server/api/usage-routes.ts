@@ -1,15 +1,15 @@
 import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
-import { perQuota } from '../../../protocol/api/quotas.ts';
+import { mapQuotaKinds } from '../../../protocol/api/quotas.ts';
 import type { AdminService } from '../../admin.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import type { Route } from '../../http/responses.ts';
-import type { Users } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/users.ts';
 
 const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE_QUOTA_BODY = z.strictObject({
-  ...perQuota(() => MAX),
+  ...mapQuotaKinds(() => MAX),
   weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
   priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
 });
@@ -28,7 +28,7 @@ function checkedDate(name: string, text: string): string {
 /** /nbos/users, /nbos/closed and /nbos/usage: quotas, current usage and usage history. */
 export function usageRoutes(parts: {
   admin: AdminService;
-  users: Users;
+  users: UserTokenStore;
   limits: HttpLimits;
 }): Route[] {
   const { admin, users, limits } = parts;

@@ -9,7 +9,7 @@ const FIRST_UNPRIVILEGED = 1_024;
 const BESIDE_PRIVILEGED = 8_444;
 const HOST = /^([\w.-]+|\[[\da-f:.]+\])(:\d+)?$/i;
 
-export interface AppSettings {
+export interface WebAppServerSettings {
   /** the address to bind */
   host: string;
   publicUrl?: string | undefined;
@@ -21,7 +21,7 @@ export interface AppSettings {
 }
 
 /** @throws NbosError config-bad-value */
-export function checkAppUrl({ appUrl, publicUrl }: AppSettings): void {
+export function checkAppUrl({ appUrl, publicUrl }: WebAppServerSettings): void {
   if (appUrl === undefined || appUrl === 'off') return;
   const url = URL.canParse(appUrl) ? new URL(appUrl) : undefined;
   const own = publicUrl === undefined ? undefined : new URL(publicUrl);
@@ -40,14 +40,14 @@ export function checkAppUrl({ appUrl, publicUrl }: AppSettings): void {
 }
 
 /** Why this site serves no apps; '' if it does. */
-export function whyNoApps({ appUrl, behindProxy }: AppSettings): string {
+export function whyNoApps({ appUrl, behindProxy }: WebAppServerSettings): string {
   if (appUrl === 'off') return 'The operator has switched web apps off.';
   if (appUrl !== undefined || !behindProxy) return '';
   return 'Web apps need an address of their own behind this proxy: ask the operator for --app-url.';
 }
 
 export function appPortOf(
-  { appPort, appUrl, behindProxy }: AppSettings,
+  { appPort, appUrl, behindProxy }: WebAppServerSettings,
   gatewayPort: number,
 ): number {
   const named = appUrl && !behindProxy ? Number(new URL(appUrl).port) : 0;
@@ -61,9 +61,9 @@ export function appPortOf(
  * `appUrl`, both have the host name that the sender uses, for which it has its login.
  * @throws HttpError 400, 403
  */
-export function addressesFor(
+export function appAndGatewayUrlsFor(
   { headers }: IncomingMessage,
-  { appUrl, publicUrl, tls, host }: AppSettings,
+  { appUrl, publicUrl, tls, host }: WebAppServerSettings,
   ports: { apps: number; gateway: number },
 ): { origin: string; gateway: string } {
   if (appUrl !== undefined) return { origin: new URL(appUrl).origin, gateway: publicUrl! };

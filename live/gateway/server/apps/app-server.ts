@@ -11,12 +11,18 @@ import {
   pageHtml,
 } from '../../http/plain-page.ts';
 import { HttpError, toHttpError, unavailableError } from '../../http/responses.ts';
-import type { AuthResult, Users } from '../../users/users.ts';
-import { type AppSettings, addressesFor, appPortOf, checkAppUrl, whyNoApps } from './addresses.ts';
+import type { AuthResult, UserTokenStore } from '../../users/users.ts';
+import {
+  appAndGatewayUrlsFor,
+  appPortOf,
+  checkAppUrl,
+  type WebAppServerSettings,
+  whyNoApps,
+} from './addresses.ts';
 import { AppSessions } from './app-sessions.ts';
 import { type AppSignInDependencies, authorizeAppRequest } from './app-sign-in.ts';
 import { relayToApp } from './relay.ts';
-import { type PortServices, UserPorts } from './user-ports.ts';
+import { UserPortHttpAgent, type UserPortsDependencies } from './user-ports.ts';
 
 const MAX_EXCHANGES_PER_USER = 512;
 const EXPIRY_CHECK_MS = 10_000;
@@ -32,10 +38,10 @@ const PAGE_HEADERS = {
 };
 
 export interface AppServerDependencies
-  extends AppSettings,
-    PortServices,
+  extends WebAppServerSettings,
+    UserPortsDependencies,
     Omit<AppSignInDependencies, 'visits'> {
-  users: Users;
+  users: UserTokenStore;
   log: Logger;
   gatewayPort(): number;
   /** Makes a server with the gateway's certificate and limits. */
@@ -47,7 +53,7 @@ export interface AppServerDependencies
  * than the gateway: a second port, which has no route of the gateway's.
  */
 export class AppServer {
-  readonly ports: UserPorts;
+  readonly ports: UserPortHttpAgent;
   readonly visits: AppSessions;
   readonly server: Server;
   readonly #parts: AppServerDependencies;
@@ -60,7 +66,7 @@ export class AppServer {
   constructor(parts: AppServerDependencies) {
     checkAppUrl(parts);
     this.#parts = parts;
-    this.ports = new UserPorts(parts);
+    this.ports = new UserPortHttpAgent(parts);
     this.visits = new AppSessions(parts.users);
     this.server = parts.newServer((request, response) => this.#answer(request, response, false));
     this.server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
@@ -101,7 +107,7 @@ export class AppServer {
     const why = this.#isClosed ? 'The gateway restarts' : whyNoApps(this.#parts);
     if (why !== '') throw unavailableError(why);
     const gateway = this.#parts.gatewayPort();
-    return addressesFor(request, this.#parts, { apps: await this.#listening(), gateway });
+    return appAndGatewayUrlsFor(request, this.#parts, { apps: await this.#listening(), gateway });
   }
 
   users(): string[] {

@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import type { AuthResult, Users } from '../../users/users.ts';
+import type { AuthResult, UserTokenStore } from '../../users/users.ts';
 
 export const TICKET_LIFETIME_MS = 60_000;
 /** Beyond this many tickets or visits, a user's oldest ends. */
@@ -29,11 +29,11 @@ export function digestOf(secret: string): string {
 
 /** Signs browsers in to users' web apps, with a cookie that the gateway's API rejects. */
 export class AppSessions {
-  readonly #users: Pick<Users, 'cookieFor' | 'withCookie'>;
+  readonly #users: Pick<UserTokenStore, 'cookieFor' | 'withCookie'>;
   readonly #tickets = new Map<string, Ticket>();
   readonly #visits = new Map<string, Visit>();
 
-  constructor(users: Pick<Users, 'cookieFor' | 'withCookie'>) {
+  constructor(users: Pick<UserTokenStore, 'cookieFor' | 'withCookie'>) {
     this.#users = users;
   }
 

@@ -7,7 +7,7 @@ import {
 import { HttpError } from '../../http/responses.ts';
 import type { AuthResult } from '../../users/users.ts';
 import { type AppSessions, digestOf, newSecret, TICKET_LIFETIME_MS } from './app-sessions.ts';
-import type { ProxyRoute } from './headers.ts';
+import type { ProxyEndpoints } from './headers.ts';
 import { type ProxyTarget, parseProxyTarget } from './proxy-target.ts';
 
 /**
@@ -21,7 +21,7 @@ export const SIGN_IN_BEGIN_PATH = '/.nbos/begin';
 export const SIGN_IN_TICKET_PATH = '/nbos/apps/ticket';
 export const SIGN_IN_FINISH_PATH = '/.nbos/enter';
 
-type Addresses = Omit<ProxyRoute, 'target'>;
+type Addresses = Omit<ProxyEndpoints, 'target'>;
 type Redirect = { location: string; cookies?: string[] };
 
 export interface AppSignInDependencies {

@@ -20,7 +20,7 @@ const REPLACED = /^(transfer-encoding|x-frame-options)$/;
 const LOGIN_COOKIE = /^\s*(=|(__(Host|Secure)-)?(nbos|jupyterhub)-)/i;
 
 /** Where a request has arrived, and where it goes. */
-export interface ProxyRoute {
+export interface ProxyEndpoints {
   target: ProxyTarget;
   /** the origin of apps, and the gateway's URL */
   origin: string;
@@ -38,7 +38,7 @@ function without(headers: IncomingHttpHeaders, ...patterns: RegExp[]): IncomingH
  */
 export function headersForApp(
   given: IncomingHttpHeaders,
-  { target, origin }: ProxyRoute,
+  { target, origin }: ProxyEndpoints,
 ): OutgoingHttpHeaders {
   const { cookie: all = '', referer, ...headers } = without(given, HOP_BY_HOP, OF_PROXIES);
   const cookie = all
@@ -65,7 +65,7 @@ export function headersForApp(
 
 export function headersForBrowser(
   given: IncomingHttpHeaders,
-  passage: ProxyRoute,
+  passage: ProxyEndpoints,
 ): OutgoingHttpHeaders {
   const headers = without(given, HOP_BY_HOP, BEYOND_THE_APP, REPLACED);
   const plus = (name: string, value: string): string =>
@@ -96,7 +96,7 @@ function frameSource(gateway: string): string {
 }
 
 /** An app believes that it has the root of its server, and redirects accordingly. */
-function belowPrefix(location: string, { target, origin }: ProxyRoute): string {
+function belowPrefix(location: string, { target, origin }: ProxyEndpoints): string {
   if (!/^(\/|https?:)/.test(location) || !URL.canParse(location, origin)) return location;
   const { host, hostname, port, pathname, search, hash } = new URL(location, origin);
   const isOwn =

@@ -1,15 +1,15 @@
 import { type IncomingMessage, type ServerResponse, request as send } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { HttpError } from '../../http/responses.ts';
-import { headersForApp, headersForBrowser, type ProxyRoute } from './headers.ts';
-import type { PortRequest, UserPorts } from './user-ports.ts';
+import { headersForApp, headersForBrowser, type ProxyEndpoints } from './headers.ts';
+import type { UserPortHttpAgent, UserPortRequestOptions } from './user-ports.ts';
 
 const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' };
 /** Two pipelines on a TLS socket exceed the 10 listeners above which Node warns of a leak. */
 const MAX_SOCKET_LISTENERS = 20;
 
 /** One admitted request. */
-export interface ProxiedRequest extends ProxyRoute {
+export interface ProxiedRequest extends ProxyEndpoints {
   user: string;
   request: IncomingMessage;
   response: ServerResponse;
@@ -21,11 +21,18 @@ export interface ProxiedRequest extends ProxyRoute {
  * the exchange is over.
  * @throws HttpError 404, 502
  */
-export function relayToApp(agent: UserPorts, exchange: ProxiedRequest): Promise<unknown> {
+export function relayToApp(agent: UserPortHttpAgent, exchange: ProxiedRequest): Promise<unknown> {
   const { user, target, request, response, isUpgrade } = exchange;
   const { method, socket } = request;
   const headers = { ...headersForApp(request.headers, exchange), ...(isUpgrade && UPGRADE) };
-  const options: PortRequest = { agent, user, target, method, path: target.rest, headers };
+  const options: UserPortRequestOptions = {
+    agent,
+    user,
+    target,
+    method,
+    path: target.rest,
+    headers,
+  };
   const passOn = async (answer: IncomingMessage): Promise<void> => {
     response
       .writeHead(answer.statusCode!, headersForBrowser(answer.headers, exchange))

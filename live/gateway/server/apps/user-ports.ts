@@ -1,12 +1,12 @@
 import { Agent, type ClientRequestArgs } from 'node:http';
 import pMap from 'p-map';
 import { z } from 'zod';
-import type { OpenPort } from '../../../protocol/api/apps.ts';
-import { LISTING_PORT } from '../../../protocol/wire/port-forward.ts';
+import type { ListeningPort } from '../../../protocol/api/apps.ts';
+import { LIST_PORTS_PSEUDO_PORT } from '../../../protocol/wire/port-forward.ts';
 import type { AdminService } from '../../admin.ts';
-import type { KernelService } from '../../control/kernels/service.ts';
+import type { KernelService } from '../../control/kernels/service-interface.ts';
 import { HttpError } from '../../http/responses.ts';
-import { KernelPortSocket, type OpenPortConnection } from './port-link.ts';
+import { KernelPortSocket, type OpenPortConnection } from './kernel-port-socket.ts';
 import type { ProxyTarget } from './proxy-target.ts';
 
 const LISTED = z.array(z.tuple([z.int().min(1), z.string().max(64)]));
@@ -20,13 +20,13 @@ const MAX_CONNECTIONS_PER_APP = 12;
 /** Servers such as uvicorn close an idle connection after five seconds. */
 const IDLE_MS = 3_000;
 
-export interface PortServices {
+export interface UserPortsDependencies {
   service: Pick<KernelService, 'list' | 'sessionOf'>;
   admin: Pick<AdminService, 'forward'>;
 }
 
-/** The options of a request that uses `UserPorts` as its agent. */
-export interface PortRequest extends ClientRequestArgs {
+/** The options of a request that uses `UserPortHttpAgent` as its agent. */
+export interface UserPortRequestOptions extends ClientRequestArgs {
   user: string;
   target: ProxyTarget;
 }
@@ -35,29 +35,29 @@ export interface PortRequest extends ClientRequestArgs {
  * Finds a user's listening ports, and pools HTTP connections to them. The gateway opens no TCP
  * connection itself: a kernel's host does, and only to a socket of that kernel's processes.
  */
-export class UserPorts extends Agent {
-  readonly #services: PortServices;
+export class UserPortHttpAgent extends Agent {
+  readonly #services: UserPortsDependencies;
   /** the kernel that last had an app, by the name of its pool */
   readonly #kernels = new Map<string, string>();
   /** listings that are under way, by user */
-  readonly #listings = new Map<string, Promise<OpenPort[]>>();
+  readonly #listings = new Map<string, Promise<ListeningPort[]>>();
 
-  constructor(services: PortServices) {
+  constructor(services: UserPortsDependencies) {
     super({ keepAlive: true, maxSockets: MAX_CONNECTIONS_PER_APP, timeout: IDLE_MS });
     this.#services = services;
   }
 
   /** Names the pool, so that no user gets another's connection. */
-  override getName({ user, target }: PortRequest): string {
+  override getName({ user, target }: UserPortRequestOptions): string {
     return `${target.prefix} ${user}`;
   }
 
   /** Returns the link before it connects, so that it counts against the pool's limit at once. */
-  override createConnection(request: PortRequest): KernelPortSocket {
+  override createConnection(request: UserPortRequestOptions): KernelPortSocket {
     return new KernelPortSocket(() => this.#connect(request));
   }
 
-  list(user: string): Promise<OpenPort[]> {
+  list(user: string): Promise<ListeningPort[]> {
     const known = this.#listings.get(user);
     if (known !== undefined) return known;
     const kernels = this.#services.service.list({ id: user, admin: false });
@@ -70,8 +70,8 @@ export class UserPorts extends Agent {
     return listing;
   }
 
-  async #portsOf(user: string, kernel: string): Promise<OpenPort[]> {
-    const link = new KernelPortSocket(() => this.#open(user, kernel, LISTING_PORT));
+  async #portsOf(user: string, kernel: string): Promise<ListeningPort[]> {
+    const link = new KernelPortSocket(() => this.#open(user, kernel, LIST_PORTS_PSEUDO_PORT));
     link.on('timeout', () => link.destroy()).setTimeout(LISTING_MS);
     let text = '';
     for await (const chunk of link) {
@@ -81,7 +81,7 @@ export class UserPorts extends Agent {
     const owner = this.#services.service.sessionOf(kernel).path;
     return LISTED.parse(JSON.parse(text)).map(([port, label]) => {
       const [, program = label, reach] = PROGRAM_AND_REACH.exec(label) ?? [];
-      return { port, program, kernel, owner, ...(reach && { reach }) } as OpenPort;
+      return { port, program, kernel, owner, ...(reach && { reach }) } as ListeningPort;
     });
   }
 
@@ -91,7 +91,7 @@ export class UserPorts extends Agent {
     return { forward, connection: (await forward({ step: 'open', port })).connection! };
   }
 
-  async #connect(request: PortRequest): Promise<OpenPortConnection> {
+  async #connect(request: UserPortRequestOptions): Promise<OpenPortConnection> {
     const { user, target } = request;
     const name = this.getName(request);
     const last = this.#kernels.get(name);

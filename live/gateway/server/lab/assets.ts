@@ -2,9 +2,9 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { getMimeType } from 'hono/utils/mime';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import type { Installation } from './installation.ts';
-import type { ServedJupyterLab } from './lab.ts';
+import type { JupyterLabInstallation } from './installation.ts';
 import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
+import type { ServedJupyterLab } from './served-jupyterlab.ts';
 
 /** A file with the hash of its content in its name never changes. */
 const HASHED = /\b[0-9a-f]{16,}\.\w+$/;
@@ -13,7 +13,7 @@ const HASHED = /\b[0-9a-f]{16,}\.\w+$/;
 export function assetRoutes(lab: ServedJupyterLab): Route[] {
   const from = (
     path: string,
-    pathsOf: (installed: Installation, file: string) => string[],
+    pathsOf: (installed: JupyterLabInstallation, file: string) => string[],
   ): Route => ({
     method: 'GET',
     path: `${path}/:file{.+}`,

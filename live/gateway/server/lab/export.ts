@@ -1,6 +1,6 @@
 import { basename, join } from 'node:path';
 import { fileHeaders } from '../../contents/download.ts';
-import type { UserFiles } from '../../contents/user-files.ts';
+import type { UserFileAccess } from '../../contents/user-files.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type { PythonToolRunner } from './tool-runner.ts';
 
@@ -8,7 +8,7 @@ import type { PythonToolRunner } from './tool-runner.ts';
 const FORMATS = { html: { output_mimetype: 'text/html' }, script: { output_mimetype: '' } };
 
 /** The routes behind JupyterLab's "Save and Export Notebook As". */
-export function exportRoutes(tools: PythonToolRunner, files: UserFiles): Route[] {
+export function exportRoutes(tools: PythonToolRunner, files: UserFileAccess): Route[] {
   const convert = async (context: ApiContext): Promise<Response> => {
     const format = context.req.param('format')!;
     if (!Object.hasOwn(FORMATS, format))

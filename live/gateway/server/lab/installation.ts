@@ -36,7 +36,7 @@ export interface PluginSchema {
 }
 
 /** The installed JupyterLab, with its extensions and the operator's configuration. */
-export interface Installation {
+export interface JupyterLabInstallation {
   share: string;
   version: string;
   /** file name of the script that starts JupyterLab in the browser, in `lab/static` */
@@ -56,10 +56,10 @@ export interface Installation {
  * Of the extensions in `places` that have the same name, the first that works is served.
  * @throws NbosError file-corrupt, format-version
  */
-export async function readInstallation(
+export async function readLabInstallation(
   share: string,
   places: readonly string[] = [share],
-): Promise<Installation> {
+): Promise<JupyterLabInstallation> {
   const lab = join(share, 'lab');
   const { version } = (await readJson(join(lab, 'static/package.json'), APPLICATION)).jupyterlab;
   const main = /\/(main\.\w+\.js)/.exec(
@@ -75,7 +75,7 @@ export async function readInstallation(
   const listed = configured.disabledExtensions;
   const disabled = Array.isArray(listed) ? listed : Object.keys(listed).filter((id) => listed[id]);
   const schemas = await schemasIn(lab, version, overrides);
-  const extensions: Installation['extensions'] = [];
+  const extensions: JupyterLabInstallation['extensions'] = [];
   const folders = new Map<string, string>();
   const warnings: string[] = [];
   for (const place of new Set(places))

@@ -1,13 +1,13 @@
 import { html, raw } from 'hono/html';
 import { NbosError } from '../../../../core/errors.ts';
-import type { UserFiles } from '../../contents/user-files.ts';
+import type { UserFileAccess } from '../../contents/user-files.ts';
 import { isBrowserNavigation } from '../../http/authenticator.ts';
-import { LAB_PAGE, LAB_PAGE_ROUTES } from '../../http/lab-paths.ts';
+import { LAB_PAGE_PATTERN, LAB_PAGE_ROUTE_PATHS } from '../../http/lab-paths.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import { FIRST_USER } from '../../users/users.ts';
+import { FIRST_ADMIN_NAME } from '../../users/users.ts';
 import { errorPage, signOutPage } from '../openid/pages.ts';
-import type { ServedJupyterLab } from './lab.ts';
 import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
+import type { ServedJupyterLab } from './served-jupyterlab.ts';
 
 /** JupyterLab plugins to disable: they need services of Jupyter Server or JupyterHub. */
 const CANNOT_WORK = [
@@ -22,7 +22,7 @@ const CANNOT_WORK = [
 
 export interface LabPageDependencies {
   lab: ServedJupyterLab;
-  files: UserFiles;
+  files: UserFileAccess;
   /** present if users have Unix accounts */
   accounts?: object | undefined;
 }
@@ -40,7 +40,7 @@ export function labPageRoutes(parts: LabPageDependencies): Route[] {
       throw error;
     });
   return [
-    ...LAB_PAGE_ROUTES.map((path): Route => ({ method: 'GET', path, handle })),
+    ...LAB_PAGE_ROUTE_PATHS.map((path): Route => ({ method: 'GET', path, handle })),
     { method: 'GET', path: '/logout', handle: (context) => signOutPage(context) },
   ];
 }
@@ -51,13 +51,13 @@ async function labPage(context: ApiContext, { lab, files, accounts }: LabPageDep
   // The guards between users need the Sec-Fetch headers, which browsers send only to secure sites.
   if (!isBrowserNavigation(context.env.incoming))
     throw new HttpError(400, 'Open JupyterLab in a browser, over HTTPS or on localhost');
-  if (accounts !== undefined && user.id === FIRST_USER)
+  if (accounts !== undefined && user.id === FIRST_ADMIN_NAME)
     throw new NbosError(
       'account-refused',
-      `The kernels of "${FIRST_USER}" run as the gateway, and could read its keys`,
+      `The kernels of "${FIRST_ADMIN_NAME}" run as the gateway, and could read its keys`,
       'Sign in under the name of your Unix account: sudo nbos token add NAME --admin',
     );
-  const [, mode, workspace = 'default'] = LAB_PAGE.exec(context.req.path) ?? [];
+  const [, mode, workspace = 'default'] = LAB_PAGE_PATTERN.exec(context.req.path) ?? [];
   const { home, showsHidden } = await files.of(user);
   const config = {
     ...pageConfig,

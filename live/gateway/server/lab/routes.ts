@@ -3,9 +3,9 @@ import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import { assetRoutes } from './assets.ts';
-import type { ServedJupyterLab } from './lab.ts';
 import { type LabPageDependencies, labPageRoutes } from './page.ts';
 import { LAB_WORKSPACE_SCHEMA, type Preferences } from './preferences.ts';
+import type { ServedJupyterLab } from './served-jupyterlab.ts';
 
 export const SAVE_SETTING_BODY = z.object({ raw: z.string() });
 

@@ -5,10 +5,10 @@ import { type WebSocket, WebSocketServer } from 'ws';
 import { runInBackground } from '../../../../util/async/background.ts';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import { HttpError } from '../../http/responses.ts';
-import type { JobControl } from '../../jobs/jobs.ts';
+import type { JobControl } from '../../jobs/job-control.ts';
 import type { AuthResult } from '../../users/users.ts';
 import { TerminalRelay } from './terminal-relay.ts';
-import { terminalOf } from './terminals.ts';
+import { requireTerminalJob } from './terminals.ts';
 
 /** The gateway has no events to send, but JupyterLab retries for ever if it cannot subscribe. */
 const PATH = /^\/(?:api\/events\/subscribe|terminals\/websocket\/(\w+))$/;
@@ -17,7 +17,7 @@ const SOCKETS_PER_USER = 100;
 const SILENT_PINGS = 3;
 
 /** JupyterLab's WebSockets other than those to kernels. */
-export class LabSockets {
+export class LabNonKernelSockets {
   readonly #server = new WebSocketServer({
     noServer: true,
     maxPayload: MESSAGE_BYTES,
@@ -41,7 +41,7 @@ export class LabSockets {
   take(path: string, pass: AuthResult, ...upgrade: [IncomingMessage, Duplex, Buffer]): boolean {
     const [isOurs, name] = PATH.exec(path) ?? [];
     if (!isOurs) return false;
-    const job = name === undefined ? undefined : terminalOf(this.#jobs, pass.user, name);
+    const job = name === undefined ? undefined : requireTerminalJob(this.#jobs, pass.user, name);
     if (this.users().filter((id) => id === pass.user.id).length >= SOCKETS_PER_USER)
       throw new HttpError(429, `You have ${SOCKETS_PER_USER} pages and terminals open: close some`);
     this.#server.handleUpgrade(...upgrade, (ws) => {

@@ -3,8 +3,8 @@ import { KeyedQueue } from '../../../../util/async/keyed-queue.ts';
 import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import type { JobRunner } from '../../jobs/job.ts';
-import type { JobControl } from '../../jobs/jobs.ts';
+import type { JobControl } from '../../jobs/job-control.ts';
+import type { JobRunner } from '../../jobs/job-runner.ts';
 import { JOB_REQUEST_SCHEMA } from '../../jobs/record.ts';
 import type { User } from '../../users/known-users.ts';
 
@@ -28,7 +28,7 @@ function terminalsOf(jobs: JobControl, user: User): Map<string, JobRunner> {
 }
 
 /** @throws HttpError 404 */
-export function terminalOf(jobs: JobControl, user: User, name: string): JobRunner {
+export function requireTerminalJob(jobs: JobControl, user: User, name: string): JobRunner {
   const job = terminalsOf(jobs, user).get(name);
   if (job === undefined) throw new HttpError(404, `Terminal not found: ${name.slice(0, 32)}`);
   return job;
@@ -39,7 +39,7 @@ export function terminalRoutes(jobs: JobControl, limits: HttpLimits): Route[] {
   const naming = new KeyedQueue<string>();
   const model = ({ record }: JobRunner) => ({ name: record.labName, job: record.id });
   const named = (context: ApiContext): JobRunner =>
-    terminalOf(jobs, context.get('user'), context.req.param('name')!);
+    requireTerminalJob(jobs, context.get('user'), context.req.param('name')!);
   const open = async (user: User, { name, cwd, gpus = 0 }: z.infer<typeof NEW_TERMINAL_BODY>) => {
     const taken = terminalsOf(jobs, user);
     let number = 1;

@@ -1,14 +1,14 @@
 import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
-import type { WaitCause } from '../../../protocol/api/job-types.ts';
+import type { JobWaitCause } from '../../../protocol/api/job-types.ts';
 import { FileRequestQueue } from '../../contents/request-queue.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError } from '../../http/responses.ts';
-import type { JobRunner } from '../../jobs/job.ts';
-import type { JobControl } from '../../jobs/jobs.ts';
+import type { JobControl } from '../../jobs/job-control.ts';
+import type { JobRunner } from '../../jobs/job-runner.ts';
 import { JOB_REQUEST_SCHEMA } from '../../jobs/record.ts';
 import { errorPage } from '../openid/pages.ts';
-import type { ServedJupyterLab } from './lab.ts';
+import type { ServedJupyterLab } from './served-jupyterlab.ts';
 
 const START_MS = 120_000;
 const RUN_MS = 480_000;
@@ -19,7 +19,7 @@ const IMAGE_PYTHON = '/opt/nbos/tools/bin/python';
 /** With this exit code, the tool's stdout is a message for its user. */
 const EXPLAINED = 3;
 /** Causes of waiting that will not clear soon, so the browser's request fails at once. */
-const LASTING: readonly WaitCause[] = ['quota', 'start-failed', 'not-stored'];
+const LASTING: readonly JobWaitCause[] = ['quota', 'start-failed', 'not-stored'];
 
 /**
  * Runs Python packages for pages. Each run is a job, so it has the account, the container and the

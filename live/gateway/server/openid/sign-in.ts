@@ -4,22 +4,22 @@ import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
 import type { UnixAccounts } from '../../grants/accounts.ts';
 import {
-  cookieName,
   isBrowserNavigation,
+  loginCookieName,
   type RequestAuthenticator,
 } from '../../http/authenticator.ts';
 import { pageAfterLogin } from '../../http/lab-paths.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import {
   type ApiContext,
-  type ApiEnvironment,
   forbiddenError,
+  type HonoRequestTypes,
   HttpError,
   type Route,
 } from '../../http/responses.ts';
-import type { Users } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/users.ts';
+import { type LoginAttempt, OpenIdClient, type OpenIdSettings } from './client.ts';
 import { accountPage, openIdSignInPage, tokenPage } from './pages.ts';
-import { type LoginAttempt, OpenIdClient, type OpenIdSettings } from './provider.ts';
 
 const LABEL = 'openid';
 const DAY_MS = 86_400_000;
@@ -31,7 +31,7 @@ const TOKEN_FORM = z.object({
 
 interface SignInParts {
   settings: OpenIdSettings;
-  users: Users;
+  users: UserTokenStore;
   /**
    * Is told of each login, to map the user to a Unix account; set only if users have such accounts.
    */
@@ -52,7 +52,7 @@ export class OpenIdSignIn {
   }
 
   /** Registers the routes that need no authentication. */
-  open(app: Hono<ApiEnvironment>): void {
+  open(app: Hono<HonoRequestTypes>): void {
     app.get('/nbos/sign-in', (context) => this.#answer(context, () => this.#begin(context)));
     app.get('/nbos/sign-in/callback', (context) => this.#answer(context, () => this.#end(context)));
   }
@@ -193,6 +193,6 @@ export class OpenIdSignIn {
   }
 
   #cookieName(context: ApiContext): string {
-    return `${cookieName(context.env.incoming)}-sign-in`;
+    return `${loginCookieName(context.env.incoming)}-sign-in`;
   }
 }

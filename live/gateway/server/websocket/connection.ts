@@ -3,15 +3,18 @@ import type { Logger } from 'pino';
 import type { WebSocket } from 'ws';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Channel, JupyterMessage } from '../../../protocol/jupyter/message.ts';
-import { startIterationTimer } from '../../../protocol/wire/loop-iterations.ts';
-import type { ClientHandle, ClientTransport } from '../../control/kernels/service.ts';
+import { startIterationTimer } from '../../../protocol/wire/event-loop-timing.ts';
+import type {
+  ClientTransport,
+  KernelClientHandle,
+} from '../../control/kernels/service-interface.ts';
 import type { AuthenticatedRequest } from '../../http/authenticator.ts';
 import type { InboundByteCounter } from '../../http/inbound-limiter.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import type { HttpMetrics } from '../../http/metrics.ts';
 import type { User } from '../../users/known-users.ts';
 import type { AuthResult } from '../../users/users.ts';
-import type { Framing } from './framing.ts';
+import type { MessageFrameCodec } from './framing.ts';
 import { PingReceiptTracker } from './pings.ts';
 
 /** Longest reason of a close frame, in bytes. */
@@ -30,7 +33,7 @@ export interface ClientSocketDependencies {
   session: string;
   reconnects: boolean;
   page: string;
-  framing: Framing;
+  framing: MessageFrameCodec;
   limits: HttpLimits;
   metrics: HttpMetrics;
   log: Logger;
@@ -54,7 +57,7 @@ export class ClientWebSocket implements ClientTransport {
   readonly #parts: ClientSocketDependencies;
   readonly #uncork: () => void;
   #corked = false;
-  #attachment: ClientHandle | undefined;
+  #attachment: KernelClientHandle | undefined;
   #leaving = false;
 
   constructor(parts: ClientSocketDependencies) {
@@ -100,7 +103,7 @@ export class ClientWebSocket implements ClientTransport {
   }
 
   /** Routes the client's messages to `attachment`, and detaches it when the connection ends. */
-  attach(attachment: ClientHandle): void {
+  attach(attachment: KernelClientHandle): void {
     if (this.#leaving || this.#parts.ws.readyState !== this.#parts.ws.OPEN) attachment.detach();
     else this.#attachment = attachment;
   }

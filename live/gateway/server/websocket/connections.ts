@@ -9,7 +9,7 @@ const SWEEP_MS = 1_000;
 const SILENT_PINGS = 3;
 
 /** All open WebSockets; one timer pings them, ends silent ones, and bounds their backlogs. */
-export class Connections {
+export class ClientWebSocketRegistry {
   readonly #open = new Set<ClientWebSocket>();
   /** the open connections, by kernel id and client session id */
   readonly #bySession = new Map<string, ClientWebSocket>();

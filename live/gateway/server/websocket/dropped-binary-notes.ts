@@ -1,4 +1,4 @@
-import { readField } from '../../../protocol/jupyter/fields.ts';
+import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 
 /** Limit on the widgets remembered, and on the cells remembered as already warned. */

@@ -1,5 +1,5 @@
 import type { Channel, JupyterMessage } from '../../../protocol/jupyter/message.ts';
-import { streamNote } from '../../../protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import {
   decodeLegacy,
   encodeLegacy,
@@ -16,7 +16,7 @@ export interface Frame {
 }
 
 /** Encodes and decodes one client's Jupyter messages as WebSocket frames. */
-export interface Framing {
+export interface MessageFrameCodec {
   readonly name: 'v1' | 'legacy' | 'text';
   /** Encodes a message as one frame, plus a second if the user must be warned of dropped data. */
   encode(channel: Channel, message: JupyterMessage): Frame[];
@@ -24,13 +24,13 @@ export interface Framing {
   decode(data: Buffer, binary: boolean): FramedMessage;
 }
 
-const V1: Framing = {
+const V1: MessageFrameCodec = {
   name: 'v1',
   encode: (channel, message) => [{ data: encodeV1(channel, message), binary: true }],
   decode: decodeV1,
 };
 
-const LEGACY: Framing = {
+const LEGACY: MessageFrameCodec = {
   name: 'legacy',
   encode: (channel, message) => [encodeLegacy(channel, message)],
   decode: decodeLegacy,
@@ -41,7 +41,11 @@ const LEGACY: Framing = {
  * subprotocol: a binary frame hangs it, and a frame above `maxBytes` makes it disconnect. Its
  * Python kernel client (nbclient over a gateway) sends no user agent, and exits on a binary frame.
  */
-export function framingFor(subprotocol: boolean, userAgent: string, maxBytes: number): Framing {
+export function framingFor(
+  subprotocol: boolean,
+  userAgent: string,
+  maxBytes: number,
+): MessageFrameCodec {
   const tornado = /\btornado\b/i.test(userAgent);
   if (subprotocol) return tornado ? bounded(V1, maxBytes) : V1;
   if (tornado) return textOnly(maxBytes);
@@ -49,7 +53,7 @@ export function framingFor(subprotocol: boolean, userAgent: string, maxBytes: nu
 }
 
 /** Replaces messages larger than `maxBytes` with a note or an error. */
-function bounded(framing: Framing, maxBytes: number): Framing {
+function bounded(framing: MessageFrameCodec, maxBytes: number): MessageFrameCodec {
   return {
     ...framing,
     encode(channel, message) {
@@ -61,9 +65,9 @@ function bounded(framing: Framing, maxBytes: number): Framing {
   };
 }
 
-function textOnly(maxBytes: number): Framing {
+function textOnly(maxBytes: number): MessageFrameCodec {
   const notes = new DroppedBinaryNotes();
-  const text: Framing = {
+  const text: MessageFrameCodec = {
     name: 'text',
     encode: (channel, message) => [{ data: legacyJson(channel, message), binary: false }],
     decode: decodeLegacy,
@@ -103,5 +107,5 @@ function tooLarge(
 
 /** A line on stderr, under the same request as `message`. */
 function note(message: JupyterMessage, text: string): JupyterMessage {
-  return streamNote('output-lost', text, message.parent, requireHeader(message).session);
+  return buildStreamNote('output-lost', text, message.parent, requireHeader(message).session);
 }

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { V1_SUBPROTOCOL } from '../../../protocol/jupyter/websocket-v1.ts';
-import type { KernelService } from '../../control/kernels/service.ts';
+import type { KernelService } from '../../control/kernels/service-interface.ts';
 import type { AuthenticatedRequest, RequestAuthenticator } from '../../http/authenticator.ts';
 import type { InboundByteLimiter } from '../../http/inbound-limiter.ts';
 import type { HttpLimits } from '../../http/limits.ts';
@@ -16,9 +16,9 @@ import {
   wrongHostError,
 } from '../../http/responses.ts';
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
-import type { LabSockets } from '../lab/sockets.ts';
+import type { LabNonKernelSockets } from '../lab/sockets.ts';
 import { ClientWebSocket } from './connection.ts';
-import { Connections } from './connections.ts';
+import { ClientWebSocketRegistry } from './connections.ts';
 import { framingFor } from './framing.ts';
 
 const CHANNELS_PATH = /^\/api\/kernels\/([^/]+)\/channels$/;
@@ -35,7 +35,7 @@ export interface KernelChannelsDependencies {
   metrics: HttpMetrics;
   log: Logger;
   checkHost: boolean;
-  labSockets?: LabSockets | undefined;
+  labSockets?: LabNonKernelSockets | undefined;
   /** the gateway's public URL, if the operator has set it */
   publicUrl?: string | undefined;
   /** Resolves when kernels are known. @throws HttpError 503 */
@@ -51,14 +51,14 @@ interface AdmittedClient {
 
 /** WebSockets of GET /api/kernels/ID/channels: access is checked before the upgrade. */
 export class KernelChannelsEndpoint {
-  readonly connections: Connections;
+  readonly connections: ClientWebSocketRegistry;
   readonly #parts: KernelChannelsDependencies;
   readonly #server: WebSocketServer;
   #closing = false;
 
   constructor(parts: KernelChannelsDependencies) {
     this.#parts = parts;
-    this.connections = new Connections(parts.limits, parts.metrics);
+    this.connections = new ClientWebSocketRegistry(parts.limits, parts.metrics);
     const options = {
       noServer: true,
       clientTracking: false,

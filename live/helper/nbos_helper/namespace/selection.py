@@ -82,7 +82,7 @@ class Selection:
         return module.partition('.')[0] in RESULT_PACKAGES
 
     def answer(self) -> dict[str, Any]:
-        """See `UnitSelection` in live/agent/undo/restore.ts."""
+        """See `UnitSelection` in live/agent/undo/partial-restore.ts."""
         names = {name for each in self.brought.values() for name in each}
         classes = self.brought_classes()
         staying = {unit_id: [name for name in lasting(keys_of(record, 'n')) if name not in names]

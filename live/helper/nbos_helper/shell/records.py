@@ -249,7 +249,7 @@ def delta_after_cell(reached):
 
 
 def cuda_facts() -> dict:
-    """The `CudaFacts` of live/agent/kernel/cuda.ts."""
+    """The `CudaFacts` of live/agent/kernel/process-gpu-client.ts."""
     # Looking at the children costs time, so a kernel without CUDA leaves that to `measure`.
     obstacle = CARDS.error or (why_not_park() if CARDS.has_started else Parking.refusal)
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),

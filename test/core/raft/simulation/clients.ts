@@ -1,4 +1,4 @@
-import type { RaftEntry, ReadGrant } from '../../../../core/raft/index.ts';
+import type { GrantedReadIndex, RaftEntry } from '../../../../core/raft/index.ts';
 import type { Chance } from './chance.ts';
 import type { Operation } from './linearizability.ts';
 import type { Plan } from './plan.ts';
@@ -28,7 +28,7 @@ export class Clients {
   readonly #owners = new Map<Operation, Client>();
   #appends: Pending[] = [];
   readonly #reads = new Map<number, Pending>();
-  #granted: { read: ReadGrant; member: SimMember }[] = [];
+  #granted: { read: GrantedReadIndex; member: SimMember }[] = [];
   #moment = 0;
   #nextValue = 1;
   #nextRead = 1;
@@ -104,7 +104,7 @@ export class Clients {
     if (mine.length > 0) this.#appends = this.#appends.filter((each) => !mine.includes(each));
   }
 
-  granted(member: SimMember, read: ReadGrant): void {
+  granted(member: SimMember, read: GrantedReadIndex): void {
     this.#granted.push({ read, member });
   }
 

@@ -1,4 +1,5 @@
 import {
+  type GrantedReadIndex,
   type HardState,
   type MemberId,
   type MemoryStorage,
@@ -6,7 +7,6 @@ import {
   type RaftEntry,
   type RaftMessage,
   RaftNode,
-  type ReadGrant,
   type Ready,
 } from '../../../../core/raft/index.ts';
 import type { Chance } from './chance.ts';
@@ -18,7 +18,7 @@ export interface Listener {
   send(message: RaftMessage): void;
   applied(member: SimMember, entry: RaftEntry, position: number): void;
   installed(member: SimMember): void;
-  granted(member: SimMember, read: ReadGrant): void;
+  granted(member: SimMember, read: GrantedReadIndex): void;
   lost(member: SimMember, read: number): void;
 }
 

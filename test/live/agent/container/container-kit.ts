@@ -5,14 +5,14 @@ import Docker from 'dockerode';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  type ContainerHost,
-  containerFactory,
-} from '../../../../live/agent/container/containers.ts';
-import {
   CONTAINER_LABELS,
   DEFAULT_IMAGE,
   KERNEL_ARGV,
-} from '../../../../live/agent/container/names.ts';
+} from '../../../../live/agent/container/container-constants.ts';
+import {
+  type ContainerFactoryOptions,
+  createContainerKernelFactory,
+} from '../../../../live/agent/container/containers.ts';
 import type { KernelFactory } from '../../../../live/agent/kernel/kernel-factory.ts';
 import type { PrewarmedProcess, RuntimeOptions } from '../../../../live/agent/kernel/runtime.ts';
 import type { KernelMeta } from '../../../../live/protocol/log/entries.ts';
@@ -62,9 +62,11 @@ export function workspaceFolder(): string {
   return folder;
 }
 
-export async function factoryOf(fields: Partial<ContainerHost> = {}): Promise<KernelFactory> {
+export async function factoryOf(
+  fields: Partial<ContainerFactoryOptions> = {},
+): Promise<KernelFactory> {
   const { engine } = await engineOf();
-  return containerFactory({
+  return createContainerKernelFactory({
     engine,
     image: DEFAULT_IMAGE,
     workspace: '',
@@ -82,7 +84,7 @@ export async function factoryOf(fields: Partial<ContainerHost> = {}): Promise<Ke
 }
 
 export interface ContainerOptions {
-  host?: Partial<ContainerHost>;
+  host?: Partial<ContainerFactoryOptions>;
   options?: Partial<RuntimeOptions>;
   meta?: Partial<KernelMeta>;
   pooled?: PrewarmedProcess;

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ContainerOutput } from '../../../../live/agent/container/container-output.ts';
+import { ContainerOutputLogger } from '../../../../live/agent/container/container-output-logger.ts';
 import { createEngineClient } from '../../../../live/agent/container/engine.ts';
 import { logPiece } from '../../doctor/fake-engine.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
@@ -28,7 +28,7 @@ async function following(limits: typeof LIMITS) {
     warn: (_: object, text: string) => void said.push(text),
   };
   const engine = createEngineClient(`unix://${join(folder, 'sock')}`, {});
-  const output = new ContainerOutput({ engine, id: 'c1', pid: 7, log }, limits);
+  const output = new ContainerOutputLogger({ engine, id: 'c1', pid: 7, log }, limits);
   await eventually(() => answers.length === 1);
   const stop = (): void => {
     output.stop();

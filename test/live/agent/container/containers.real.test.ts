@@ -8,7 +8,10 @@ import type { Readable } from 'node:stream';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../../core/errors.ts';
-import { CONTAINER_LABELS, KERNEL_ARGV } from '../../../../live/agent/container/names.ts';
+import {
+  CONTAINER_LABELS,
+  KERNEL_ARGV,
+} from '../../../../live/agent/container/container-constants.ts';
 import type { PrewarmOptions } from '../../../../live/agent/kernel/runtime.ts';
 import { PROJECT_ROOT, testWithPart } from '../../../support/skip.ts';
 import { checkAgentLoss, importOf } from '../kernel/agent-loss.ts';

@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CONTAINER_LABELS } from '../../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../../live/agent/container/container-constants.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { LONG_HOST_TIMEOUT, System } from '../../../system/e2e/system.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';

@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../../core/errors.ts';
+import { KERNEL_ARGV } from '../../../../live/agent/container/container-constants.ts';
+import { containerCreateOptions } from '../../../../live/agent/container/container-create-options.ts';
 import { demuxDockerLog } from '../../../../live/agent/container/container-exit.ts';
 import { buildContainerLaunch } from '../../../../live/agent/container/container-launch.ts';
-import { containerCreateOptions } from '../../../../live/agent/container/container-request.ts';
-import { containerFactory } from '../../../../live/agent/container/containers.ts';
+import { createContainerKernelFactory } from '../../../../live/agent/container/containers.ts';
 import { withDefaultLimits } from '../../../../live/agent/container/default-limits.ts';
 import { createEngineClient, engineErrorStatus } from '../../../../live/agent/container/engine.ts';
-import { KERNEL_ARGV } from '../../../../live/agent/container/names.ts';
 import { seccompProfile } from '../../../../live/agent/container/seccomp.ts';
 import {
   maskingMountsOf,
@@ -111,7 +111,7 @@ test('an engine that remaps users is refused at once', async () => {
     response.writeHead(200, { 'Content-Type': 'application/json' });
     response.end(JSON.stringify({ SecurityOptions: ['name=seccomp', 'name=rootless'] }));
   });
-  const failure = await failureOf(containerFactory({ ...HOST, engine: address }));
+  const failure = await failureOf(createContainerKernelFactory({ ...HOST, engine: address }));
   assert.is(failure.code, 'engine-failed');
   assert.match(failure.message, /rootless or remaps users/);
 });

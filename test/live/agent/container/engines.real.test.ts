@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DEFAULT_IMAGE } from '../../../../live/agent/container/names.ts';
+import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { runs } from './engine-remains.ts';
 import { missingEngines, startEngines, type TestEngine } from './engines.ts';

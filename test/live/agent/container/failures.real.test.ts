@@ -1,7 +1,7 @@
 // time-limit: 1200 s
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { CONTAINER_LABELS } from '../../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../../live/agent/container/container-constants.ts';
 import { failureCases } from '../../../system/e2e/failure-cases.ts';
 import { System } from '../../../system/e2e/system.ts';
 import { missingEngines, startEngines } from './engines.ts';

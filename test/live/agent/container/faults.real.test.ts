@@ -3,7 +3,10 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CONTAINER_LABELS, DEFAULT_IMAGE } from '../../../../live/agent/container/names.ts';
+import {
+  CONTAINER_LABELS,
+  DEFAULT_IMAGE,
+} from '../../../../live/agent/container/container-constants.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { textOf } from '../../../system/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../../../system/e2e/system.ts';

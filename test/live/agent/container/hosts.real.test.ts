@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CONTAINER_LABELS } from '../../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../../live/agent/container/container-constants.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { type NotebookClient, textOf } from '../../../system/e2e/notebook-client.ts';
 import { isAlive } from '../../../system/e2e/system.ts';

@@ -2,8 +2,8 @@ import { readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DEFAULT_IMAGE } from '../../../../live/agent/container/names.ts';
-import { BOOTSTRAPPED_BASE } from '../../../../live/launch/image/bootstrap.ts';
+import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../../live/launch/image/bootstrap.ts';
 import { refuses, works } from '../../../cli/nbos.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';
@@ -68,7 +68,7 @@ live('nbos image build reports a failed step with its last output', async () => 
 });
 
 live('nbos image build --bootstrap says how to install a missing debootstrap', async () => {
-  await machine.docker.getImage(BOOTSTRAPPED_BASE).remove();
+  await machine.docker.getImage(BOOTSTRAP_BASE_IMAGE).remove();
   const before = await traces();
   const { PATH } = process.env;
   process.env['PATH'] = engines.folder;

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { INTER_CONTAINER_OPTION } from '../../../../live/protocol/grants/network.ts';
+import { INTER_CONTAINER_OPTION } from '../../../../live/protocol/grants/docker-network-isolation.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { NO_POOL } from '../../../system/e2e/system.ts';
 import { missingRoot, Site } from '../grants/site-kit.ts';

@@ -5,7 +5,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CONTAINER_LABELS } from '../../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../../live/agent/container/container-constants.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import type { NotebookClient } from '../../../system/e2e/notebook-client.ts';
 import { Witness } from '../../../system/e2e/witness.ts';

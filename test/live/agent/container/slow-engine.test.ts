@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ContainerProcess } from '../../../../live/agent/container/container-process.ts';
+import { ContainerStateFolder } from '../../../../live/agent/container/container-state-folder.ts';
 import { createEngineClient } from '../../../../live/agent/container/engine.ts';
 import { removeContainerLater } from '../../../../live/agent/container/removal.ts';
-import { SharedStateFolder } from '../../../../live/agent/container/state-share.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 
 /** An engine of one container, which refuses what it is told to refuse. */
@@ -64,7 +64,7 @@ async function container() {
   engines.push(paper);
   const engine = createEngineClient(`unix://${socket}`, {});
   const user = { uid: process.getuid!(), gid: process.getgid!() };
-  const share = await SharedStateFolder.make(join(folder, `state${engines.length}`), user);
+  const share = await ContainerStateFolder.make(join(folder, `state${engines.length}`), user);
   const parts = { engine, id: 'c1', pid: 0, niced: true, memoryMb: 0, sockets: folder, share, log };
   return { paper, engine, running: new ContainerProcess({ ...parts, onExit: () => {} }) };
 }

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { SharedStateFolder } from '../../../../live/agent/container/state-share.ts';
+import { ContainerStateFolder } from '../../../../live/agent/container/container-state-folder.ts';
 import type { StateUpdate } from '../../../../live/agent/kernel/runtime.ts';
 import { consumeChangeReportFile } from '../../../../live/agent/kernel/state/change-reports.ts';
 import type { Blob, StateUnit } from '../../../../live/protocol/log/entries.ts';
@@ -29,8 +29,8 @@ const NO_MEMORY =
 
 let shares = 0;
 
-function newShare(): Promise<SharedStateFolder> {
-  return SharedStateFolder.make(join(folder, `s${++shares}`), OWNER);
+function newShare(): Promise<ContainerStateFolder> {
+  return ContainerStateFolder.make(join(folder, `s${++shares}`), OWNER);
 }
 
 function hostBlobs(home = folder): string {
@@ -58,7 +58,7 @@ function updateOf(...buffers: Blob[]): StateUpdate {
   return { reset: true, units: [unit], dropped: [], count: 0 };
 }
 
-test('SharedStateFolder shows a container only the blobs of its state update', async () => {
+test('ContainerStateFolder shows a container only the blobs of its state update', async () => {
   const share = await newShare();
   const blobs = hostBlobs();
   const [one, other] = [written(blobs, 'one'), written(blobs, 'other')];
@@ -79,7 +79,7 @@ test('SharedStateFolder shows a container only the blobs of its state update', a
 testWithPart(
   test,
   NO_MEMORY,
-  'SharedStateFolder copies blobs that are on another disk, and makes them read-only',
+  'ContainerStateFolder copies blobs that are on another disk, and makes them read-only',
   async () => {
     const home = mkdtempSync(join(MEMORY, 'nbs-'));
     try {
@@ -96,7 +96,7 @@ testWithPart(
   },
 );
 
-test('SharedStateFolder shows a container its reported blobs, so they are not written again', async () => {
+test('ContainerStateFolder shows a container its reported blobs, so they are not written again', async () => {
   const share = await newShare();
   const blobs = hostBlobs();
   const folders = share.folders(blobs);
@@ -130,7 +130,7 @@ test('tidy removes shared blobs that the host has deleted', async () => {
   assert.is(readFileSync(program, 'utf8'), 'pass');
 });
 
-test('SharedStateFolder mounts the spool writable and the blobs read-only', async () => {
+test('ContainerStateFolder mounts the spool writable and the blobs read-only', async () => {
   const share = await newShare();
   assert.equal(
     share.mounts().map(({ Source, Target, ReadOnly }) => [Source, Target, ReadOnly]),

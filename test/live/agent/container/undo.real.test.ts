@@ -3,7 +3,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { CONTAINER_LABELS } from '../../../../live/agent/container/names.ts';
+import { CONTAINER_LABELS } from '../../../../live/agent/container/container-constants.ts';
 import type { ForkAnswer } from '../../../../live/protocol/wire/fork.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { installLargeLibrary } from '../../../system/e2e/large-library.ts';

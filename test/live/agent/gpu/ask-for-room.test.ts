@@ -21,7 +21,7 @@ import { GpuMemoryRequestSocket } from '../../../../live/agent/kernel/memory-req
 import { loadLibcudaStandIn } from '../../../../live/agent/kernel/memory-requests/libcuda-stand-in.ts';
 import type { GpuMemoryService } from '../../../../live/agent/kernel/memory-requests/request.ts';
 import {
-  BURST_REQUESTS,
+  MAX_UNTHROTTLED_PER_MINUTE,
   RequestThrottle,
 } from '../../../../live/agent/kernel/memory-requests/request-throttle.ts';
 import { LOAD_STAND_IN } from '../../../gpu/stand-in.ts';
@@ -258,7 +258,7 @@ test('a kernel that asks very often is slowed down', () =>
   inVirtualTime(async () => {
     const pace = new RequestThrottle(1_000);
     const start = performance.now();
-    for (let request = 0; request < BURST_REQUESTS + 30; request++) {
+    for (let request = 0; request < MAX_UNTHROTTLED_PER_MINUTE + 30; request++) {
       await pace.turn();
       pace.count();
     }

@@ -13,8 +13,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  containerProcesses,
-  devicesCgroup,
+  findDevicesCgroup,
+  listContainerPids,
   setDeviceAccess,
 } from '../../../../live/agent/gpu/devices-cgroup.ts';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
@@ -46,9 +46,9 @@ function version1(name: string, path: string) {
 test("a container's cgroup is found by its process, by both of the engine's drivers", async () => {
   for (const path of [`/docker/${ID}`, `/system.slice/docker-${ID}.scope`]) {
     const files = version1(path.replaceAll('/', '-'), path);
-    const found = devicesCgroup(7, files);
+    const found = findDevicesCgroup(7, files);
     assert.equal(found, { folder: join(files.cgroups, 'devices', path) });
-    assert.equal(await containerProcesses(7, files), [7, 8]);
+    assert.equal(await listContainerPids(7, files), [7, 8]);
     await setDeviceAccess(
       (found as { folder: string }).folder,
       'deny',
@@ -60,8 +60,8 @@ test("a container's cgroup is found by its process, by both of the engine's driv
   }
 });
 
-test('devicesCgroup refuses a cgroup that is not that of a container, and says why', async () => {
-  const service = devicesCgroup(7, version1('service', '/system.slice/ssh.service'));
+test('findDevicesCgroup refuses a cgroup that is not that of a container, and says why', async () => {
+  const service = findDevicesCgroup(7, version1('service', '/system.slice/ssh.service'));
   assert.match(
     (service as { reason: string }).reason,
     /process 7 is not in a container cgroup of its own/,
@@ -70,15 +70,18 @@ test('devicesCgroup refuses a cgroup that is not that of a container, and says w
   mkdirSync(join(beside.proc, 'self'));
   writeFileSync(join(beside.proc, 'self', 'cgroup'), `5:devices:/docker/${ID}\n`);
   assert.match(
-    (devicesCgroup(7, beside) as { reason: string }).reason,
+    (findDevicesCgroup(7, beside) as { reason: string }).reason,
     /not in a container cgroup/,
   );
   const hidden = kernelFiles('hidden', `5:devices:/docker/${ID}\n`, 'pids');
-  assert.match((devicesCgroup(7, hidden) as { reason: string }).reason, /cannot be seen from here/);
+  assert.match(
+    (findDevicesCgroup(7, hidden) as { reason: string }).reason,
+    /cannot be seen from here/,
+  );
   const second = kernelFiles('second', `0::/docker/${ID}\n`, `docker/${ID}`);
-  assert.match((devicesCgroup(7, second) as { reason: string }).reason, /no devices cgroup/);
-  assert.equal(await containerProcesses(7, second), [7, 8]);
-  assert.is(await containerProcesses(9, second), undefined);
+  assert.match((findDevicesCgroup(7, second) as { reason: string }).reason, /no devices cgroup/);
+  assert.equal(await listContainerPids(7, second), [7, 8]);
+  assert.is(await listContainerPids(9, second), undefined);
 });
 
 test('GPU leases are granted where cgroups cannot enforce them, with one warning', async () => {

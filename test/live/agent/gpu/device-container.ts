@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto';
 import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
-import { DEFAULT_IMAGE } from '../../../../live/agent/container/names.ts';
-import type { GpuAccess, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
+import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
 import {
   LINUX_MOUNT_POINTS,
-  prepareDeviceAccess,
+  prepareDeviceDenial,
 } from '../../../../live/agent/gpu/devices-cgroup.ts';
 import type { TestEngine } from '../container/engines.ts';
 
@@ -37,7 +37,7 @@ while True:
 `;
 
 /** Why leases cannot be enforced here, '' when they can. */
-export const missingDevices = prepareDeviceAccess([], LINUX_MOUNT_POINTS);
+export const missingDevices = prepareDeviceDenial([], LINUX_MOUNT_POINTS);
 
 export interface PretendDevices {
   readonly paths: readonly [string, string];
@@ -68,7 +68,7 @@ export interface DeviceContainer extends GpuConsumer {
 /** A container as kernels have them, with devices, that does as it is told. */
 export async function deviceContainer(
   machine: TestEngine,
-  access: GpuAccess,
+  access: GpuAccessControl,
   folder: string,
   name: string,
 ): Promise<DeviceContainer> {

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { cdiDevices, type EngineCdi } from '../../../../live/agent/gpu/cdi.ts';
-import { deviceNodes, majorMinorOf } from '../../../../live/agent/gpu/device-node.ts';
-import { cellMemoryMb, findGpus } from '../../../../live/agent/gpu/discovery.ts';
+import { cdiDevices, type EngineCdiInfo } from '../../../../live/agent/gpu/cdi.ts';
+import { majorMinorOf, statDeviceNodes } from '../../../../live/agent/gpu/device-node.ts';
+import { findGpus, usableGpuMemoryMb } from '../../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
 import {
   findNvidiaSmi,
@@ -86,7 +86,7 @@ test('engines are told of GPUs by CDI only where they have it switched on', asyn
   const inventory = { kind: 'nvidia', gpus } as const;
   const access = new HostGpuAccess(inventory, log, { contained: false });
   const specs = mkdtempSync(join(folder, 'cdi-'));
-  const toldTo = async (engine: EngineCdi, ...devices: string[]): Promise<unknown[]> => {
+  const toldTo = async (engine: EngineCdiInfo, ...devices: string[]): Promise<unknown[]> => {
     const listed = devices.map((name) => `- containerEdits: {}\n  name: "${name}"\n`).join('');
     writeFileSync(join(specs, 'nvidia.yaml'), `devices:\n${listed}kind: nvidia.com/gpu\n`);
     const [request] = access.creation(await cdiDevices(engine)).deviceRequests;
@@ -108,7 +108,7 @@ test('engines are told of GPUs by CDI only where they have it switched on', asyn
   assert.equal(access.numbers, [0, 3], 'a process sees those of other hosts, too');
   const nodeless = { ...inventory, gpus: gpus.map((each) => ({ ...each, node: undefined })) };
   assert.equal(new HostGpuAccess(nodeless, log).numbers, [0, 1], 'a container counts its own');
-  assert.is(cellMemoryMb(inventory, 500), 2 * 81_059);
+  assert.is(usableGpuMemoryMb(inventory, 500), 2 * 81_059);
 });
 
 test('usedBy maps the process list of the driver to the GPUs that each kernel uses', async () => {
@@ -124,7 +124,7 @@ test('usedBy maps the process list of the driver to the GPUs that each kernel us
 });
 
 test('character devices stand in for GPUs, each once; other files do not', async () => {
-  const [zero, full] = await deviceNodes(['/dev/zero', '/dev/full']);
+  const [zero, full] = await statDeviceNodes(['/dev/zero', '/dev/full']);
   assert.equal([zero!.number, full!.number], ['1:5', '1:7']);
   const { kind, gpus } = await findGpus({ devices: ['/dev/zero'], count: 1 });
   assert.is(kind, 'pretend');
@@ -139,7 +139,7 @@ test('character devices stand in for GPUs, each once; other files do not', async
     [[join(folder, 'gpu')], /must be a path below \/dev/],
     [['/dev/zero', '/dev/zero'], /it is device 1:5, which \/dev\/zero is as well/],
   ] as const)
-    assert.match(await refusal(deviceNodes(paths)), reason);
+    assert.match(await refusal(statDeviceNodes(paths)), reason);
   const both = findGpus({ devices: ['/dev/zero'], count: 2 });
   assert.match(await refusal(both), /gpu-device-invalid: 2 GPUs were asked for, and 1/);
   const many = findGpus({ devices: [], count: 32 });

@@ -12,11 +12,11 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { GpuAccess, GpuHealthProblem } from '../../../../live/agent/gpu/access.ts';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
-import { GpuHealth } from '../../../../live/agent/gpu/gpu-health.ts';
+import type { GpuAccessControl, GpuHealthProblem } from '../../../../live/agent/gpu/access.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
+import { GpuHealthMonitor } from '../../../../live/agent/gpu/gpu-health.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
-import { memoryLimitMb } from '../../../../live/agent/gpu/memory-limit.ts';
+import { hostRamLimitMb } from '../../../../live/agent/gpu/host-ram-limit.ts';
 import { AGENT_LIMITS } from '../../../../live/agent/limits.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbh-'));
@@ -223,13 +223,13 @@ const LIMITS = { gpuCheckMs: 0, gpuChecks: 3, gpuForeignMb: 100 };
 type Answer = GpuHealthProblem | 'nothing' | 'unknown' | Error;
 
 /** The health of one GPU after each of these answers. */
-async function judged(answers: readonly Answer[], guard: DeviceGuard): Promise<string[]> {
+async function judged(answers: readonly Answer[], guard: GpuAccessGuard): Promise<string[]> {
   let answer: Answer = 'nothing';
   const check = async () => {
     if (answer instanceof Error) throw answer;
     return [answer];
   };
-  const health = new GpuHealth(guard, { check } as unknown as GpuAccess, LIMITS, log);
+  const health = new GpuHealthMonitor(guard, { check } as unknown as GpuAccessControl, LIMITS, log);
   const told: string[] = [];
   for (answer of answers) {
     await health.poll();
@@ -238,8 +238,8 @@ async function judged(answers: readonly Answer[], guard: DeviceGuard): Promise<s
   return told;
 }
 
-test('DeviceGuard believes a dead GPU at once, but recovery and timeouts only if repeated', async () => {
-  const guard = new DeviceGuard(1, undefined, log);
+test('GpuAccessGuard believes a dead GPU at once, but recovery and timeouts only if repeated', async () => {
+  const guard = new GpuAccessGuard(1, undefined, log);
   const dead = { cause: 'dead', reason: 'lost' } as const;
   const silent = new Error('no answer');
   assert.equal(await judged([dead, 'nothing', 'unknown', 'nothing', 'nothing'], guard), [
@@ -251,7 +251,7 @@ test('DeviceGuard believes a dead GPU at once, but recovery and timeouts only if
 });
 
 test('a program on a GPU that a cell has may be the own child of that cell', async () => {
-  const guard = new DeviceGuard(1, undefined, log);
+  const guard = new GpuAccessGuard(1, undefined, log);
   const foreign = { cause: 'foreign', reason: 'process 7' } as const;
   guard.gpus.take('k', 1, [0]);
   assert.equal(await judged([foreign, foreign, foreign, foreign], guard), ['', '', '', '']);
@@ -260,7 +260,7 @@ test('a program on a GPU that a cell has may be the own child of that cell', asy
 });
 
 test('cells get no dead GPU, and one with a foreign program last', () => {
-  const { gpus } = new DeviceGuard(3, undefined, log);
+  const { gpus } = new GpuAccessGuard(3, undefined, log);
   gpus.take('a', 1, [0]);
   gpus.bind('a', [0]);
   gpus.release('a', 1);
@@ -274,7 +274,7 @@ test('cells get no dead GPU, and one with a foreign program last', () => {
 
 test('a desktop service only reduces the memory that cells can share', async () => {
   const { access, file } = twoGpus();
-  const { gpus } = new DeviceGuard(2, access, log, { gpuContextMb: 0 });
+  const { gpus } = new GpuAccessGuard(2, access, log, { gpuContextMb: 0 });
   writeFileSync(file('programs'), `41, GPU-aa, 400, desktop\n${'42, GPU-bb, 900, a\n'.repeat(30)}`);
   const [small, many] = await access.check([], AGENT_LIMITS.gpuForeignMb);
   assert.equal([small, (many as GpuHealthProblem).cause], ['nothing', 'foreign']);
@@ -285,7 +285,7 @@ test('a desktop service only reduces the memory that cells can share', async () 
 
 test("a handover waits for the leaving process, not for the GPU's total", async () => {
   const { access, says, file } = twoGpus();
-  const guard = new DeviceGuard(2, access, log, { gpuFreeMs: 1 });
+  const guard = new GpuAccessGuard(2, access, log, { gpuFreeMs: 1 });
   for (const [pid, command] of Object.entries({ 41: 'python', 50: 'desktop', 60: '' })) {
     mkdirSync(file(`proc/${pid}`));
     writeFileSync(file(`proc/${pid}/cmdline`), command);
@@ -318,7 +318,7 @@ test('budgets follow the tightest cgroup above the agent', () => {
     mkdirSync(file(`${top}/job/step`), { recursive: true });
     writeFileSync(file(`${top}/job/step/${name}`), `${none}\n`);
     writeFileSync(file(`${top}/job/${name}`), `${64 * 2 ** 20}\n`);
-    assert.is(memoryLimitMb({ proc: file('proc'), cgroups: file('cgroups') }), 64);
+    assert.is(hostRamLimitMb({ proc: file('proc'), cgroups: file('cgroups') }), 64);
   }
 });
 

@@ -2,16 +2,16 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import type { GpuAccess, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
+import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
-import type { LedgerSettings } from '../../../../live/agent/gpu/ledger/records.ts';
+import type { GpuLedgerSettings } from '../../../../live/agent/gpu/ledger/records.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };
 const shareOf = (vramMb: number) => ({ shared: true, vramMb });
 
 /** Devices of which a test says who uses what; `said` has all that was asked of it. */
-function fakeAccess(used: Record<string, readonly number[]>, said: string[]): GpuAccess {
+function fakeAccess(used: Record<string, readonly number[]>, said: string[]): GpuAccessControl {
   const note = async (what: string, { id, pid }: GpuConsumer, devices: readonly number[] = []) =>
     void said.push(`${what} ${id} ${pid} [${devices}]`);
   return {
@@ -133,7 +133,7 @@ test('HostGpuLedger counts CUDA contexts and shares against the memory of a GPU'
 });
 
 /** A host whose kernels k0, k1, … each keep the GPU of their number, with 1,000 MB on it. */
-function kept(count: number, memory: Partial<LedgerSettings> = {}): HostGpuLedger {
+function kept(count: number, memory: Partial<GpuLedgerSettings> = {}): HostGpuLedger {
   const gpus = new HostGpuLedger(count, {
     memoryMb: [],
     contextMb: 0,
@@ -188,7 +188,7 @@ test('what an idle process keeps of a GPU is not handed out as a share', () => {
 test('a GPU is opened only when the memory of its last process has fallen', async () => {
   const [used, said]: [number[], string[]] = [[300, 0], []];
   const access = { ...fakeAccess({}, said), usedMb: async () => [...used] };
-  const guard = new DeviceGuard(2, access, pino({ level: 'silent' }), { gpuFreeMs: 1 });
+  const guard = new GpuAccessGuard(2, access, pino({ level: 'silent' }), { gpuFreeMs: 1 });
   const [one, two] = ['k1', 'k2'].map((name) => guard.devicesOf(name));
   for (const [leftMb, outcome] of [
     [9_000, 'gpu-lease-failed'],
@@ -228,9 +228,9 @@ test('HostGpuLedger.seen binds a kernel to its visible GPUs, and reports unlease
   assert.equal(gpus.keptBy('k1'), undefined);
 });
 
-test('DeviceGuard evicts a process that uses a GPU leased to another kernel', async () => {
+test('GpuAccessGuard evicts a process that uses a GPU leased to another kernel', async () => {
   const [used, said]: [Record<string, number[]>, string[]] = [{}, []];
-  const guard = new DeviceGuard(2, fakeAccess(used, said), pino({ level: 'silent' }));
+  const guard = new GpuAccessGuard(2, fakeAccess(used, said), pino({ level: 'silent' }));
   const [one, two] = ['k1', 'k2'].map((name) => guard.devicesOf(name));
   assert.equal(one!.take(1, [0], WHOLE), [0]);
   await one!.open!(101, [0]);
@@ -269,7 +269,7 @@ test('idleMs reports how long the GPUs of a cell have been idle, and resets on a
     usedMb: async () => [900, 5],
     memoryMb: [8_000, 8_000],
   };
-  const guard = new DeviceGuard(2, access, pino({ level: 'silent' }));
+  const guard = new GpuAccessGuard(2, access, pino({ level: 'silent' }));
   const devices = guard.devicesOf('k1');
   devices.take(1, [0], WHOLE);
   await devices.open!(101, [0]);
@@ -288,18 +288,18 @@ test('idleMs reports how long the GPUs of a cell have been idle, and resets on a
   assert.is(devices.memory!(), undefined);
 });
 
-test('DeviceGuard logs a failing poll once, and keeps polling', async () => {
+test('GpuAccessGuard logs a failing poll once, and keeps polling', async () => {
   const lines: string[] = [];
   const log = pino({}, { write: (line: string) => void lines.push(line) });
   let fails = 3;
-  const access: GpuAccess = {
+  const access: GpuAccessControl = {
     ...fakeAccess({}, []),
     usedBy: async () => {
       if (fails-- > 0) throw new NbosError('gpu-unusable', 'the driver does not answer');
       return [[0]];
     },
   };
-  const guard = new DeviceGuard(2, access, log, { gpuContextMb: 0, gpuLookMs: 10 });
+  const guard = new GpuAccessGuard(2, access, log, { gpuContextMb: 0, gpuLookMs: 10 });
   const devices = guard.devicesOf('k1');
   const told: string[] = [];
   for (let now = 0; now < 100; now += 5) {

@@ -1,8 +1,8 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { missingEngines, startEngines } from '../container/engines.ts';
@@ -69,7 +69,7 @@ testWithPart(
     try {
       const [gpu0] = devices.paths;
       const access = await accessTo(devices.paths);
-      const guard = new DeviceGuard(access.count, access, log, LIMITS);
+      const guard = new GpuAccessGuard(access.count, access, log, LIMITS);
       const kernels = [];
       for (const name of ['k1', 'k2']) {
         const container = await deviceContainer(engines.all[0]!, access, engines.folder, name);

@@ -6,9 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { GpuAccess } from '../../../../live/agent/gpu/access.ts';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
-import type { ParkingTrials, TrialVerdict } from '../../../../live/agent/gpu/gpu-feature-gate.ts';
+import type { GpuAccessControl } from '../../../../live/agent/gpu/access.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
+import type {
+  GpuFeatureTester,
+  TrialVerdict,
+} from '../../../../live/agent/gpu/gpu-feature-gate.ts';
 import { loadLibcudaStandIn } from '../../../../live/agent/kernel/memory-requests/libcuda-stand-in.ts';
 import type { KernelEvents, KernelRuntime } from '../../../../live/agent/kernel/runtime.ts';
 import { GpuFeatureTrials } from '../../../../live/agent/trial/trials.ts';
@@ -34,7 +37,7 @@ async function host(
   triesStandIn = false,
 ) {
   const tried: number[] = [];
-  const trials: ParkingTrials = {
+  const trials: GpuFeatureTester = {
     models,
     users: () => [],
     recall: async (subject) =>
@@ -49,7 +52,14 @@ async function host(
     },
   };
   const machine = new Machine(models.map(() => 8_192));
-  const guard = new DeviceGuard(models.length, machine, log, { askForRoom: 1 }, undefined, trials);
+  const guard = new GpuAccessGuard(
+    models.length,
+    machine,
+    log,
+    { askForRoom: 1 },
+    undefined,
+    trials,
+  );
   const ann = guard.devicesOf('ann');
   // A host's first cell can come before its first reading of the driver.
   if (!triesStandIn) await ann.read();
@@ -166,7 +176,7 @@ function trialsOn(
   isContained = false,
   errorOf = (_statement: string): string => '',
 ) {
-  const access: GpuAccess = Object.assign(new Machine([8_192]), {
+  const access: GpuAccessControl = Object.assign(new Machine([8_192]), {
     isContained,
     driverVersion: async () => driver,
   });

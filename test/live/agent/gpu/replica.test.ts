@@ -2,8 +2,8 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import type { GpuAccess } from '../../../../live/agent/gpu/access.ts';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
+import type { GpuAccessControl } from '../../../../live/agent/gpu/access.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { decisionOf, nextEpoch, notices, sound } from '../replica/driver.ts';
 import { startOf, submitOf, World } from '../replica/world.ts';
 
@@ -14,7 +14,7 @@ async function guarded(refusals = 0, started = async (): Promise<void> => undefi
   const said: string[] = [];
   const used: number[] = [];
   let left = refusals;
-  const access: GpuAccess = {
+  const access: GpuAccessControl = {
     count: 2,
     numbers: [0, 1],
     memoryMb: [0, 0],
@@ -30,7 +30,7 @@ async function guarded(refusals = 0, started = async (): Promise<void> => undefi
     usedBy: async (users) => users.map(() => used),
   };
   const limits = { gpuContextMb: 500, gpuLookMs: 100 };
-  const guard = new DeviceGuard(2, access, pino({ level: 'silent' }), limits);
+  const guard = new GpuAccessGuard(2, access, pino({ level: 'silent' }), limits);
   const world = new World({ seed: 1 });
   const host = world.hosts[0]!;
   host.devices = guard.devicesOf('k1');

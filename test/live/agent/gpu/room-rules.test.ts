@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
-import { UNUSABLE_MB } from '../../../../core/gpus/booking.ts';
-import { GpuMeter } from '../../../../live/agent/gpu/ledger/gpu-meter.ts';
+import { UNALLOCATABLE_GPU_MB } from '../../../../core/gpus/memory-booking.ts';
+import { GpuMemoryMeter } from '../../../../live/agent/gpu/ledger/gpu-meter.ts';
 import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
 import { freeMemoryForAllocation } from '../../../../live/agent/gpu/ledger/make-room.ts';
 import { SharedGpuArbiter } from '../../../../live/agent/gpu/ledger/shared-gpus.ts';
@@ -15,7 +15,7 @@ const pass = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 /** One GPU, with idle processes of these sizes. */
 function host(sizesMb: Record<string, number>) {
   const gpus = new HostGpuLedger(1, { memoryMb: [GPU_MB], contextMb: 0, parkedMb: 90_000 });
-  const meter = new GpuMeter([GPU_MB]);
+  const meter = new GpuMemoryMeter([GPU_MB]);
   const heldMb = new Map(Object.entries(sizesMb));
   const read = async (): Promise<void> => {
     const freeMb = [...heldMb.values()].reduce((left, mb) => left - mb, GPU_MB);
@@ -67,8 +67,8 @@ test('a restore waits while a neighbour grows, and a new process waits for a res
 
 test('a restore needs a margin for the memory that a GPU never gives out', async () => {
   for (const [spareMb, way] of [
-    [UNUSABLE_MB - 1, 'park'],
-    [UNUSABLE_MB, undefined],
+    [UNALLOCATABLE_GPU_MB - 1, 'park'],
+    [UNALLOCATABLE_GPU_MB, undefined],
   ] as const) {
     const { gpus, heldMb, read, park } = host({ bob: 3_000 });
     await park('bob');

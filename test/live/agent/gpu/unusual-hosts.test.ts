@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
-import { gpuUuidsByPid, type NvidiaPaths } from '../../../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid, type NvidiaQueryOptions } from '../../../../live/agent/gpu/nvidia.ts';
 import { FakeEngine, HEALTHY } from '../../doctor/fake-engine.ts';
 import { findingsOf, subjectWith, withEngine } from '../../doctor/subject-kit.ts';
 import { refusal } from './refusal.ts';
@@ -33,7 +33,7 @@ grep -e "$only" cards | case "$1" in
 esac`;
 
 /** Each GPU is its index, uuid, bus, memory, name and MIG mode. */
-function hostWith(...gpus: string[]): NvidiaPaths & { lose(uuid: string): void } {
+function hostWith(...gpus: string[]): NvidiaQueryOptions & { lose(uuid: string): void } {
   const place = mkdtempSync(join(folder, 'host-'));
   writeFileSync(join(place, 'nvidia-smi'), SCRIPT, { mode: 0o755 });
   writeFileSync(join(place, 'cards'), `${gpus.join('\n')}\n`);

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DEFAULT_IMAGE } from '../../../../live/agent/container/names.ts';
+import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
 import type { DoctorFinding } from '../../../../live/doctor/finding.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { missingEngines, startEngines, type TestEngines } from '../container/engines.ts';

@@ -23,14 +23,17 @@ import {
 import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
 import { KernelGrantIssuer } from '../../../../live/gateway/grants/grants.ts';
 import { LocalLogin } from '../../../../live/gateway/grants/local-login.ts';
-import { Secrets } from '../../../../live/gateway/grants/secrets.ts';
+import { UserSecretStore } from '../../../../live/gateway/grants/secrets.ts';
 import { readSharedFiles } from '../../../../live/gateway/leadership/shared-state.ts';
-import { openUsers } from '../../../../live/gateway/users/users.ts';
+import { openUserTokenStore } from '../../../../live/gateway/users/users.ts';
 import { assertUnprivilegedAccount } from '../../../../live/protocol/grants/grant.ts';
 import { LOGIN_LINK_MINUTES, proofPath } from '../../../../live/protocol/grants/login-proof.ts';
 import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../../live/protocol/grants/settings.ts';
 import type { AgentHello, AgentNotification } from '../../../../live/protocol/wire/messages.ts';
-import { checkGrants, resolveGrantSettings } from '../../../../live/site/grant-options.ts';
+import {
+  assertGrantsEnforceable,
+  resolveGrantSettings,
+} from '../../../../live/site/grant-options.ts';
 import { PROJECT_ROOT } from '../../../support/skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-grants-'));
@@ -83,7 +86,7 @@ function described(content: object, before?: GrantSettings): GrantSettings {
 
 const KEYS = { publicKey: 'p', secretKey: 's' };
 const secretsIn = (file: string, keys = KEYS) =>
-  Secrets.open(
+  UserSecretStore.open(
     join(folder, file),
     keys,
     { secretsPerUser: 2, secretBytes: 10 },
@@ -185,8 +188,12 @@ test('settings that cannot hold are refused with their place', async () => {
     [{ datasets: { a: { path: '/a', groups: ['lab'] } } }, /users have no Unix accounts/],
   ];
   for (const [content, said] of cases)
-    assert.match(await failureOf(() => checkGrants(described(content), true, log, '/w')), said);
-  const contained = (content: object) => () => checkGrants(described(content), false, log, '/w');
+    assert.match(
+      await failureOf(() => assertGrantsEnforceable(described(content), true, log, '/w')),
+      said,
+    );
+  const contained = (content: object) => () =>
+    assertGrantsEnforceable(described(content), false, log, '/w');
   const inWorkspace = { datasets: { a: { path: '/w/shared/a' } } };
   assert.match(await failureOf(contained(inWorkspace)), /datasets.a.path lies in \/w,/);
   assert.not.throws(contained({ ...inWorkspace, accounts: {} }));
@@ -308,7 +315,7 @@ test('a proved uid signs in only as its own user, and only where the site allows
 });
 
 test('a proof is a private directory that counts once, and its link is short-lived', async () => {
-  const { users } = await openUsers(join(folder, 'login-keys'));
+  const { users } = await openUserTokenStore(join(folder, 'login-keys'));
   const login = new LocalLogin(users, { localUser: async (_, uid) => `u${uid}` }, folder);
   const ask = (
     secret: string,

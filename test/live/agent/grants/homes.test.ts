@@ -13,7 +13,7 @@ import { basename, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { workspaceMountOf } from '../../../../live/agent/container/workspace-mount.ts';
-import { Workspace } from '../../../../live/gateway/contents/workspace.ts';
+import { WorkspaceFileOperations } from '../../../../live/gateway/contents/workspace.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
 
 const top = realpathSync(mkdtempSync(join(tmpdir(), 'nbos-homes-')));
@@ -27,7 +27,12 @@ for (const home of ['physics/eve', 'finn'])
   test(`the home ${home} appears at the top, and its neighbours do not`, async () => {
     const [name, real] = [basename(home), realpathSync(join(root, home))];
     const isOfOthers = (each: string): boolean => each !== name;
-    const files = new Workspace(root, { folders: [name, 'shared'], home, hidden: [], isOfOthers });
+    const files = new WorkspaceFileOperations(root, {
+      folders: [name, 'shared'],
+      home,
+      hidden: [],
+      isOfOthers,
+    });
     const namesIn = async (path: string) => (await files.list(path, 10)).map((each) => each.path);
     assert.equal(await namesIn(''), [name, 'shared']);
     await files.write(`${name}/thesis.txt`, Buffer.from('mine'));

@@ -10,7 +10,7 @@ import {
 } from '../../../../live/agent/grants/host-accounts.ts';
 import { HostSetupService } from '../../../../live/agent/grants/host-setup.ts';
 import type { UnixAccount } from '../../../../live/protocol/grants/grant.ts';
-import { localGroupNames, passwdEntry } from '../../../../live/protocol/grants/user-directory.ts';
+import { localGroupNames, passwdEntry } from '../../../../live/protocol/grants/unix-user-lookup.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { scratchFolder } from '../../../traces/scratch.ts';
 

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
   helperCacheFolder,
-  helperProgram,
+  loadHelperProgram,
 } from '../../../../live/agent/kernel/helper-injection.ts';
 import { scratchFolder } from '../../../traces/scratch.ts';
 
@@ -13,7 +13,7 @@ const SCRATCH = scratchFolder();
 test('old files of other versions are removed from the cache', async () => {
   const base = join(SCRATCH, 'own');
   const cache = await helperCacheFolder(base);
-  const current = `${(await helperProgram()).digest}-1.bin`;
+  const current = `${(await loadHelperProgram()).digest}-1.bin`;
   for (const name of [current, 'old.bin', 'recent.bin']) writeFileSync(join(cache, name), '');
   for (const name of [current, 'old.bin']) utimesSync(join(cache, name), 1, 1);
   assert.is(await helperCacheFolder(base), cache);

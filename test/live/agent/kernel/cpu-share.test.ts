@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { KernelCpuPriority, NICE_VALUES } from '../../../../live/agent/kernel/cpu-share.ts';
+import { KernelCpuPriority, NICE_VALUES } from '../../../../live/agent/kernel/cpu-priority.ts';
 import { skipAloud } from '../../../support/skip.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 

@@ -3,7 +3,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import { HelperCudaControl } from '../../../../live/agent/kernel/cuda.ts';
+import { HelperGpuClient } from '../../../../live/agent/kernel/process-gpu-client.ts';
 
 test.before.each(() => mock.timers.enable({ apis: ['setTimeout'] }));
 test.after.each(() => mock.timers.reset());
@@ -13,7 +13,7 @@ class SavingProcess {
   isGilHeld = false;
   outcome = 'waiting';
   finish = () => {};
-  readonly cuda = new HelperCudaControl({
+  readonly cuda = new HelperGpuClient({
     ask: async () => {
       if (this.isGilHeld) throw new NbosError('kernel-timeout', 'no answer');
       return { state: 'done' };
@@ -67,7 +67,7 @@ test('a long save goes on while its process is on the GPU, or parked and answeri
 
 for (const isRunnable of [true, false])
   test(`after a late ping, a ${isRunnable ? 'starved process needs no' : 'sleeping process needs a'} GPU`, async () => {
-    const cuda = new HelperCudaControl({
+    const cuda = new HelperGpuClient({
       ask: async (_, type) => {
         if (type === 'nbos_ping_request') throw new NbosError('kernel-timeout', 'no answer');
         return { state: 'done', cards: 0 };

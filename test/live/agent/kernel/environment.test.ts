@@ -5,8 +5,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { writeConnectionFile } from '../../../../live/agent/kernel/connection/connection-file.ts';
 import {
-  kernelEnvironment,
-  withheldVariables,
+  buildKernelEnvVars,
+  withheldPasswordVarNames,
 } from '../../../../live/agent/kernel/environment/environment.ts';
 import { findKernelSpecs } from '../../../../live/agent/kernel/environment/kernelspecs.ts';
 import {
@@ -45,7 +45,7 @@ test('kernels inherit what is on the list, and nothing else', () => {
     PYTHONHASHSEED: '1',
   };
   const kernel = { KERNEL_USERNAME: 'u', NBOS_X: 'y', LD_PRELOAD: 'evil.so' };
-  const made = kernelEnvironment({
+  const made = buildKernelEnvVars({
     outer,
     kernel,
     packages: '/w/.nbos',
@@ -73,7 +73,7 @@ test('kernels inherit what is on the list, and nothing else', () => {
     PIP_CERT: '/cert',
     UV_INDEX_URL: 'https://i',
   };
-  const placed = kernelEnvironment({
+  const placed = buildKernelEnvVars({
     outer: { ...outer, ...index },
     kernel,
     packages: '/w/.nbos',
@@ -98,11 +98,15 @@ test('a password reaches kernels only when the operator names its variable', () 
   };
   const given = (named: string[]): string[] => {
     const options = { outer, named, kernel: {}, packages: '', hashSeed: 1, userSite: undefined };
-    return Object.keys(kernelEnvironment(options)).filter((name) => name in outer);
+    return Object.keys(buildKernelEnvVars(options)).filter((name) => name in outer);
   };
   assert.equal(given([]), ['JAX_PLATFORMS']);
   assert.equal(given(['HF_TOKEN', 'HTTP_PROXY']), ['JAX_PLATFORMS', 'HF_TOKEN', 'HTTP_PROXY']);
-  assert.equal(withheldVariables(outer), ['HTTP_PROXY', 'HTTPS_PROXY', 'PIP_EXTRA_INDEX_URL']);
+  assert.equal(withheldPasswordVarNames(outer), [
+    'HTTP_PROXY',
+    'HTTPS_PROXY',
+    'PIP_EXTRA_INDEX_URL',
+  ]);
 });
 
 test("one's own kernels lack the secrets that NotebookOS uses, and containers the machine's", () => {

@@ -2,10 +2,16 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { findPython, type Interpreter } from '../../../../live/agent/kernel/environment/python.ts';
+import {
+  findPython,
+  type PythonInterpreter,
+} from '../../../../live/agent/kernel/environment/python.ts';
 import { KernelFactory } from '../../../../live/agent/kernel/kernel-factory.ts';
 import { createLocalLauncher } from '../../../../live/agent/kernel/local/local-launcher.ts';
-import type { ProcessRuntime, RuntimeHost } from '../../../../live/agent/kernel/process-runtime.ts';
+import type {
+  ProcessRuntime,
+  SharedRuntimeSettings,
+} from '../../../../live/agent/kernel/process-runtime.ts';
 import type {
   CellResult,
   CellRunRequest,
@@ -24,7 +30,7 @@ const found = await findPython({
 }).catch((error: Error) => missingKernel || error.message);
 /** What is not there for tests with real kernels, '' when all is. */
 export const MISSING_PYTHON = typeof found === 'string' ? found : '';
-export const PYTHON = found as Interpreter;
+export const PYTHON = found as PythonInterpreter;
 
 /** A message with its JSON parsed. */
 export interface Seen {
@@ -69,7 +75,7 @@ export function metaOf(cwd: string, fields: Partial<KernelMeta> = {}): KernelMet
   };
 }
 
-export function quietHost(workspace: string): RuntimeHost {
+export function quietHost(workspace: string): SharedRuntimeSettings {
   const log = { info: () => {}, warn: () => {} };
   const place = createLocalLauncher({
     outer: process.env,

@@ -4,30 +4,36 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OutputBufferLimits } from '../../../../live/agent/kernel/limits.ts';
-import { KernelOutputs, type SentOutput } from '../../../../live/agent/kernel/numbered-outputs.ts';
-import { decodeOutputs, encodeOutputs } from '../../../../live/agent/kernel/output-file.ts';
+import {
+  KernelOutputBuffer,
+  type OutgoingOutput,
+} from '../../../../live/agent/kernel/output-buffer.ts';
+import { decodeOutputs, encodeOutputs } from '../../../../live/agent/kernel/output-file-format.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import { seeded } from '../../protocol/jupyter/seeded.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbo-'));
 let count = 0;
 
-function textOf(output: SentOutput): string {
+function textOf(output: OutgoingOutput): string {
   return String(JSON.parse(Buffer.from(output.message.content).toString()).text);
 }
 
-function make(limits: Partial<OutputBufferLimits> = {}): { outputs: KernelOutputs; path: string } {
+function make(limits: Partial<OutputBufferLimits> = {}): {
+  outputs: KernelOutputBuffer;
+  path: string;
+} {
   const path = join(folder, String(count++));
-  return { outputs: new KernelOutputs(path, 0, limits), path };
+  return { outputs: new KernelOutputBuffer(path, 0, limits), path };
 }
 
-function print(outputs: KernelOutputs, cell: number, text: string): SentOutput {
+function print(outputs: KernelOutputBuffer, cell: number, text: string): OutgoingOutput {
   const header = newHeader('stream', 'k');
   return outputs.add(cell, 1, buildMessage({ header, content: { name: 'stdout', text } }));
 }
 
-async function resent(outputs: KernelOutputs, from: number): Promise<SentOutput[]> {
-  const all: SentOutput[] = [];
+async function resent(outputs: KernelOutputBuffer, from: number): Promise<OutgoingOutput[]> {
+  const all: OutgoingOutput[] = [];
   for (let at = from; outputs.has(at); at = all.at(-1)!.seq + 1)
     all.push(...(await outputs.read(at)));
   return all;
@@ -38,7 +44,7 @@ test('each output names its predecessor, so numbers skipped by advanceTo are not
   const added = [print(outputs, 0, 'a'), print(outputs, 0, 'b')];
   outputs.advanceTo(7);
   added.push(print(outputs, 1, 'c'));
-  const numbers = (all: readonly SentOutput[]): number[][] =>
+  const numbers = (all: readonly OutgoingOutput[]): number[][] =>
     all.map(({ after, seq }) => [after, seq]);
   assert.equal(numbers(added), [
     [-1, 0],

@@ -15,7 +15,10 @@ import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../../core/errors.ts';
 import { KernelFactory } from '../../../../live/agent/kernel/kernel-factory.ts';
 import { killOrphanedKernels } from '../../../../live/agent/kernel/local/orphaned-kernels.ts';
-import { startTime, startTimeByPs } from '../../../../live/agent/kernel/local/os-process.ts';
+import {
+  readProcessStartTime,
+  startTimeByPs,
+} from '../../../../live/agent/kernel/local/os-process.ts';
 import type { KernelEvents, PrewarmOptions } from '../../../../live/agent/kernel/runtime.ts';
 import { consumeChangeReportFile } from '../../../../live/agent/kernel/state/change-reports.ts';
 import { testWithPart } from '../../../support/skip.ts';
@@ -186,7 +189,7 @@ test('leftover processes of an agent are killed, but not a process that reused t
   const [ours, stranger] = [start(), start()];
   const write = async (name: string, pid: number, startedAt?: string): Promise<void> => {
     mkdirSync(join(root, name), { recursive: true });
-    const record = { v: 1, pid, startedAt: startedAt ?? (await startTime(pid)) };
+    const record = { v: 1, pid, startedAt: startedAt ?? (await readProcessStartTime(pid)) };
     writeFileSync(join(root, name, 'pid'), JSON.stringify(record));
   };
   await write('a', ours);

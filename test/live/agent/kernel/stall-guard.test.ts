@@ -4,8 +4,8 @@ import type { RuntimeOptions } from '../../../../live/agent/kernel/runtime.ts';
 import { StallGuard } from '../../../../live/agent/kernel/stall-guard.ts';
 import { IsolationFence } from '../../../../live/agent/supervisor/fence.ts';
 import {
+  DEFAULT_GRACE_PERIOD,
   ENDLESS_GRACE,
-  GRACE_PERIOD,
   type GracePeriod,
 } from '../../../../live/protocol/log/grace-period.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
@@ -28,7 +28,7 @@ async function ordersFor(gracePeriod: GracePeriod): Promise<number[]> {
 }
 
 test('a stalled agent has a cell paused before the gateway may give it up', async () => {
-  assert.match((await ordersFor(GRACE_PERIOD)).join(), /^(2400,){4,5}0$/);
+  assert.match((await ordersFor(DEFAULT_GRACE_PERIOD)).join(), /^(2400,){4,5}0$/);
 });
 
 test('a cell that is never given up is paused after orphanMs', async () => {

@@ -1,9 +1,9 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { StartQueue } from '../../../../live/agent/kernel/start-queue.ts';
+import { StandbyStartQueue } from '../../../../live/agent/kernel/start-queue.ts';
 
-function queued(startQueue: StartQueue) {
+function queued(startQueue: StandbyStartQueue) {
   const start = { hurry: new AbortController(), hasBegun: false, fail: () => {} };
   const work = (): Promise<void> =>
     new Promise((_, reject) => Object.assign(start, { hasBegun: true, fail: reject }));
@@ -12,7 +12,7 @@ function queued(startQueue: StartQueue) {
 }
 
 test('standbys start two at a time and in order, but at once when a cell waits', async () => {
-  const startQueue = new StartQueue({ standbysAtOnce: 2, standbyTurnMs: 60_000 });
+  const startQueue = new StandbyStartQueue({ standbysAtOnce: 2, standbyTurnMs: 60_000 });
   const starts = Array.from({ length: 5 }, () => queued(startQueue));
   const begun = async (): Promise<string> => {
     await settled();
@@ -31,7 +31,7 @@ test('standbys start two at a time and in order, but at once when a cell waits',
 });
 
 test('a start that hangs passes its turn on', async () => {
-  const startQueue = new StartQueue({ standbysAtOnce: 1, standbyTurnMs: 1 });
+  const startQueue = new StandbyStartQueue({ standbysAtOnce: 1, standbyTurnMs: 1 });
   const hanging = queued(startQueue);
   await startQueue.run(new AbortController().signal, async () => assert.ok(hanging.hasBegun));
 });

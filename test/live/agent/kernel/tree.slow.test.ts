@@ -6,10 +6,10 @@ import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { killOrphanedKernels } from '../../../../live/agent/kernel/local/orphaned-kernels.ts';
-import { startTime } from '../../../../live/agent/kernel/local/os-process.ts';
+import { readProcessStartTime } from '../../../../live/agent/kernel/local/os-process.ts';
 import { startInCgroup } from '../../../../live/agent/kernel/tree/cgroup.ts';
 import { readPidsFile } from '../../../../live/agent/kernel/tree/descendants.ts';
-import type { TreeCommand } from '../../../../live/agent/kernel/tree/process-tree.ts';
+import type { KernelSpawnCommand } from '../../../../live/agent/kernel/tree/process-tree.ts';
 import { startUnderReaper } from '../../../../live/agent/kernel/tree/reaper.ts';
 import { PROJECT_ROOT, skipAloud } from '../../../support/skip.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
@@ -22,17 +22,17 @@ const KERNEL = `until [ -e go ]; do sleep 0.02; done
 const root = mkdtempSync(join(tmpdir(), 'nbos-tree-'));
 test.after(() => rmSync(root, { recursive: true }));
 
-function commandOf(argv = ['/bin/sh', '-c', KERNEL]): TreeCommand {
+function commandOf(argv = ['/bin/sh', '-c', KERNEL]): KernelSpawnCommand {
   const cwd = mkdtempSync(join(root, 'kernel-'));
   return { argv, env: { PATH: '/usr/bin:/bin' }, cwd, log: 2, inherited: [] };
 }
 
-async function jobOf({ cwd }: TreeCommand): Promise<number> {
+async function jobOf({ cwd }: KernelSpawnCommand): Promise<number> {
   await eventually(() => readPidsFile(join(cwd, 'job')).length > 0);
   return readPidsFile(join(cwd, 'job'))[0]!;
 }
 
-const ended = (pid: number) => eventually(async () => (await startTime(pid)) === '');
+const ended = (pid: number) => eventually(async () => (await readProcessStartTime(pid)) === '');
 
 for (const [kind, start] of [
   ['cgroup', startInCgroup],

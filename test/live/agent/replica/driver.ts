@@ -1,9 +1,12 @@
 import * as assert from 'uvu/assert';
-import type { AgentNotification, AppliedEntry } from '../../../../live/protocol/wire/messages.ts';
+import type {
+  AgentNotification,
+  AppliedEntrySummary,
+} from '../../../../live/protocol/wire/messages.ts';
 import { checkHistory } from '../../protocol/log/history-check.ts';
 import { startOf, submitOf, World, type WorldOptions } from './world.ts';
 
-export type Ended = Extract<AppliedEntry, { type: 'end' | 'abort' }>;
+export type Ended = Extract<AppliedEntrySummary, { type: 'end' | 'abort' }>;
 
 export async function started(options: Partial<WorldOptions> = {}): Promise<World> {
   const world = new World({ seed: 1, ...options });

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { GROUP_LIMITS } from '../../../../live/agent/raft/options.ts';
+import { RAFT_GROUP_LIMITS } from '../../../../live/agent/raft/options.ts';
 import { REPLICA_LIMITS } from '../../../../live/agent/replica/options.ts';
 import { GATEWAY_LIMITS } from '../../../../live/gateway/limits.ts';
 import { JSON_CHUNK_CHARS } from '../../../../live/protocol/log/chunked-json.ts';
@@ -9,7 +9,7 @@ import { longestJsonDuring } from '../../protocol/log/longest-json.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { Host, startOf, submitOf, TICK_MS, World } from './world.ts';
 
-const SMALL = { group: { ...GROUP_LIMITS, snapshotEntries: 10, keptEntries: 2 } };
+const SMALL = { group: { ...RAFT_GROUP_LIMITS, snapshotEntries: 10, keptEntries: 2 } };
 
 test('a new replica group elects a leader within a few ticks', async () => {
   const world = new World({ seed: 3 });
@@ -331,7 +331,7 @@ test('a removal counts as done only once it is committed, also when it is asked 
       () => (outcome = 'done'),
       ({ code }) => (outcome = code),
     );
-    await world.run(2 * GROUP_LIMITS.catchUpMs, () => outcome !== '');
+    await world.run(2 * RAFT_GROUP_LIMITS.catchUpMs, () => outcome !== '');
     return outcome;
   };
   await world.run(1_000);

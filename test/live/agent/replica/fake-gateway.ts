@@ -1,5 +1,5 @@
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
-import { GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
 import type { AgentNotification } from '../../../../live/protocol/wire/messages.ts';
 import { type Host, startOf, submitOf, type World } from './world.ts';
 
@@ -17,7 +17,7 @@ interface Asked {
 
 const POLL_MS = 100;
 const ASK_AGAIN_MS = 1_000;
-const HOST_LEASE_MS = GRACE_PERIOD.leastMs;
+const HOST_LEASE_MS = DEFAULT_GRACE_PERIOD.leastMs;
 
 /** Runs cells one after the other on hosts of its choice, through whatever happens to them. */
 export class FakeGateway {

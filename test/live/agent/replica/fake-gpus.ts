@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccess, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
 import {
-  type CudaControl,
+  CUDA_OFF_STATUS,
   type CudaStatus,
   type CudaWaiterKind,
-  type GpuNeed,
-  NO_CUDA,
+  type MinGpusWithReason,
   NO_GPU_NEED,
   type ParkResult,
-} from '../../../../live/agent/kernel/cuda.ts';
+  type ProcessGpuClient,
+} from '../../../../live/agent/kernel/process-gpu-client.ts';
 import type { CellRunRequest } from '../../../../live/agent/kernel/runtime.ts';
 import type { FakePython } from './fake-python.ts';
 
@@ -21,7 +21,7 @@ const JOB_PIN = { pinned: ['a background job'], pinKinds: ['activity'] };
 const DONE: ParkResult = { state: 'done', reason: '' };
 
 /** A host's GPUs behind a devices cgroup. It knows what is on them, and records violations. */
-export class FakeGpus implements GpuAccess {
+export class FakeGpus implements GpuAccessControl {
   readonly count = GPUS.length;
   readonly memoryMb = GPUS.map(() => 8_000);
   readonly numbers = GPUS;
@@ -107,8 +107,8 @@ export class FakeGpus implements GpuAccess {
  * on the cell's GPUs, `job` leaves such a child running, `managed` makes the process unparkable,
  * `grow` takes more memory, and `assert` is a fatal CUDA error.
  */
-export class GpuProcess implements CudaControl {
-  facts: CudaStatus = NO_CUDA;
+export class GpuProcess implements ProcessGpuClient {
+  facts: CudaStatus = CUDA_OFF_STATUS;
   /** Its memory on each GPU that it occupies. */
   sizeMb = PROCESS_MB;
   readonly allowed = new Set(GPUS);
@@ -225,7 +225,7 @@ export class GpuProcess implements CudaControl {
     if (this.#python.state === 'dead') throw new Error('the process is dead');
   }
 
-  async needs(): Promise<GpuNeed> {
+  async needs(): Promise<MinGpusWithReason> {
     return NO_GPU_NEED;
   }
 

@@ -3,15 +3,15 @@ import type { RaftEntry } from '../../../../core/raft/index.ts';
 import type {
   ForwardedEntriesReply,
   HostBlobStore,
-  LogStore,
-  Peers,
+  PeerTransport,
+  RaftLogStore,
+  RaftLogUpdate,
   ReplicaHandle,
-  StoredGroup,
-  StoredUpdate,
+  StoredRaftGroup,
 } from '../../../../live/agent/interfaces.ts';
 import type {
   NumberedKernelOutput,
-  ReplicaOutputs,
+  ReplicaOutputBuffer,
 } from '../../../../live/agent/replica/options.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
@@ -25,7 +25,7 @@ const FORWARD_MS = 2_000;
 /** A disk: what was written is there after a crash; a write may be in flight then. */
 export class FakeStore {
   readonly #world: World;
-  readonly groups = new Map<string, StoredGroup>();
+  readonly groups = new Map<string, StoredRaftGroup>();
   readonly #ever = new Map<number, RaftEntry>();
   /** state of the newest snapshot taken over from another member */
   #commit = 0;
@@ -45,7 +45,7 @@ export class FakeStore {
     this.#life++;
   }
 
-  forLife(): LogStore {
+  forLife(): RaftLogStore {
     const life = this.#life;
     const write = (change: () => void): Promise<void> =>
       new Promise((resolve, reject) => {
@@ -74,7 +74,7 @@ export class FakeStore {
     };
   }
 
-  #update(kernel: string, update: StoredUpdate): void {
+  #update(kernel: string, update: RaftLogUpdate): void {
     const group = this.groups.get(kernel)!;
     if (update.identity !== undefined) group.identity = update.identity;
     if (update.restored)
@@ -108,7 +108,7 @@ export class FakeStore {
   }
 }
 
-export class FakePeers implements Peers {
+export class FakePeers implements PeerTransport {
   readonly host: string;
   readonly #host: Host;
   readonly #alive: () => boolean;
@@ -229,7 +229,7 @@ export class FakeBlobs implements HostBlobStore {
   }
 }
 
-export class FakeOutputs implements ReplicaOutputs {
+export class FakeOutputs implements ReplicaOutputBuffer {
   next = 0;
   first = 0;
   seen = -1;

@@ -3,7 +3,7 @@ import { pino } from 'pino';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
 import { seedCount, seedsWith } from '../../../support/seeds.ts';
@@ -33,7 +33,7 @@ class Storm {
   readonly history: string[] = [];
   readonly random: () => number;
   readonly machine: FakeGpus;
-  readonly guard: DeviceGuard;
+  readonly guard: GpuAccessGuard;
   readonly free = new Set(GPUS);
 
   /** Whether most cells share a GPU. The scheduler then leaves it to the host to find room. */
@@ -45,7 +45,7 @@ class Storm {
     this.machine = new FakeGpus(this.random, seen);
     if (shares) this.machine.outsideMb = this.pick([0, 1_000, 2_000]);
     const limits = { parkedMb: this.pick([2_000, 100_000, 100_000]), gpuLookMs: 300 };
-    this.guard = new DeviceGuard(GPUS.length, this.machine, pino({ level: 'silent' }), limits);
+    this.guard = new GpuAccessGuard(GPUS.length, this.machine, pino({ level: 'silent' }), limits);
   }
 
   pick<Item>(items: readonly Item[]): Item {

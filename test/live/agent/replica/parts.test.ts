@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { HostBlobStore, Peers } from '../../../../live/agent/interfaces.ts';
+import type { HostBlobStore, PeerTransport } from '../../../../live/agent/interfaces.ts';
 import {
   addedMemberAddress,
   encodeIdentity,
@@ -17,14 +17,14 @@ import { IsolationFence, isolatedForMs } from '../../../../live/agent/supervisor
 import {
   diffStateUnits,
   fileBlobsOf,
-  inLoadingOrder,
   inlineBytes,
   mergeDeltas,
   moveInlineBlobsToFiles,
+  sortInLoadingOrder,
   unreplicatedVariables,
 } from '../../../../live/protocol/log/delta.ts';
 import type { Delta } from '../../../../live/protocol/log/entries.ts';
-import { gracePeriodOf } from '../../../../live/protocol/log/grace-period.ts';
+import { fixedGracePeriod } from '../../../../live/protocol/log/grace-period.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
 import { META } from './world.ts';
@@ -35,7 +35,7 @@ function deltaOf(delta: Partial<Delta>): Delta {
 }
 
 test('IsolationFence pauses before the grace period ends, and resumes after stable contact', () => {
-  const gracePeriod = gracePeriodOf(1_000);
+  const gracePeriod = fixedGracePeriod(1_000);
   const fence = new IsolationFence({ gracePeriod, marginMs: 200, contactMs: 100 });
   assert.is(fence.check(0, 800), undefined);
   assert.is(fence.check(100, 801), 'pause');
@@ -54,7 +54,7 @@ test('isolatedForMs is the time since a majority of the members was last heard',
     host: 'me',
     lastContact,
     gatewaySilentMs: () => 7,
-  } as Peers;
+  } as PeerTransport;
   assert.is(isolatedForMs(['me'], peers, 100), 7, 'the gateway alone decides');
   assert.is(isolatedForMs(['me', 'a', 'b'], peers, 100), 10);
   assert.is(isolatedForMs(['me', 'a', 'b', 'gone'], peers, 100), 60);
@@ -172,7 +172,7 @@ test('definitions load first, and what failed is told by name', () => {
   const kinds = ['names', 'definition', 'ambient'];
   const units = kinds.map((kind) => ({ ...unitOf(kind, 1, '1'), kind }));
   assert.equal(
-    inLoadingOrder(units).map(({ kind }) => kind),
+    sortInLoadingOrder(units).map(({ kind }) => kind),
     ['definition', 'ambient', 'names'],
   );
   const failed = [{ names: ['a', 'b'], message: 'no module named torch' }];

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostBlobStore } from '../../../../live/agent/interfaces.ts';
-import { HostSaver } from '../../../../live/agent/saving/host-saver.ts';
+import { HostStoreSaver } from '../../../../live/agent/saving/host-saver.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import { StoreCipher } from '../../../../live/protocol/keys/store-encryption.ts';
 import { KernelStore } from '../../../../live/stores/kernel-store.ts';
@@ -38,13 +38,13 @@ async function perCellSetup(): Promise<PerCellSetup> {
   return { world, host, raw, store };
 }
 
-function saverOf(world: World, host: Host, store: KernelStore): HostSaver {
+function saverOf(world: World, host: Host, store: KernelStore): HostStoreSaver {
   const log = {
     info: () => undefined,
     warn: (fields: object, text: string) =>
       world.warnings.push(`${text} ${JSON.stringify(fields)}`),
   };
-  return new HostSaver({
+  return new HostStoreSaver({
     store,
     blobs: new FakeBlobs(host) as HostBlobStore,
     log,

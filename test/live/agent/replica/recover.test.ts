@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { recoverGroup } from '../../../../live/agent/raft/recover.ts';
+import { recoverGroupFromLocalLog } from '../../../../live/agent/raft/recover-from-local-log.ts';
 import { decisionOf, nextEpoch, runCell, started } from './driver.ts';
 import { KERNEL, startOf, submitOf, type World } from './world.ts';
 
@@ -10,7 +10,7 @@ async function recovered(world: World): Promise<void> {
   first!.kill();
   await world.run(10);
   first!.store.revive();
-  const done = recoverGroup(first!.store.forLife(), KERNEL, 'h1', 9);
+  const done = recoverGroupFromLocalLog(first!.store.forLife(), KERNEL, 'h1', 9);
   await Promise.all([done, world.run(50)]);
   first!.member = 9;
   await Promise.all([first!.restart(), world.run(50)]);

@@ -1,7 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import { type RestoreHost, restoreGroup } from '../../../../live/agent/raft/restore.ts';
+import {
+  type RestoreDependencies,
+  restoreGroupFromStore,
+} from '../../../../live/agent/raft/restore-from-store.ts';
 import type { KernelReplica } from '../../../../live/agent/replica/replica.ts';
 import type { Blob, LogEntry } from '../../../../live/protocol/log/entries.ts';
 import type {
@@ -40,7 +43,7 @@ async function restored(
   const fetched: Blob[] = [];
   const begun = await inTime(
     world,
-    restoreGroup(
+    restoreGroupFromStore(
       groundOf(host!, async (files) => void fetched.push(...files)),
       { name: 'shelf:', latestTable: async () => table },
       { ...LATER, ...how },
@@ -53,7 +56,7 @@ async function restored(
   return { host: host!, begun, fetched };
 }
 
-function groundOf({ name, store }: Host, fetch: RestoreHost['fetch']): RestoreHost {
+function groundOf({ name, store }: Host, fetch: RestoreDependencies['fetch']): RestoreDependencies {
   return { host: name, logs: store.forLife(), fetch, clear: async () => undefined };
 }
 
@@ -135,14 +138,14 @@ test('a restore without saved state starts empty, at an index above all known on
   }
 });
 
-test('restoreGroup leaves no log on the host when fetching the blobs fails', async () => {
+test('restoreGroupFromStore leaves no log on the host when fetching the blobs fails', async () => {
   const world = await started({ hosts: 2 });
   const [first, second] = world.hosts;
   await runCell(world, 0, 'x=1', 1);
   const table = tableOf(first!);
   second!.leave();
   const logs = second!.store.forLife();
-  const refused = await restoreGroup(
+  const refused = await restoreGroupFromStore(
     groundOf(second!, () => Promise.reject(new NbosError('store-corrupt', 'a blob was changed'))),
     { name: 'shelf:', latestTable: async () => table },
     LATER,

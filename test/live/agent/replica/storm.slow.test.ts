@@ -4,7 +4,7 @@ import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.
 import { seedCount, seedsWith } from '../../../support/seeds.ts';
 import { sound, started } from './driver.ts';
 import { FakeGateway } from './fake-gateway.ts';
-import { GROUP_LIMITS, Host, type World } from './world.ts';
+import { Host, RAFT_GROUP_LIMITS, type World } from './world.ts';
 
 const SEEDS = seedCount(25);
 const REGRESSIONS = Object.values({
@@ -145,7 +145,7 @@ function placedHosts({ hosts }: World): Host[] {
 
 async function storm(seed: number): Promise<void> {
   const limits = {
-    group: { ...GROUP_LIMITS, snapshotEntries: 40, keptEntries: 8 },
+    group: { ...RAFT_GROUP_LIMITS, snapshotEntries: 40, keptEntries: 8 },
   };
   const world = await started({ seed, loss: 0.02, delayMs: 1 + (seed % 5), limits });
   const gateway = new FakeGateway(world);

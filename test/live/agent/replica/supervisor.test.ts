@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';
 import { decisionOf, nextEpoch, notices } from './driver.ts';
@@ -18,7 +18,7 @@ async function until(what: string, holds: () => unknown): Promise<void> {
 function gpuHost() {
   const machine = new FakeGpus(() => 0.5, new Set());
   const limits = { parkedMb: 100_000, parkingOffMs: 30_000 };
-  const guard = new DeviceGuard(GPUS.length, machine, pino({ level: 'silent' }), limits);
+  const guard = new GpuAccessGuard(GPUS.length, machine, pino({ level: 'silent' }), limits);
   return async (name: string) => {
     const world = new World({ seed: 1, hosts: 1 });
     Object.defineProperty(world, 'now', { get: () => performance.now() });

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
-import { GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 
@@ -78,11 +78,11 @@ test('a cell that ends just as an isolated host pauses it leaves no paused proce
     pause: () => signals.push('pause'),
     resume: () => signals.push('resume'),
   });
-  const code = `sleep ${2 * GRACE_PERIOD.leastMs}`;
+  const code = `sleep ${2 * DEFAULT_GRACE_PERIOD.leastMs}`;
   replica!.propose([submitOf(0, code), startOf(0, 1, nextEpoch(), 1)]).catch(() => undefined);
   await world.run(500);
   world.partition(name);
-  await world.run(3 * GRACE_PERIOD.leastMs, () => signals.length === 2);
+  await world.run(3 * DEFAULT_GRACE_PERIOD.leastMs, () => signals.length === 2);
   assert.equal(signals, ['pause', 'resume']);
   await world.close();
 });

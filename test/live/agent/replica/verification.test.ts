@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../../live/agent/kernel/runtime.ts';
-import type { StateReport } from '../../../../live/protocol/wire/messages.ts';
+import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
 import { notices, runCell } from './driver.ts';
 import { type FakePython, unitOf } from './fake-python.ts';
 import { World, type WorldOptions } from './world.ts';
@@ -59,8 +59,8 @@ const told = () => notices(world, 'kernel-state').at(-1)![1];
 const executor = () => world.hosts[0]!.replica!;
 const states = (host: string) => made.get(host)!.map(({ state }) => state);
 
-async function flush(ms = 10_000): Promise<StateReport | undefined> {
-  let answer: StateReport | undefined;
+async function flush(ms = 10_000): Promise<SavedStateReport | undefined> {
+  let answer: SavedStateReport | undefined;
   void executor()
     .flush()
     .then((report) => {

@@ -1,15 +1,15 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Payload } from '../../../../core/raft/index.ts';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
-import type { KernelDevices } from '../../../../live/agent/gpu/kernel-devices.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
+import type { KernelGpuHandle } from '../../../../live/agent/gpu/kernel-gpu-handle.ts';
 import type { ReplicaHandle } from '../../../../live/agent/interfaces.ts';
-import { GROUP_LIMITS } from '../../../../live/agent/raft/options.ts';
+import { RAFT_GROUP_LIMITS } from '../../../../live/agent/raft/options.ts';
 import { reopenReplica, startNewReplica } from '../../../../live/agent/replica/open.ts';
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../../live/agent/replica/options.ts';
-import type { HostSaver } from '../../../../live/agent/saving/host-saver.ts';
+import type { HostStoreSaver } from '../../../../live/agent/saving/host-saver.ts';
 import { brokenInvariant } from '../../../../live/agent/supervisor/invariants.ts';
-import { MemoryBudget } from '../../../../live/agent/supervisor/memory-budget.ts';
+import { SpareMemoryBudget } from '../../../../live/agent/supervisor/memory-budget.ts';
 import type { KernelMeta, StartEntry, SubmitEntry } from '../../../../live/protocol/log/entries.ts';
 import { parseEntry } from '../../../../live/protocol/log/entry-codec.ts';
 import type { AgentNotification, MemberAddress } from '../../../../live/protocol/wire/messages.ts';
@@ -154,12 +154,12 @@ export class Host {
   python: FakePython | undefined;
   pythonOf: FakePythonDependencies;
   meta: KernelMeta = META;
-  saver: HostSaver | undefined;
+  saver: HostStoreSaver | undefined;
   /** devices of this host that are held */
   readonly held = new Map<number, readonly number[]>();
   busy = false;
-  devices: KernelDevices = {
-    ...new DeviceGuard(8, undefined, pino({ level: 'silent' })).devicesOf('k'),
+  devices: KernelGpuHandle = {
+    ...new GpuAccessGuard(8, undefined, pino({ level: 'silent' })).devicesOf('k'),
     take: (cell, devices) => {
       if (devices.some((id) => id > 7)) return 'unknown-device';
       if (this.busy) return 'busy';
@@ -265,7 +265,7 @@ export class Host {
       blobs: new FakeBlobs(this),
       outputs: new FakeOutputs(),
       devices: this.devices,
-      memory: new MemoryBudget({ poolsOf: () => [this.ram], shield: () => undefined }),
+      memory: new SpareMemoryBudget({ poolsOf: () => [this.ram], shield: () => undefined }),
       room: () => undefined,
       notify: (notice) => {
         if (!alive()) return;
@@ -347,4 +347,4 @@ export function startOf(
   return { v: 1, type: 'start', cell, attempt, epoch, executor, count, devices: [] };
 }
 
-export { GROUP_LIMITS };
+export { RAFT_GROUP_LIMITS };

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LocalNotebook } from '../../../../live/client/notebook/notebook-file.ts';
-import { newCodeCell } from '../../../../live/client/notebook/notebook-text.ts';
+import { newCodeCell } from '../../../../live/client/notebook/notebook-json-editor.ts';
 import { scratchFolder } from '../../../traces/scratch.ts';
 import { cell, notebook } from '../../protocol/notebook/notebooks.ts';
 

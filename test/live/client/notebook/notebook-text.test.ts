@@ -6,10 +6,13 @@ import * as assert from 'uvu/assert';
 import { RedrawnLineFilter } from '../../../../cli/live/exec/redrawn-line-filter.ts';
 import {
   hasExecJournal,
-  isCellInEffect,
+  isCellInCurrentState,
   withExecJournal,
 } from '../../../../live/client/exec/cell-journal.ts';
-import { NotebookJsonEditor, newCodeCell } from '../../../../live/client/notebook/notebook-text.ts';
+import {
+  NotebookJsonEditor,
+  newCodeCell,
+} from '../../../../live/client/notebook/notebook-json-editor.ts';
 import { readOutputs } from '../../../../live/client/stored-outputs.ts';
 
 const ODD = `"metadata": {"b": 1.0, "2": 12345678901234567890, "cells": ["\\u00e9 \\" ] }\\\\"]}`;
@@ -66,7 +69,7 @@ test('an undo of an undo brings back the cells of the state that it returns to',
     { count: 7, to: 4 },
   ];
   const after = (now: number) =>
-    [1, 2, 4, 6].filter((count) => isCellInEffect({ undos }, count, now));
+    [1, 2, 4, 6].filter((count) => isCellInCurrentState({ undos }, count, now));
   assert.equal([2, 4, 6, Infinity].map(after), [
     [1, 2],
     [1, 4],

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { LocalNotebook } from '../../../../live/client/notebook/notebook-file.ts';
-import { newCodeCell } from '../../../../live/client/notebook/notebook-text.ts';
+import { newCodeCell } from '../../../../live/client/notebook/notebook-json-editor.ts';
 import { testWithPart } from '../../../support/skip.ts';
 
 const test = suite('trust in notebooks');

@@ -1,12 +1,12 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { PendingKernel } from '../../../../live/client/relay/pending-kernel.ts';
+import { PlaceholderKernel } from '../../../../live/client/relay/placeholder-kernel.ts';
 import { buildMessage, decodeUtf8, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 
 test('cells of a kernel without hosts show why, and run later unless interrupted', async () => {
   const seen: string[] = [];
-  const pending = new PendingKernel(
+  const pending = new PlaceholderKernel(
     {
       answer: (to, { content }, { msg_type }) =>
         seen.push(`${to} ${msg_type} ${decodeUtf8(content)}`),
@@ -38,7 +38,7 @@ test('cells of a kernel without hosts show why, and run later unless interrupted
 test('a cell that cannot gain by waiting ends at once, with the reason', () => {
   const seen: string[] = [];
   const answer = (_: unknown, { content }: JupyterMessage) => seen.push(decodeUtf8(content));
-  const pending = new PendingKernel({ answer }, 'python', 'wrong token', false);
+  const pending = new PlaceholderKernel({ answer }, 'python', 'wrong token', false);
   pending.send('shell', buildMessage({ header: newHeader('execute_request', 'client') }));
   assert.match(seen.join(), /did not run: wrong token.*aborted.*idle/);
 });

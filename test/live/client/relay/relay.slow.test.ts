@@ -7,11 +7,11 @@ import * as assert from 'uvu/assert';
 import { Dealer, Request, Subscriber } from 'zeromq';
 import {
   type ConnectionFile,
-  Relay,
+  KernelRelay,
   type RelayedKernel,
 } from '../../../../live/client/relay/relay.ts';
-import { parseHeader, parseObject } from '../../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
+import { parseHeader, parseObject } from '../../../../live/protocol/jupyter/json-fields.ts';
 import type { Channel, JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import { parseZmqFrames, zmqFrames } from '../../../../live/protocol/jupyter/zmq-message.ts';
 import { PROGRAM_WORDS, works } from '../../../cli/live/run-nbos.ts';
@@ -29,9 +29,9 @@ class MemoryKernel implements RelayedKernel {
   readonly received: { channel: Channel; message: JupyterMessage }[] = [];
   respond: Respond = echo;
   interrupts = 0;
-  readonly #relay: Relay;
+  readonly #relay: KernelRelay;
 
-  constructor(relay: Relay) {
+  constructor(relay: KernelRelay) {
     this.#relay = relay;
   }
 
@@ -55,7 +55,7 @@ class MemoryKernel implements RelayedKernel {
 }
 
 interface Partner {
-  relay: Relay;
+  relay: KernelRelay;
   notes: string[];
   shutdowns: boolean[];
   kernel: MemoryKernel;
@@ -77,7 +77,7 @@ async function withRelay(act: (partner: Partner) => Promise<void>): Promise<void
   };
   const notes: string[] = [];
   const shutdowns: boolean[] = [];
-  const relay = new Relay(connection, {
+  const relay = new KernelRelay(connection, {
     onNote: (text) => notes.push(text),
     onShutdown: (restart) => shutdowns.push(restart),
   });

@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WorkloadClock } from '../../../../live/client/replay/clock.ts';
 import { ReplayProgress } from '../../../../live/client/replay/progress.ts';
-import type { PlayedSession } from '../../../../live/client/replay/session-player.ts';
+import type { ReplaySession } from '../../../../live/client/replay/session-player.ts';
 
 const ALWAYS = new AbortController().signal;
 
@@ -55,7 +55,7 @@ test('a stop ends every wait, during a pause too', async () => {
 
 const cell = { index: 0, thinkMs: 0, durationMs: 0, gpus: 2 };
 
-function sessionNamed(id: string): PlayedSession {
+function sessionNamed(id: string): ReplaySession {
   return { user: 'ann', tensorMb: 0, id, openAtMs: 0, cells: [cell], closeAfterMs: 0, gpus: 2 };
 }
 

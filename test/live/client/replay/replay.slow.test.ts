@@ -7,17 +7,21 @@ import { journalPartsSince } from '../../../../cli/live/replay/actions.ts';
 import { NbosError } from '../../../../core/errors.ts';
 import { POLICIES } from '../../../../core/policies/index.ts';
 import type { KernelListener } from '../../../../live/client/remote-kernel.ts';
-import { cellCode } from '../../../../live/client/replay/cell-code.ts';
+import { replayCellCode } from '../../../../live/client/replay/cell-code.ts';
 import { WorkloadClock } from '../../../../live/client/replay/clock.ts';
-import { checkFits, planTensors, playedSessions } from '../../../../live/client/replay/plan.ts';
 import {
-  type PlayedKernel,
-  type PlayedSession,
+  assertSessionsFitHost,
+  buildReplaySessions,
+  planTensorSizes,
+} from '../../../../live/client/replay/plan.ts';
+import {
   playSession,
+  type ReplayKernel,
+  type ReplaySession,
 } from '../../../../live/client/replay/session-player.ts';
-import { parseHeader, parseObject } from '../../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
-import { displayNote } from '../../../../live/protocol/jupyter/user-notes.ts';
+import { parseHeader, parseObject } from '../../../../live/protocol/jupyter/json-fields.ts';
+import { buildDisplayNote } from '../../../../live/protocol/jupyter/user-notes.ts';
 import { buildRunConfig } from '../../../../sim/policy-file.ts';
 import { TraceBuilder } from '../../../../traces/native/build.ts';
 import { refuses, runNbos, works } from '../../../cli/live/run-nbos.ts';
@@ -41,7 +45,7 @@ function smallTrace() {
 }
 
 test('users think as long as in the trace', () => {
-  const sessions = playedSessions(smallTrace(), Number.POSITIVE_INFINITY);
+  const sessions = buildReplaySessions(smallTrace(), Number.POSITIVE_INFINITY);
   assert.equal(sessions, [
     {
       id: 'a',
@@ -57,17 +61,17 @@ test('users think as long as in the trace', () => {
     },
     { id: 'b', user: 'b', tensorMb: 0, openAtMs: 5_000, cells: [], closeAfterMs: 1_000, gpus: 4 },
   ]);
-  assert.is(playedSessions(smallTrace(), 1).length, 1);
-  checkFits(sessions, 4);
+  assert.is(buildReplaySessions(smallTrace(), 1).length, 1);
+  assertSessionsFitHost(sessions, 4);
   assert.throws(
-    () => checkFits(sessions, 2),
+    () => assertSessionsFitHost(sessions, 2),
     (error: NbosError) => error.code === 'trace-oversize',
   );
 });
 
 test('a cell sleeps for its time, also without PyTorch', () => {
   const code = `import time; slept = []; time.sleep = slept.append
-${cellCode({ index: 3, gpus: 2 }, 1_250, 100)}
+${replayCellCode({ index: 3, gpus: 2 }, 1_250, 100)}
 print(round(sum(slept), 3), cells_run, why_no_memory)`;
   // These flags hide installed packages.
   const printed = execFileSync('python3', ['-ISc', code], { encoding: 'utf8' });
@@ -79,11 +83,14 @@ test("tensors have the trace's size, and warnings name each exception", () => {
   for (const [at, gpuMemoryMb] of [3_000, undefined, 80_000].entries())
     builder.addSession({ id: `s${at}`, startMs: 0, endMs: 1, shape: shape(1), gpuMemoryMb });
   const trace = builder.build({ name: 'sized', source: 'test' });
-  const { tensorsMb, warnings } = planTensors(trace, 3, 10_000);
+  const { tensorsMb, warnings } = planTensorSizes(trace, 3, 10_000);
   assert.equal(tensorsMb, [2_500, 0, 8_500]);
   assert.match(warnings.join(), /no GPU memory for 1 session.*1 session is cut to 8500 MB/);
-  assert.equal(planTensors(trace, 2, 10_000, 5_000), { tensorsMb: [5_000, 5_000], warnings: [] });
-  assert.equal(planTensors(trace, 1, 0), {
+  assert.equal(planTensorSizes(trace, 2, 10_000, 5_000), {
+    tensorsMb: [5_000, 5_000],
+    warnings: [],
+  });
+  assert.equal(planTensorSizes(trace, 1, 0), {
     tensorsMb: [0],
     warnings: ['no host reports a real GPU, so cells allocate no GPU memory'],
   });
@@ -106,12 +113,12 @@ interface Played {
 
 /** Plays a session on a kernel that answers each request by `answer`. */
 async function played(
-  session: PlayedSession,
+  session: ReplaySession,
   answer: (kernel: KernelListener, header: Uint8Array) => void,
   signal = new AbortController().signal,
 ): Promise<Played> {
   const seen: Played = { requests: [], outcomes: [], closed: 0, notes: [], states: [] };
-  const kernelFor = (listener: KernelListener): PlayedKernel => ({
+  const kernelFor = (listener: KernelListener): ReplayKernel => ({
     session: 's',
     send: (_channel, message) => {
       const metadata = parseObject(message.metadata) as { nbos: { gpus: unknown } };
@@ -145,7 +152,7 @@ const reply = (kernel: KernelListener, parent: Uint8Array, status: string): void
   kernel.onMessage('shell', buildMessage({ header, parent, content: { status } }), header);
 };
 
-const SESSION = playedSessions(smallTrace(), 1)[0]!;
+const SESSION = buildReplaySessions(smallTrace(), 1)[0]!;
 
 test('cells run one after the other with their GPUs, then the session closes', async () => {
   const seen = await played(SESSION, (kernel, header) => {
@@ -172,7 +179,7 @@ test('a cell waits only under a notice of that kind, whatever its text', async (
   const texts = { waiting: 'retrying after 5 s.\nAdvice.', over: 'woke.' };
   const seen = await played({ ...SESSION, cells: SESSION.cells.slice(0, 1) }, (kernel, parent) => {
     for (const kind of ['waiting', 'over'] as const) {
-      const message = displayNote(
+      const message = buildDisplayNote(
         { kind, text: texts[kind] },
         { parent, session: 'k', id: 'nbos-wait-1', isUpdate: false },
       );

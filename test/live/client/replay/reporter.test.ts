@@ -4,11 +4,11 @@ import { NbosError } from '../../../../core/errors.ts';
 import { WorkloadClock } from '../../../../live/client/replay/clock.ts';
 import { ReplayProgress } from '../../../../live/client/replay/progress.ts';
 import { ProgressReporter } from '../../../../live/client/replay/reporter.ts';
-import type { PlayerReport } from '../../../../live/protocol/api/workload-types.ts';
+import type { ReplayProgressReport } from '../../../../live/protocol/api/workload-types.ts';
 
 test('Reporter.end sends the outcome again if the connection was closed', async () => {
   const sent: (string | undefined)[] = [];
-  const json = async (_: string, { body }: { body: PlayerReport }) => {
+  const json = async (_: string, { body }: { body: ReplayProgressReport }) => {
     if (sent.push(body.outcome?.state) === 1) throw new NbosError('gateway-unreachable', 'reset');
     return { rows: 0, hosts: {} };
   };

@@ -20,8 +20,8 @@ import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { UserFiles } from '../../../../live/gateway/contents/user-files.ts';
-import { Workspace } from '../../../../live/gateway/contents/workspace.ts';
+import { UserFileAccess } from '../../../../live/gateway/contents/user-files.ts';
+import { WorkspaceFileOperations } from '../../../../live/gateway/contents/workspace.ts';
 import { type Served, served } from '../server/http-server.ts';
 
 let http: Served;
@@ -209,7 +209,8 @@ test("a large directory is not deleted with the system's data in it, and expires
   const data = join(own, 'a/b/data');
   await mkdir(data, { recursive: true });
   for (let name = 0; name < 12; name++) await writeFile(join(own, `a/${name}`), '');
-  const hiding = (hidden: string[]) => new Workspace(own, { hidden, isOfOthers: () => false });
+  const hiding = (hidden: string[]) =>
+    new WorkspaceFileOperations(own, { hidden, isOfOthers: () => false });
   assert.is(
     await hiding([data])
       .remove('a', 5)
@@ -420,7 +421,7 @@ test('the trash of 0.8.0 is restored where it is, and after its move out of the 
   const folder = join(http.folder, '../old');
   const at = (name: string): string => join(folder, name);
   const settings = { folder, reached: folder, isShared: false, isContained: false, hidden: [] };
-  const site = new UserFiles({ ...settings, data: at('..') }, () => false);
+  const site = new UserFileAccess({ ...settings, data: at('..') }, () => false);
   const files = await site.of({ id: 'admin', admin: true });
   const trashed = () => files.listTrash(50);
   const now = Date.now();
@@ -524,10 +525,14 @@ test('only an unconfined view has hidden files, and follows its own links out', 
     hidden: [at('../keys')],
     isOfOthers: (top: string) => top !== 'ann',
   };
-  const confined = new Workspace(http.folder, view);
-  const free = new Workspace(http.folder, { ...view, isUnconfined: true, showsHidden: true });
-  const contained = new Workspace(http.folder, { ...view, showsHidden: true });
-  const read = (files: Workspace, path: string) =>
+  const confined = new WorkspaceFileOperations(http.folder, view);
+  const free = new WorkspaceFileOperations(http.folder, {
+    ...view,
+    isUnconfined: true,
+    showsHidden: true,
+  });
+  const contained = new WorkspaceFileOperations(http.folder, { ...view, showsHidden: true });
+  const read = (files: WorkspaceFileOperations, path: string) =>
     files.read(path, 1e6).then(String, ({ status }) => status);
   assert.equal(await confined.list('ann', 50), []);
   assert.equal(

@@ -2,12 +2,12 @@ import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { UserFiles } from '../../../../live/gateway/contents/user-files.ts';
+import { UserFileAccess } from '../../../../live/gateway/contents/user-files.ts';
 import { withUserKernelSpecs } from '../../../../live/gateway/control/kernels/environments.ts';
 import { put, scratchFolder } from '../../../traces/scratch.ts';
 
 const folder = scratchFolder();
-const files = new UserFiles(
+const files = new UserFileAccess(
   { folder, reached: folder, isShared: false, isContained: false, hidden: [] },
   () => true,
 );

@@ -1,9 +1,12 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import { batchFcfsPolicy } from '../../../../core/policies/batch-fcfs.ts';
-import { schedulerExecutionOf } from '../../../../live/gateway/control/cells/scheduler-view.ts';
+import { schedulerExecutionOf } from '../../../../live/gateway/control/cells/scheduler-queries.ts';
 import { createCellLogger } from '../../../../live/gateway/record/cell-log.ts';
-import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../../live/protocol/api/notebook-status.ts';
+import {
+  NOTEBOOK_REPLY_MSG_TYPE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+} from '../../../../live/protocol/api/notebook-status.ts';
 import { ENDLESS_GRACE } from '../../../../live/protocol/log/grace-period.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
@@ -68,7 +71,10 @@ for (const hasStore of [false, true])
     await pause(100);
     agents.kill(host);
     await pause(LONG_MS);
-    const toolbar = await client.reply(client.ask(NOTEBOOK_REQUEST, {}), NOTEBOOK_REPLY);
+    const toolbar = await client.reply(
+      client.ask(NOTEBOOK_REQUEST_MSG_TYPE, {}),
+      NOTEBOOK_REPLY_MSG_TYPE,
+    );
     assert.match(String(toolbar['reason']), `${host} has the only up-to-date copy`);
     assert.ok(toolbar['waitsForHost']);
     const unwanted = client.run('set never');

@@ -8,18 +8,18 @@ import {
   type ControlPlaneOptions,
 } from '../../../../live/gateway/control/control-plane.ts';
 import type { LiveKernel } from '../../../../live/gateway/control/kernels/kernel.ts';
-import { createNotebookLocator } from '../../../../live/gateway/control/kernels/notebook.ts';
+import { createNotebookLocator } from '../../../../live/gateway/control/kernels/notebook-locator.ts';
 import type {
-  ClientHandle,
   ClientTransport,
-} from '../../../../live/gateway/control/kernels/service.ts';
+  KernelClientHandle,
+} from '../../../../live/gateway/control/kernels/service-interface.ts';
 import { toLiveSchedulerConfig } from '../../../../live/gateway/gateway.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../../../../live/gateway/limits.ts';
 import type { StateFile } from '../../../../live/gateway/state-file.ts';
 import { withSingleHibernateTimer } from '../../../../live/options.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
-import type { StoredKernel } from '../../../../live/protocol/wire/messages.ts';
+import type { StoredKernelSummary } from '../../../../live/protocol/wire/messages.ts';
 import { isTimeVirtual } from '../../../support/virtual-time.ts';
 import { FakeAgents } from './fake-agents.ts';
 
@@ -145,11 +145,11 @@ export function fileInMemory<State>(): StateFile<State> {
 }
 
 /** The list of kernels that are in the store only, in memory. */
-export function storedList(kernels: readonly StoredKernel[] = []) {
+export function storedList(kernels: readonly StoredKernelSummary[] = []) {
   const list = {
     kernels,
     read: () => ({ v: 1 as const, kernels: list.kernels }),
-    write: (state: { kernels: readonly StoredKernel[] }): void => {
+    write: (state: { kernels: readonly StoredKernelSummary[] }): void => {
       list.kernels = state.kernels;
     },
   };
@@ -204,7 +204,7 @@ export class Client implements ClientTransport {
   readonly noteKinds: unknown[] = [];
   readonly received: Received[] = [];
   closed = 0;
-  attachment: ClientHandle | undefined;
+  attachment: KernelClientHandle | undefined;
 
   constructor(session: string) {
     this.session = session;

@@ -2,10 +2,10 @@ import * as assert from 'uvu/assert';
 import { statusMessage } from '../../../../live/gateway/control/delivery/jupyter-replies.ts';
 import type { GatewayLimits } from '../../../../live/gateway/limits.ts';
 import {
-  CELL_OUTPUTS,
-  NOTEBOOK_REPLY,
-  NOTEBOOK_REQUEST,
-  type NotebookRequest,
+  CELL_OUTPUTS_MSG_TYPE,
+  NOTEBOOK_REPLY_MSG_TYPE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+  type NotebookControlRequest,
 } from '../../../../live/protocol/api/notebook-status.ts';
 import { buildMessage, encodeUtf8, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import { streamOutput } from '../../../support/stream-output.ts';
@@ -50,9 +50,12 @@ async function training(queued = 'print 1', limits: Partial<GatewayLimits> = {})
   return { ...opened, cell };
 }
 
-async function ask(client: Client, request: NotebookRequest) {
-  const id = client.ask(NOTEBOOK_REQUEST, request, {}, 'control');
-  return { ...(await client.reply(id, NOTEBOOK_REPLY)), ...client.of(id, CELL_OUTPUTS)[0] };
+async function ask(client: Client, request: NotebookControlRequest) {
+  const id = client.ask(NOTEBOOK_REQUEST_MSG_TYPE, request, {}, 'control');
+  return {
+    ...(await client.reply(id, NOTEBOOK_REPLY_MSG_TYPE)),
+    ...client.of(id, CELL_OUTPUTS_MSG_TYPE)[0],
+  };
 }
 
 async function nextCellText(client: Client): Promise<string> {

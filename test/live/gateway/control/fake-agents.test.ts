@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import seedrandom from 'seedrandom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DeviceGuard } from '../../../../live/agent/gpu/device-guard.ts';
+import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import type { ControlPlane } from '../../../../live/gateway/control/control-plane.ts';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
 import type {
@@ -68,7 +68,7 @@ interface Agent {
 
 async function realAgent(): Promise<Agent> {
   const machine = new FakeGpus(seedrandom('1'), new Set());
-  const guard = new DeviceGuard(GPUS.length, machine, pino({ level: 'silent' }), {
+  const guard = new GpuAccessGuard(GPUS.length, machine, pino({ level: 'silent' }), {
     parkedMb: 100_000,
   });
   const world = new World({ seed: 1, hosts: 1 });

@@ -1,16 +1,16 @@
 import { NbosError } from '../../../../core/errors.ts';
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
 import { forkedState } from '../../../../live/agent/undo/fork.ts';
+import type { AgentConnections } from '../../../../live/gateway/control/agent-connections.ts';
 import type { ControlPlane } from '../../../../live/gateway/control/control-plane.ts';
-import type { AgentConnections } from '../../../../live/gateway/control/links.ts';
-import { JOB_SESSION } from '../../../../live/protocol/api/job-types.ts';
-import type { HostSetup } from '../../../../live/protocol/grants/host-setup.ts';
+import { JOB_SESSION_ID } from '../../../../live/protocol/api/job-types.ts';
+import type { HostSetupReport } from '../../../../live/protocol/grants/host-setup.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/protocol/log/entries.ts';
-import { GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
-import { keepLevelOf } from '../../../../live/protocol/log/process-pins.ts';
+import { maxPinKeepLevel } from '../../../../live/protocol/log/process-pins.ts';
 import { jupyterMessageToFrames } from '../../../../live/protocol/wire/codec.ts';
 import type {
   AgentHello,
@@ -19,9 +19,9 @@ import type {
   GatewayRequest,
   KernelReport,
   RestoreAnswer,
-  StateReport,
+  SavedStateReport,
 } from '../../../../live/protocol/wire/messages.ts';
-import type { UserLoad } from '../../../../live/protocol/wire/user-load.ts';
+import type { UserResourceUsage } from '../../../../live/protocol/wire/user-load.ts';
 import type { SavedSnapshot } from '../../../../live/stores/kernel-store.ts';
 import { FakeCommand, type Say } from '../jobs/fake-command.ts';
 import { FakeGpus, type FakeMachine } from './fake-gpus.ts';
@@ -68,13 +68,13 @@ export class FakeAgents {
   /** of each host, as its hello says */
   gpus = 2;
   /** the loads of users that heartbeats report with `memory` */
-  users: (() => UserLoad[]) | undefined;
+  users: (() => UserResourceUsage[]) | undefined;
   /** hosts whose processes do not start */
   readonly broken = new Set<string>();
   /** hosts that no other host can connect to */
   readonly closedPorts = new Set<string>();
   /** by host, its accounts and packages */
-  readonly setups = new Map<string, HostSetup>();
+  readonly setups = new Map<string, HostSetupReport>();
   /** by host, how many more writes its disk takes; other hosts have room */
   readonly writesLeft = new Map<string, number>();
   /** what the store has, by kernel */
@@ -100,7 +100,7 @@ export class FakeAgents {
   /** the one machine that all hosts run on; without it, hosts report no memory */
   memory: { totalMb: number; otherMb: number; processMb: number } | undefined;
   /** by kernel, what the check before its process ends will find */
-  readonly lastChecks = new Map<string, StateReport>();
+  readonly lastChecks = new Map<string, SavedStateReport>();
   /** what heartbeats say of processes that are starting; '' for nothing */
   startFailure = '';
   /** by kernel, how many restores have claimed it in the store */
@@ -270,7 +270,7 @@ export class FakeAgents {
   #noteCutRuns(host: string): void {
     for (const [kernel, { run, members }] of this.groups) {
       if (run === undefined || members.get(run.start.executor)?.host !== host) continue;
-      const { patience = GRACE_PERIOD } = run.start;
+      const { patience = DEFAULT_GRACE_PERIOD } = run.start;
       this.#cutRuns.set(kernel, {
         host,
         pausesAt: Date.now() + patience.leastMs - FENCE_MARGIN_MS,
@@ -411,7 +411,7 @@ export class FakeAgents {
         return undefined;
       case 'rest-replica': {
         const found = this.lastChecks.get(request.kernel);
-        if (found && keepLevelOf(found) > (request.keepLevel ?? Infinity)) return found;
+        if (found && maxPinKeepLevel(found) > (request.keepLevel ?? Infinity)) return found;
         this.#rest(request.kernel, request.member);
         return undefined;
       }
@@ -703,7 +703,7 @@ export class FakeAgents {
     const key = `${kernel} ${start.cell}`;
     this.runs.set(key, (this.runs.get(key) ?? 0) + 1);
     runCell(group, start, say, (entry) => this.apply(kernel, entry, group));
-    if (submit.session !== JOB_SESSION) return;
+    if (submit.session !== JOB_SESSION_ID) return;
     const command = new FakeCommand(group, submit, say);
     group.run!.command = command;
     this.commands.push({ kernel, command });

@@ -1,5 +1,5 @@
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
-import type { GpuReport } from '../../../../live/protocol/wire/gpu-memory.ts';
+import type { HostGpuMemoryReport } from '../../../../live/protocol/wire/gpu-memory.ts';
 
 const RESERVED_MB = 256;
 
@@ -73,7 +73,7 @@ export class FakeGpus {
   }
 
   /** Forgets the processes of all other kernels, and reports the host's GPUs. */
-  report(host: string, withProcess: readonly string[]): GpuReport {
+  report(host: string, withProcess: readonly string[]): HostGpuMemoryReport {
     for (const [kernel] of this.#on(host))
       if (!withProcess.includes(kernel)) this.#kept.delete(`${host} ${kernel}`);
     const gpus = this.#machine.sizesMb[host]!.map((totalMb, gpu) => {

@@ -1,5 +1,8 @@
-import type { LogStore, StoredGroup } from '../../../../live/agent/interfaces.ts';
-import { restoreGroup, type SavedStateSource } from '../../../../live/agent/raft/restore.ts';
+import type { RaftLogStore, StoredRaftGroup } from '../../../../live/agent/interfaces.ts';
+import {
+  restoreGroupFromStore,
+  type SavedStateSource,
+} from '../../../../live/agent/raft/restore-from-store.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
 import type { GatewayRequest, RestoreOrigin } from '../../../../live/protocol/wire/messages.ts';
 import { type FakeGroup, newGroup } from './fake-group.ts';
@@ -12,16 +15,16 @@ export async function groupFrom(
   request: Restoring,
   latestTable: SavedStateSource['latestTable'],
 ): Promise<RestoreOrigin & { group: FakeGroup }> {
-  let made: StoredGroup | undefined;
+  let made: StoredRaftGroup | undefined;
   const logs = {
-    create: async (_kernel: string, group: StoredGroup): Promise<void> => {
+    create: async (_kernel: string, group: StoredRaftGroup): Promise<void> => {
       made = group;
     },
-  } as unknown as LogStore;
+  } as unknown as RaftLogStore;
   const source = { name: 'shelf:', latestTable };
   const nothing = async (): Promise<void> => undefined;
   const ground = { host, logs, fetch: nothing, clear: nothing };
-  const begun = await restoreGroup(ground, source, request);
+  const begun = await restoreGroupFromStore(ground, source, request);
   const { index, data } = made!.snapshot!;
   const { state } = JSON.parse(String(data)) as { state: unknown };
   const group = newGroup(KernelLogStateMachine.from(state), index);

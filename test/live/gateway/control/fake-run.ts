@@ -1,6 +1,6 @@
 import { planUndo } from '../../../../live/agent/undo/plan.ts';
 import { findTarget } from '../../../../live/agent/undo/target.ts';
-import { JOB_SESSION } from '../../../../live/protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../../../live/protocol/api/job-types.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { Delta, EndEntry, StartEntry } from '../../../../live/protocol/log/entries.ts';
@@ -78,7 +78,7 @@ export function runCell(
     for (let line = 0; line < Number(argument); line++)
       say('stream', { name: 'stdout', text: `${line}\n` });
   if (word === 'slow') setTimeout(() => end(false), Number(argument));
-  else if (word !== 'hang' && submit.session !== JOB_SESSION)
+  else if (word !== 'hang' && submit.session !== JOB_SESSION_ID)
     setImmediate(() =>
       end(
         word === 'fail' || (word === 'undo' && group.log.history.head.code !== `spoil ${argument}`),

@@ -1,7 +1,7 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../../core/errors.ts';
-import { errorFromHttpResponse } from '../../../../live/client/failures.ts';
+import { errorFromHttpResponse } from '../../../../live/client/http-errors.ts';
 import { toHttpError } from '../../../../live/gateway/http/responses.ts';
 import { HostShortageError } from '../../../../live/protocol/api/host-shortage.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
-import { gpuTypeText, matchingGpus } from '../../../../core/state/gpu-types.ts';
+import { gpuBitsMatchingType, gpuTypeText } from '../../../../core/state/gpu-type-matching.ts';
 import { SpareHostProvisioner } from '../../../../live/gateway/control/hosts/spare-host-provisioner.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
@@ -177,7 +177,7 @@ test('only whole parts of a name match', () => {
   const gpuModels = ['NVIDIA L40S', 'NVIDIA A100-SXM4-80GB', 'NVIDIA GeForce RTX 4090'];
   const expected = { L4: 0, A10: 0, l40s: 1, 'A100 SXM4': 2, rtx4090: 4, nvidia: 7, '-': 0 };
   for (const [type, bits] of Object.entries(expected))
-    assert.is(matchingGpus({ gpuModels }, type), bits, type);
+    assert.is(gpuBitsMatchingType({ gpuModels }, type), bits, type);
 });
 
 test('notices name a type and the largest size in words', () => {

@@ -1,6 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { readHints, type SchedulingHints } from '../../../../live/gateway/control/kernels/hints.ts';
+import {
+  parseSchedulingHints,
+  type SchedulingHints,
+} from '../../../../live/gateway/control/kernels/hints.ts';
 
 const READ: [string, Omit<SchedulingHints, 'notes'>][] = [
   ['x = 1', {}],
@@ -35,7 +38,8 @@ const READ: [string, Omit<SchedulingHints, 'notes'>][] = [
 ];
 
 test('hints are read above and below cell magics, and nothing else is taken for one', () => {
-  for (const [code, wanted] of READ) assert.equal(readHints(code), { ...wanted, notes: [] }, code);
+  for (const [code, wanted] of READ)
+    assert.equal(parseSchedulingHints(code), { ...wanted, notes: [] }, code);
 });
 
 const NAMED: [string, string][] = [
@@ -53,20 +57,20 @@ const NAMED: [string, string][] = [
 
 test('a hint that is nearly right is named, and has no effect', () => {
   for (const [code, wanted] of NAMED) {
-    const { notes, ...rest } = readHints(code);
+    const { notes, ...rest } = parseSchedulingHints(code);
     assert.equal([rest, notes.length], [{}, 1], code);
     assert.match(notes[0]!, wanted);
   }
-  const { gpus, notes } = readHints('%%gpus 1.5\nx');
+  const { gpus, notes } = parseSchedulingHints('%%gpus 1.5\nx');
   assert.is(gpus, 2);
   assert.match(notes[0]!, 'rounded up to 2');
-  assert.is(readHints('# nbos: no\n'.repeat(1000)).notes.length, 3);
+  assert.is(parseSchedulingHints('# nbos: no\n'.repeat(1000)).notes.length, 3);
 });
 
 test('a magic that cannot be read refuses its cell', () => {
   const codes = ['%gpus {n}', '%gpus -1', '%gpus 1/0', '%gpus 1 2', '%gpus 1 background'];
   for (const code of [...codes, 'if x:\n  %gpus 2', '%%gpus\nx', '%%gpus all\nx', 'x\n%%gpus 1']) {
-    const { refusal, notebookGpus } = readHints(code);
+    const { refusal, notebookGpus } = parseSchedulingHints(code);
     assert.match(refusal ?? '', /^"%%?gpus/, code);
     assert.is(notebookGpus, undefined);
   }

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import { annotationOf } from '../../../../live/protocol/log/entries.ts';
+import { metaUpdateEntryOf } from '../../../../live/protocol/log/entries.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';
 import {
   archive,
@@ -156,7 +156,7 @@ scenario(
   'a rename that is committed late does not undo a shutdown',
   {},
   async ({ kit, agents, id, kernel }) => {
-    const late = annotationOf({ ...kernel.meta, name: 'b' });
+    const late = metaUpdateEntryOf({ ...kernel.meta, name: 'b' });
     await kit.controlPlane.kernels.remove(id);
     agents.apply(id, late);
     const { log } = agents.groups.get(id)!;
@@ -170,7 +170,7 @@ scenario(
   {},
   async ({ kit, agents, id, kernel }) => {
     await kit.controlPlane.kernels.annotate(id, { path: 'a.ipynb', name: 'a', type: '', id: 's' });
-    const late = annotationOf({ ...kernel.meta, name: 'b' });
+    const late = metaUpdateEntryOf({ ...kernel.meta, name: 'b' });
     await kit.controlPlane.kernels.remove(id);
     kit.controlPlane.close();
     kit.controlPlane = controlPlaneOver(agents, { locate: locateNowhere });

@@ -2,7 +2,10 @@ import * as assert from 'uvu/assert';
 import { clusterUsage } from '../../../../core/gpus/usage.ts';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
 import { driverProblem, hostStatus } from '../../../../live/gateway/control/hosts/status.ts';
-import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../../live/protocol/api/notebook-status.ts';
+import {
+  NOTEBOOK_REPLY_MSG_TYPE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+} from '../../../../live/protocol/api/notebook-status.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -71,8 +74,8 @@ test('clusterUsage lists a waiting cell with all the GPU memory that it needs', 
 
 test('the JupyterLab toolbar shows that a cell waits for GPU memory', async () => {
   const { client } = await crowded();
-  const asked = client.ask(NOTEBOOK_REQUEST, {}, {}, 'control');
-  assert.is((await client.reply(asked, NOTEBOOK_REPLY))['waitsForMemory'], true);
+  const asked = client.ask(NOTEBOOK_REQUEST_MSG_TYPE, {}, {}, 'control');
+  assert.is((await client.reply(asked, NOTEBOOK_REPLY_MSG_TYPE))['waitsForMemory'], true);
 });
 
 test('a cell that its host hands back shows "started after" once, before its output', async () => {

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { chooseEvictions } from '../../../../live/gateway/control/hosts/memory-plan.ts';
+import { chooseEvictions } from '../../../../live/gateway/control/hosts/memory-eviction.ts';
 import { hostStatus } from '../../../../live/gateway/control/hosts/status.ts';
-import type { StateReport } from '../../../../live/protocol/wire/messages.ts';
+import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -74,7 +74,7 @@ function scenario(name: string, options: KitOptions, body: () => Promise<void>):
   );
 }
 
-async function notebook(idleMinutes: number, report: Partial<StateReport> = {}) {
+async function notebook(idleMinutes: number, report: Partial<SavedStateReport> = {}) {
   const id = await create(kit);
   const kernel = kit.controlPlane.table.get(id)!;
   const client = new Client('s').attach(kit.controlPlane, id);
@@ -85,7 +85,7 @@ async function notebook(idleMinutes: number, report: Partial<StateReport> = {}) 
     const types = ['stream', 'display_data', 'update_display_data'];
     return JSON.stringify(types.map((type) => client.of(cell, type)));
   };
-  const notify = (state: Partial<StateReport>): void => {
+  const notify = (state: Partial<SavedStateReport>): void => {
     const notice = { t: 'kernel-state' as const, kernel: id, savedMs: 0, stateBytes: 1 };
     const host = kernel.members.get(kernel.executor)!.host;
     kit.controlPlane.notice(host, { ...notice, unreplicated: [], pinned: [], ...state }, []);

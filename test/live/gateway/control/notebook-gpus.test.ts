@@ -4,7 +4,10 @@ import { fairPolicy } from '../../../../core/policies/fair.ts';
 import { notebookosPolicy } from '../../../../core/policies/notebookos.ts';
 import { reservationPolicy } from '../../../../core/policies/reservation.ts';
 import type { NotebookStatus } from '../../../../live/protocol/api/notebook-status.ts';
-import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../../live/protocol/api/notebook-status.ts';
+import {
+  NOTEBOOK_REPLY_MSG_TYPE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
+} from '../../../../live/protocol/api/notebook-status.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -35,8 +38,8 @@ async function notebook(options?: KitOptions) {
 
 async function ask(client: Client, request: object = {}) {
   const reply = await client.reply(
-    client.ask(NOTEBOOK_REQUEST, request, {}, 'control'),
-    NOTEBOOK_REPLY,
+    client.ask(NOTEBOOK_REQUEST_MSG_TYPE, request, {}, 'control'),
+    NOTEBOOK_REPLY_MSG_TYPE,
   );
   return reply as unknown as NotebookStatus & { status: string; evalue?: string };
 }

@@ -2,7 +2,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { createNotebookLocator } from '../../../../live/gateway/control/kernels/notebook.ts';
+import { createNotebookLocator } from '../../../../live/gateway/control/kernels/notebook-locator.ts';
 import { inFolder } from '../../../cli/nbos.ts';
 
 test("VS Code's kernel starts beside the user's only notebook of that name", () =>

@@ -4,7 +4,7 @@ import {
   noteForNotice,
   PendingNotices,
 } from '../../../../live/gateway/control/kernels/pending-notices.ts';
-import { noteContent } from '../../../../live/protocol/jupyter/user-notes.ts';
+import { stderrNoteContent } from '../../../../live/protocol/jupyter/user-notes.ts';
 
 function noticesOnReopening(unsaved: string): string {
   const notices = new PendingNotices();
@@ -12,7 +12,7 @@ function noticesOnReopening(unsaved: string): string {
   notices.add({ kind: 'reopened', isByName: false });
   notices.cellStarts({ member: 2 }, false);
   return [...notices.take(), ...notices.takeLosses()]
-    .map((each) => noteContent(noteForNotice(each).text).text)
+    .map((each) => stderrNoteContent(noteForNotice(each).text).text)
     .join('');
 }
 

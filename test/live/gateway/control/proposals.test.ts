@@ -1,9 +1,9 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LogProposalQueue } from '../../../../live/gateway/control/cells/proposals.ts';
+import type { AgentConnections } from '../../../../live/gateway/control/agent-connections.ts';
+import { LogProposalQueue } from '../../../../live/gateway/control/cells/log-proposal-queue.ts';
 import type { LiveKernel } from '../../../../live/gateway/control/kernels/kernel.ts';
-import type { AgentConnections } from '../../../../live/gateway/control/links.ts';
 import { GATEWAY_LIMITS } from '../../../../live/gateway/limits.ts';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
 import type { GatewayRequest } from '../../../../live/protocol/wire/messages.ts';

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { needsHost } from '../../../../live/gateway/control/hosts/shortage.ts';
+import { kernelDependsOnHost } from '../../../../live/gateway/control/hosts/host-shortage.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -88,12 +88,12 @@ test('a host that is only down keeps its vote, and then the others are needed', 
   await open(3);
   const [, standby, down] = hostsOfKernel();
   const { hosts, table } = kit.controlPlane;
-  assert.not(needsHost(hosts, table.get(kernel)!, standby));
+  assert.not(kernelDependsOnHost(hosts, table.get(kernel)!, standby));
   kit.agents.kill(down);
   await pause(120_000);
   assert.is(voters().length, 3);
-  assert.ok(needsHost(hosts, table.get(kernel)!, standby));
-  assert.not(needsHost(hosts, table.get(kernel)!, down));
+  assert.ok(kernelDependsOnHost(hosts, table.get(kernel)!, standby));
+  assert.not(kernelDependsOnHost(hosts, table.get(kernel)!, down));
 });
 
 test('the next gateway shrinks the kernel, although it does not know the retired host', async () => {

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
 import type { LiveKernel } from '../../../../live/gateway/control/kernels/kernel.ts';
-import { kernelFromReport } from '../../../../live/gateway/control/kernels/reports.ts';
+import { kernelFromReport } from '../../../../live/gateway/control/kernels/recovery-from-reports.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import { Client, create, type Kit, startKit, stopKit, until } from './control-plane-kit.ts';
 

@@ -2,7 +2,7 @@ import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import { waitMetrics } from '../../../../live/gateway/record/wait-metrics.ts';
+import { registerPendingCellMetrics } from '../../../../live/gateway/record/wait-metrics.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';
 import {
   archive,
@@ -85,7 +85,7 @@ for (const replicas of [1, 3])
       kit = startKit({ hosts: replicas, config: { replicas }, limits: SOON });
       const { agents, controlPlane } = kit;
       const registry = new Registry();
-      waitMetrics(registry, controlPlane.table);
+      registerPendingCellMetrics(registry, controlPlane.table);
       const id = await create(kit);
       const client = new Client('s').attach(controlPlane, id);
       await client.reply(client.run('print 1'));

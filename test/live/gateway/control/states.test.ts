@@ -1,27 +1,27 @@
 import * as assert from 'uvu/assert';
 import { sharedPolicy } from '../../../../core/policies/shared.ts';
 import {
-  eventLine,
+  buildJournalEventLine,
   JOURNAL_VERSION,
   type JournalLine,
   type JournalStart,
 } from '../../../../core/record/journal.ts';
 import { historyOfJournalPart } from '../../../../core/record/journal-history.ts';
 import { notebookStateText, outcomeText } from '../../../../core/status/state-labels.ts';
-import { Admin } from '../../../../live/gateway/admin.ts';
+import { GatewayAdmin } from '../../../../live/gateway/admin.ts';
 import { JournalChunkReader } from '../../../../live/gateway/record/journal-files.ts';
 import { KernelFactsRecorder } from '../../../../live/gateway/record/kernel-facts.ts';
 import {
-  NOTEBOOK_REPLY,
-  NOTEBOOK_REQUEST,
+  NOTEBOOK_REPLY_MSG_TYPE,
+  NOTEBOOK_REQUEST_MSG_TYPE,
   type NotebookStatus,
 } from '../../../../live/protocol/api/notebook-status.ts';
 import { activityLinesOf } from '../../../../web/activity-log.ts';
 import { cellWaitAndOutcomeText } from '../../../../web/display-text.ts';
+import { notebookRows } from '../../../../web/host-and-notebook-rows.ts';
 import { statusButtonSegments, statusDotKind } from '../../../../web/lab/status-text.ts';
 import { recordedJournalPart, replayedJournalPart } from '../../../../web/model/journal-part.ts';
-import type { DashboardView } from '../../../../web/model/view.ts';
-import { notebookRows } from '../../../../web/rows.ts';
+import type { DashboardView } from '../../../../web/model/view-types.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -55,7 +55,9 @@ function start(options: KitOptions = ONE_GPU): void {
       void lines.push({ t: 'kernel', user, ...known } as JournalLine);
     const recorder = new KernelFactsRecorder({ loop, table, states, journal: { kernel } });
     return {
-      observers: [(event, effects) => void lines.push(structuredClone(eventLine(event, effects)))],
+      observers: [
+        (event, effects) => void lines.push(structuredClone(buildJournalEventLine(event, effects))),
+      ],
       named: (named) => {
         const { id, session, meta } = named;
         lines.push({ t: 'session', session, kernel: id, user, path: meta.path, name: meta.name });
@@ -92,9 +94,9 @@ function activity(view = replayed()): string[] {
     .reverse();
 }
 
-function admin(): Admin {
+function admin(): GatewayAdmin {
   const { controlPlane, agents } = kit;
-  return new Admin({
+  return new GatewayAdmin({
     controlPlane,
     links: agents.links,
     policyName: '',
@@ -119,8 +121,8 @@ async function open(path: string): Promise<{ id: string; client: Client }> {
 }
 
 async function toolbar(client: Client): Promise<NotebookStatus> {
-  const asked = client.ask(NOTEBOOK_REQUEST, {}, {}, 'control');
-  return (await client.reply(asked, NOTEBOOK_REPLY)) as unknown as NotebookStatus;
+  const asked = client.ask(NOTEBOOK_REQUEST_MSG_TYPE, {}, {}, 'control');
+  return (await client.reply(asked, NOTEBOOK_REPLY_MSG_TYPE)) as unknown as NotebookStatus;
 }
 
 /** The states of all rows, once the present and the past agree on them. */

@@ -1,8 +1,8 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostRegistry } from '../../../../live/gateway/control/hosts/hosts.ts';
-import type { AgentConnections } from '../../../../live/gateway/control/links.ts';
+import type { AgentConnections } from '../../../../live/gateway/control/agent-connections.ts';
+import { HostRegistry } from '../../../../live/gateway/control/hosts/host-registry.ts';
 import type { SchedulerLoop } from '../../../../live/gateway/control/scheduler-loop.ts';
 import { GATEWAY_LIMITS } from '../../../../live/gateway/limits.ts';
 import type { AgentHello } from '../../../../live/protocol/wire/messages.ts';

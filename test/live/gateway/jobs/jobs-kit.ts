@@ -1,6 +1,6 @@
 import { pino } from 'pino';
 import type { ControlPlane } from '../../../../live/gateway/control/control-plane.ts';
-import { JobControl } from '../../../../live/gateway/jobs/jobs.ts';
+import { JobControl } from '../../../../live/gateway/jobs/job-control.ts';
 import type { JobsFile } from '../../../../live/gateway/jobs/store.ts';
 import { locateNowhere, pause } from '../control/control-plane-kit.ts';
 

@@ -8,18 +8,18 @@ import { batchFcfsPolicy } from '../../../../core/policies/batch-fcfs.ts';
 import { fairPolicy } from '../../../../core/policies/fair.ts';
 import { notebookosPolicy } from '../../../../core/policies/notebookos.ts';
 import { reservationPolicy } from '../../../../core/policies/reservation.ts';
-import { jobsForRestore } from '../../../../live/gateway/backup.ts';
+import { holdJobsForRestore } from '../../../../live/gateway/backup.ts';
 import { SpareHostProvisioner } from '../../../../live/gateway/control/hosts/spare-host-provisioner.ts';
 import { requestHeaderOf } from '../../../../live/gateway/control/kernels/cell.ts';
 import type { HttpLimits } from '../../../../live/gateway/http/limits.ts';
-import type { JobRunner } from '../../../../live/gateway/jobs/job.ts';
-import type { JobControl } from '../../../../live/gateway/jobs/jobs.ts';
+import type { JobControl } from '../../../../live/gateway/jobs/job-control.ts';
+import type { JobRunner } from '../../../../live/gateway/jobs/job-runner.ts';
 import { JOB_REQUEST_SCHEMA, type JobRequest } from '../../../../live/gateway/jobs/record.ts';
 import { expiredJobs } from '../../../../live/gateway/jobs/retention.ts';
 import { jobRoutes } from '../../../../live/gateway/jobs/routes.ts';
 import { TerminalRelay } from '../../../../live/gateway/server/lab/terminal-relay.ts';
 import type { JobStatus } from '../../../../live/protocol/api/job-types.ts';
-import { streamNote } from '../../../../live/protocol/jupyter/user-notes.ts';
+import { buildStreamNote } from '../../../../live/protocol/jupyter/user-notes.ts';
 import { streamOutput } from '../../../support/stream-output.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
@@ -129,7 +129,7 @@ test("a job's log skips notes on lost outputs by their kind, and those of old ag
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   for (const message of [
-    streamNote('output-lost', 'in other words', parent, ''),
+    buildStreamNote('output-lost', 'in other words', parent, ''),
     streamOutput('nothing is lost here', parent, ''),
   ])
     kit.controlPlane.delivery.broadcast(kernel, message);
@@ -319,7 +319,7 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
     await submit(QUICK),
     await submit({ env: { A: 'b' } }),
   ];
-  const backup = jobsForRestore(disk.text).text;
+  const backup = holdJobsForRestore(disk.text).text;
   await started(all[1]!);
   await pause(100);
   disk.startFrom(backup);
@@ -343,7 +343,7 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
 test('a job from a backup is not shown as running before its host says so', async () => {
   start({ hosts: 1 });
   const before = await started(await submit({ command: ['exit', '0', '1000'] }));
-  const backup = jobsForRestore(disk.text).text;
+  const backup = holdJobsForRestore(disk.text).text;
   await ended(before);
   await until(() => [...kit.controlPlane.table].length === 0, 'its kernel is removed');
   disk.startFrom(backup);
@@ -358,7 +358,7 @@ for (const trouble of ['full disk', 'restore'])
   test(`after a ${trouble}, a job shows the run time of its command`, async () => {
     start({ hosts: 1 });
     const before = await submit({ command: ['exit', '0', '30000'] });
-    const backup = jobsForRestore(disk.text).text;
+    const backup = holdJobsForRestore(disk.text).text;
     await started(before);
     disk.isFull = trouble === 'full disk';
     await pause(disk.isFull ? 50_000 : 20_000);
@@ -375,7 +375,7 @@ test('a held job gives back the GPUs that its old cell gets after a restore', as
   const first = await started(await submit());
   await submit();
   await pause(100);
-  disk.startFrom(jobsForRestore(disk.text).text);
+  disk.startFrom(holdJobsForRestore(disk.text).text);
   kit.agents.end(first.record.kernel);
   restart();
   await until(() => kit.agents.commands.length === 2, 'the old cell runs');
@@ -573,7 +573,12 @@ test("a job's notes speak of the job, and keep the user's own words", async () =
     noted += Buffer.from(bytes).toString();
   };
   const kernel = kernelOf(job)!;
-  const note = streamNote('kernel', 'no /data/the cell.  2', requestHeaderOf(kernel.running!), '');
+  const note = buildStreamNote(
+    'kernel',
+    'no /data/the cell.  2',
+    requestHeaderOf(kernel.running!),
+    '',
+  );
   kit.controlPlane.delivery.broadcast(kernel, note);
   await ended(job);
   assert.match(

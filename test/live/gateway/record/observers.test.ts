@@ -1,6 +1,6 @@
 import { Registry } from 'prom-client';
 import * as assert from 'uvu/assert';
-import { gatewayMetrics } from '../../../../live/gateway/record/metrics.ts';
+import { registerGatewayMetrics } from '../../../../live/gateway/record/metrics.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,
@@ -32,7 +32,7 @@ test('metrics show what agents report, in base units', async () => {
   const kernel = await create(kit);
   const registry = new Registry();
   const { loop, table, hosts } = controlPlane;
-  const metrics = gatewayMetrics({ registry, loop, table, hosts, refused: () => 0 });
+  const metrics = registerGatewayMetrics({ registry, loop, table, hosts, refused: () => 0 });
   const vitals = { diskFreeBytes: 5, syncMs: 250, loopLateMs: 40, memoryBytes: 7, stopped: 2 };
   controlPlane.notice('h1', { t: 'agent-beat', at: 0, positions: [], vitals }, []);
   controlPlane.notice('h1', { t: 'lost-quorum', kernel, member: 1 }, []);
@@ -55,7 +55,7 @@ test('an idle kernel that has lost most of its hosts is counted before anybody u
   const kernel = table.get(await create(kit))!;
   await until(() => [...kernel.members.values()].every(({ joined }) => joined), 'all have joined');
   const registry = new Registry();
-  gatewayMetrics({ registry, loop, table, hosts, refused: () => 0 }).end();
+  registerGatewayMetrics({ registry, loop, table, hosts, refused: () => 0 }).end();
   for (const [count, host] of ['h2', 'h3'].entries()) {
     kit.agents.kill(host);
     await until(() => !hosts.isUp(host), 'the host is lost');

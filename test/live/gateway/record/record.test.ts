@@ -21,9 +21,9 @@ import type {
   ControlPlaneObservers,
 } from '../../../../live/gateway/control/control-plane.ts';
 import { type JournalLimits, JournalRecorder } from '../../../../live/gateway/record/journal.ts';
-import { gatewayMetrics } from '../../../../live/gateway/record/metrics.ts';
+import { registerGatewayMetrics } from '../../../../live/gateway/record/metrics.ts';
 import { RunReportWriter } from '../../../../live/gateway/record/run-report-writer.ts';
-import { recordedWork } from '../../../../sim/recorded/work.ts';
+import { mergeRecordings } from '../../../../sim/recorded/merge-recordings.ts';
 import { readReport, readRun } from '../../../../traces/runs/run-folder.ts';
 import {
   Client,
@@ -67,7 +67,7 @@ function witnessOf(controlPlane: ControlPlane): Partial<ControlPlaneObservers> {
   const { core, epochMs } = loop;
   journal = new JournalRecorder({ folder, policy: 'notebookos', core, epochMs, log, limits });
   record = new RunReportWriter({ folder, policy: 'notebookos', version: '0', loop, log });
-  const { observe, end } = gatewayMetrics({
+  const { observe, end } = registerGatewayMetrics({
     registry: metrics,
     loop,
     table,
@@ -160,7 +160,7 @@ test('what users did is found in all parts together, each cell once', async () =
   const kernel = await work();
   const lines = await linesOf(journal);
   const text = lines.map((line) => JSON.stringify(line)).join('\n');
-  const { sessions } = recordedWork(
+  const { sessions } = mergeRecordings(
     (await parseJournal(`${text}\n`, 'journal')).map(journalPartHistory),
   );
   const [session] = sessions.values();

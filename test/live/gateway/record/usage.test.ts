@@ -12,7 +12,7 @@ import {
   applySharedFiles,
   readSharedFiles,
 } from '../../../../live/gateway/leadership/shared-state.ts';
-import { usageCounter } from '../../../../live/gateway/record/usage-metrics.ts';
+import { registerGpuSecondsCounter } from '../../../../live/gateway/record/usage-metrics.ts';
 import { refuses, works } from '../../../cli/live/run-here.ts';
 import { Client, create, startKit, stopKit, until } from '../control/control-plane-kit.ts';
 import { served } from '../server/http-server.ts';
@@ -81,7 +81,11 @@ test('the week of an earlier version is taken over, and a cell counts while it r
   try {
     const { controlPlane } = kit;
     const registry = new Registry();
-    usageCounter(registry, controlPlane.table, () => controlPlane.quotas.history().sinceStart);
+    registerGpuSecondsCounter(
+      registry,
+      controlPlane.table,
+      () => controlPlane.quotas.history().sinceStart,
+    );
     const id = await create(kit, { KERNEL_GPUS: '1' });
     assert.match(await registry.metrics(), 'counter\nnbos_user_gpu_seconds_total{user="ann"} 0\n');
     new Client('s').attach(controlPlane, id).run('hang');

@@ -9,7 +9,7 @@ import type { AdminService } from '../../../../live/gateway/admin.ts';
 import { headersForApp } from '../../../../live/gateway/server/apps/headers.ts';
 import { parseProxyTarget } from '../../../../live/gateway/server/apps/proxy-target.ts';
 import { findFreePort } from '../../../../live/protocol/wire/free-port.ts';
-import { LISTING_PORT } from '../../../../live/protocol/wire/port-forward.ts';
+import { LIST_PORTS_PSEUDO_PORT } from '../../../../live/protocol/wire/port-forward.ts';
 import { FakeAdmin, type Served, served } from './http-server.ts';
 
 type Headers = Record<string, string>;
@@ -33,7 +33,7 @@ function forwarder(): AdminService['forward'] {
   return async (_kernel, _user, step) => {
     if (step.step === 'open') {
       const stream =
-        step.port === LISTING_PORT
+        step.port === LIST_PORTS_PSEUDO_PORT
           ? Readable.from([Buffer.from(JSON.stringify(PORTS))])
           : connect((echo.address() as AddressInfo).port, '127.0.0.1');
       return {

@@ -7,13 +7,13 @@ import { Registry } from 'prom-client';
 import { NbosError } from '../../../../core/errors.ts';
 import type { AdminService, GatewayHealth } from '../../../../live/gateway/admin.ts';
 import type {
-  ClientHandle,
   ClientTransport,
   CreateKernelRequest,
+  KernelClientHandle,
   KernelModel,
   KernelService,
   SessionFields,
-} from '../../../../live/gateway/control/kernels/service.ts';
+} from '../../../../live/gateway/control/kernels/service-interface.ts';
 import { JournalChunkReader } from '../../../../live/gateway/record/journal-files.ts';
 import {
   type HttpOptions,
@@ -21,13 +21,13 @@ import {
   serveHttp,
 } from '../../../../live/gateway/server/api/serve.ts';
 import type { User } from '../../../../live/gateway/users/known-users.ts';
-import { openUsers, type Users } from '../../../../live/gateway/users/users.ts';
+import { openUserTokenStore, type UserTokenStore } from '../../../../live/gateway/users/users.ts';
 import type {
   HostStatus,
   QuotaChange,
   UserUsage,
 } from '../../../../live/protocol/api/admin-types.ts';
-import { QUOTAS } from '../../../../live/protocol/api/quotas.ts';
+import { QUOTA_DEFINITIONS } from '../../../../live/protocol/api/quotas.ts';
 import type { Channel, JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import { until } from '../control/control-plane-kit.ts';
 
@@ -120,7 +120,7 @@ export class FakeKernels implements KernelService {
     return this.of(kernel).fields;
   }
 
-  attach(kernel: string, client: ClientTransport): ClientHandle {
+  attach(kernel: string, client: ClientTransport): KernelClientHandle {
     const { clients } = this.of(kernel);
     clients.add(client);
     return {
@@ -219,7 +219,7 @@ export class FakeAdmin implements AdminService {
   usageOf(name: string): UserUsage {
     const none = { used: 0, most: 0 };
     const kernels = { used: 1, most: this.quotas.get(name)?.kernels ?? 9 };
-    const all = Object.fromEntries(Object.keys(QUOTAS).map((quota) => [quota, none]));
+    const all = Object.fromEntries(Object.keys(QUOTA_DEFINITIONS).map((quota) => [quota, none]));
     return { ...all, name, kernels, weight: 1, priority: 0 } as UserUsage;
   }
 
@@ -289,7 +289,7 @@ export interface Served {
   server: HttpServer;
   service: FakeKernels;
   admin: FakeAdmin;
-  users: Users;
+  users: UserTokenStore;
   token: string;
   registry: Registry;
   /** lines of the log */
@@ -309,7 +309,7 @@ export async function served(
   isShared = false,
 ): Promise<Served> {
   const folder = await mkdtemp(join(tmpdir(), 'nbos-http-'));
-  const { users, adminToken: token } = await openUsers(join(folder, 'keys'));
+  const { users, adminToken: token } = await openUserTokenStore(join(folder, 'keys'));
   const service = new FakeKernels();
   const admin = new FakeAdmin();
   const registry = new Registry();

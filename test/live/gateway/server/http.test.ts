@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { pathSecret } from '../../../../live/gateway/users/users.ts';
+import { pathSecretOfToken } from '../../../../live/gateway/users/users.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 import { fetched, type Served, served } from './http-server.ts';
 
@@ -22,8 +22,8 @@ test('every form of a token is accepted, nothing else is', async () => {
     assert.is(await statusOf('/api', bearing(form)), 200, form);
   assert.is(await statusOf(`/api?token=${token}`), 200);
   assert.is(await statusOf(`/api?TOKEN=${upper.token}`), 200);
-  assert.is(await statusOf(`/t/${pathSecret(token)}/api`), 200);
-  assert.is(await statusOf(`/t/${pathSecret(token)}/api/`), 200);
+  assert.is(await statusOf(`/t/${pathSecretOfToken(token)}/api`), 200);
+  assert.is(await statusOf(`/t/${pathSecretOfToken(token)}/api/`), 200);
   for (const form of ['', 'token', 'token wrong', `Basic ${token}`, `token ${token}x`])
     assert.is(await statusOf('/api', bearing(form)), 403, form);
   assert.is(await statusOf('/api'), 403);
@@ -101,7 +101,7 @@ test('kernels are made, shown, interrupted, restarted and removed', async () => 
 
 test('the front page explains how to connect, and contains no token', async () => {
   const { url } = http.server;
-  const secret = pathSecret(http.token);
+  const secret = pathSecretOfToken(http.token);
   const expected = { '': 403, [`/?token=${http.token}`]: 200, [`/t/${secret}/`]: 200 };
   for (const [address, status] of Object.entries(expected)) {
     const page = await fetched(url + address);
@@ -251,7 +251,7 @@ test('kernelspecs come with their resources, and nothing beside them', async () 
     assert.is((await http.ask(`/kernelspecs/python3/${path}`)).status, 404, path);
   assert.is((await http.ask('/api/kernelspecs/python3')).status, 200);
   assert.is((await http.ask('/api/kernelspecs/__proto__')).status, 404);
-  const secret = pathSecret(http.token);
+  const secret = pathSecretOfToken(http.token);
   const prefixed = await fetched(`${http.server.url}/t/${secret}/api/kernelspecs/python3`);
   assert.is(
     (await prefixed.json()).resources['logo-64x64'],
@@ -383,7 +383,7 @@ test('beyond the loopback TLS is a must, and a taken port is named', async () =>
 });
 
 test('secrets are not in the log, and requests are counted', async () => {
-  const secret = pathSecret(http.token);
+  const secret = pathSecretOfToken(http.token);
   await fetched(`${http.server.url}/t/${secret}/api`);
   await fetched(`${http.server.url}/api?token=${http.token}&a=1`);
   await fetched(`${http.server.url}/t/${'f'.repeat(40)}/api`);

@@ -5,9 +5,9 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { pageAfterLogin } from '../../../../live/gateway/http/lab-paths.ts';
-import { parseCourseLink } from '../../../../live/gateway/server/lab/course-link.ts';
-import { ServedJupyterLab } from '../../../../live/gateway/server/lab/lab.ts';
-import type { ClusterFile } from '../../../../live/site/cluster-file.ts';
+import { parseNbgitpullerLink } from '../../../../live/gateway/server/lab/nbgitpuller.ts';
+import { ServedJupyterLab } from '../../../../live/gateway/server/lab/served-jupyterlab.ts';
+import type { StoredClusterSettings } from '../../../../live/site/cluster-file.ts';
 import { jupyterLabSearchPaths } from '../../../../live/site/jupyterlab-paths.ts';
 import { served } from './http-server.ts';
 
@@ -30,7 +30,7 @@ const SITE = {
   python: join(top, 'kernels/bin/python'),
   jupyterlab: join(top, 'lab'),
   workspace: top,
-} as ClusterFile;
+} as StoredClusterSettings;
 
 test("the kernels' extensions come first, and those that cannot work are skipped aloud", async () => {
   put('lab', 'lab/static/index.html', '/main.1.js');
@@ -62,15 +62,18 @@ test("the kernels' extensions come first, and those that cannot work are skipped
 });
 
 test('a Python that users can write brings no extensions', () => {
-  assert.equal(jupyterLabSearchPaths({ ...SITE, docker: {} } as ClusterFile).extensions, []);
+  assert.equal(
+    jupyterLabSearchPaths({ ...SITE, docker: {} } as StoredClusterSettings).extensions,
+    [],
+  );
 });
 
 test('a course link names a repository and a visible folder of the user', () => {
   const repo = 'https://example.org/ml.git';
   const course = { repo, branch: '', folder: 'ml', opened: 'ml/1.ipynb' };
-  assert.equal(parseCourseLink({ repo, urlpath: 'lab/tree/ml/1.ipynb?autodecode' }), course);
-  assert.equal(parseCourseLink({ repo, subPath: '1.ipynb' }), course);
-  assert.is(parseCourseLink({ repo, urlpath: '//example.org' }).opened, 'ml/');
+  assert.equal(parseNbgitpullerLink({ repo, urlpath: 'lab/tree/ml/1.ipynb?autodecode' }), course);
+  assert.equal(parseNbgitpullerLink({ repo, subPath: '1.ipynb' }), course);
+  assert.is(parseNbgitpullerLink({ repo, urlpath: '//example.org' }).opened, 'ml/');
   const wrong = {
     repo: [
       '',
@@ -86,7 +89,7 @@ test('a course link names a repository and a visible folder of the user', () => 
   };
   for (const [name, values] of Object.entries(wrong))
     for (const value of values)
-      assert.throws(() => parseCourseLink({ repo, [name]: value }), /This link has/);
+      assert.throws(() => parseNbgitpullerLink({ repo, [name]: value }), /This link has/);
 });
 
 test('a login leads only to pages of the gateway, and without a token', () => {

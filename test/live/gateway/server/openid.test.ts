@@ -4,9 +4,9 @@ import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
-import { OPENID_SETTINGS_SCHEMA } from '../../../../live/gateway/server/openid/provider.ts';
+import { OPENID_SETTINGS_SCHEMA } from '../../../../live/gateway/server/openid/client.ts';
 import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
-import { SYSTEM_DIRECTORY } from '../../../../live/protocol/grants/user-directory.ts';
+import { NSS_USER_LOOKUP } from '../../../../live/protocol/grants/unix-user-lookup.ts';
 import { findFreePort } from '../../../../live/protocol/wire/free-port.ts';
 import { CLIENT, FakeProvider, type ProviderKind } from './fake-provider.ts';
 import { type Served, served } from './http-server.ts';
@@ -286,7 +286,7 @@ test('a session has an end, and a provider that is away lets nobody in', async (
 test('a sign-in brings its Unix account, and fails without one', async () => {
   const accounts = new UnixAccounts({
     settings: () => ACCOUNTS_SCHEMA.parse({ from: 'claims' }),
-    directory: SYSTEM_DIRECTORY,
+    directory: NSS_USER_LOOKUP,
     workspace: '/home',
     own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },
     file: { read: () => undefined, write: () => {} },

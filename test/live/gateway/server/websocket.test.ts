@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
 import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
-import { pathSecret } from '../../../../live/gateway/users/users.ts';
+import { pathSecretOfToken } from '../../../../live/gateway/users/users.ts';
 import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../../live/protocol/jupyter/websocket-legacy.ts';
@@ -125,7 +125,7 @@ test('a bad token, wrong host or unknown kernel is refused before the WebSocket 
   assert.is(await refused(connect(kernel, { headers: hers })), 404);
   const byQuery = await opened(connect(kernel, { headers: none, query: `?token=${token}` }));
   byQuery.close();
-  const prefix = `/t/${pathSecret(token)}`;
+  const prefix = `/t/${pathSecretOfToken(token)}`;
   const byPath = await opened(connect(kernel, { headers: none, prefix }));
   byPath.close();
 });

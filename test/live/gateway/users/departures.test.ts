@@ -8,13 +8,13 @@ import { createBackup, writeBackup } from '../../../../live/gateway/backup.ts';
 import { LiveKernel } from '../../../../live/gateway/control/kernels/kernel.ts';
 import { KernelLifecycleState } from '../../../../live/gateway/control/kernels/lifecycle-state.ts';
 import { KernelTable } from '../../../../live/gateway/control/kernels/table.ts';
-import { mergeDomainAliases } from '../../../../live/gateway/control/merge-aliases.ts';
+import { mergeDomainAliases } from '../../../../live/gateway/control/merge-user-aliases.ts';
 import { quotasFile } from '../../../../live/gateway/control/quotas.ts';
 import { UsageHistory } from '../../../../live/gateway/control/usage-history.ts';
 import { domainAliasOf } from '../../../../live/gateway/grants/accounts.ts';
-import { Secrets } from '../../../../live/gateway/grants/secrets.ts';
+import { UserSecretStore } from '../../../../live/gateway/grants/secrets.ts';
 import { HTTP_LIMITS } from '../../../../live/gateway/http/limits.ts';
-import { openUsers } from '../../../../live/gateway/users/users.ts';
+import { openUserTokenStore } from '../../../../live/gateway/users/users.ts';
 import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
 import { refuses, works } from '../../../cli/live/run-here.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
@@ -24,11 +24,11 @@ const test = suite('users who leave, and users with two names');
 const log = pino({ level: 'silent' });
 const [ANN, HEIR] = ['ann-1', 'ann-2'].map((id) => ({ issuer: 'https://id', client: 'c', id }));
 let data: string;
-let secrets: Secrets;
+let secrets: UserSecretStore;
 let http: Served;
 
-const secretsIn = (folder: string): Promise<Secrets> =>
-  Secrets.open(
+const secretsIn = (folder: string): Promise<UserSecretStore> =>
+  UserSecretStore.open(
     join(folder, 'gateway', 'secrets.json'),
     { publicKey: 'p', secretKey: 's' },
     HTTP_LIMITS,
@@ -140,7 +140,7 @@ test('NAME and NAME@domain are one user, unless the site gives them two accounts
     ['ann@lab.test', 'ann', 'cy@lab.test', '', '', '', ''],
   );
   const site = { twinOf: (name: string) => domainAliasOf(name, settings) };
-  const { users: all } = await openUsers(join(data, 'keys'), '', true, 10, site);
+  const { users: all } = await openUserTokenStore(join(data, 'keys'), '', true, 10, site);
   await all.vouched('ann@lab.test', false, 'openid', 1, ANN);
   assert.is((await all.add('ann', false)).name, 'ann@lab.test');
   assert.is((await all.vouched('ann', false, 'jupyterhub', 1)).user.id, 'ann@lab.test');
@@ -150,7 +150,7 @@ test('NAME and NAME@domain are one user, unless the site gives them two accounts
 
 test('two users of 0.2.0 on one account become one, with all that they had', async () => {
   const [keys, folder, long] = [join(data, 'keys'), join(data, 'gateway'), 'ann@lab.test'];
-  const before = (await openUsers(keys)).users;
+  const before = (await openUserTokenStore(keys)).users;
   const made = [await before.add('ann', false), await before.add(long, false)];
   await before.vouched(long, false, 'openid', 1);
   const { salt, tokens } = JSON.parse(readFileSync(join(keys, 'tokens.json'), 'utf8'));
@@ -168,7 +168,7 @@ test('two users of 0.2.0 on one account become one, with all that they had', asy
 
   const settings = ACCOUNTS_SCHEMA.parse({ domain: 'lab.test' });
   const open = () =>
-    openUsers(keys, '', true, 10, { twinOf: (name) => domainAliasOf(name, settings) });
+    openUserTokenStore(keys, '', true, 10, { twinOf: (name) => domainAliasOf(name, settings) });
   await mergeDomainAliases(folder, { ...(await open()), secrets, accounts: undefined }, log);
   const { users } = await open();
   assert.equal(users.twins(), []);
@@ -190,7 +190,7 @@ test('two users of 0.2.0 on one account become one, with all that they had', asy
 });
 
 test('a restore names its users and their missing secrets, and so do their kernels', async () => {
-  await (await openUsers(join(data, 'keys'))).users.add('ann', false);
+  await (await openUserTokenStore(join(data, 'keys'))).users.add('ann', false);
   await secrets.set('ann', 'HF_TOKEN', 'hf_value');
   await secrets.set('ann', 'FORMER', 'x');
   await secrets.remove('ann', 'FORMER');

@@ -5,7 +5,7 @@ import {
   CellOutputCollector,
   type NotebookOutput,
 } from '../../../../live/protocol/jupyter/output-collector.ts';
-import { TerminalText } from '../../../../live/protocol/jupyter/terminal-text.ts';
+import { TerminalTextBuffer } from '../../../../live/protocol/jupyter/terminal-text.ts';
 
 type Step = readonly [type: string, content: object];
 
@@ -75,7 +75,7 @@ test('a progress bar of a thousand steps is one line', () => {
 
 test('text is written over as on a terminal', () => {
   const shown = (...pieces: string[]): string => {
-    const text = new TerminalText();
+    const text = new TerminalTextBuffer();
     for (const piece of pieces) text.write(piece);
     return text.toString();
   };

@@ -1,7 +1,11 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { parseHeader, parseObject, readField } from '../../../../live/protocol/jupyter/fields.ts';
 import { buildMessage, encodeUtf8, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
+import {
+  parseHeader,
+  parseObject,
+  readField,
+} from '../../../../live/protocol/jupyter/json-fields.ts';
 import {
   parseZmqFrames,
   signatureOf,

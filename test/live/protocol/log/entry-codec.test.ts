@@ -2,7 +2,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
 import { encodeEntry, parseEntry } from '../../../../live/protocol/log/entry-codec.ts';
-import { isEntry } from '../../../../live/protocol/log/entry-shapes.ts';
+import { isEntry } from '../../../../live/protocol/log/entry-validation.ts';
 import { unitOf } from '../../agent/replica/fake-python.ts';
 import { META, startOf, submitOf } from '../../agent/replica/world.ts';
 

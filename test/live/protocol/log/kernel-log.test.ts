@@ -9,8 +9,8 @@ import type {
 } from '../../../../live/protocol/log/entries.ts';
 import {
   KernelLogStateMachine,
-  MAX_DECIDED_CELLS,
   MAX_RECENT_REQUESTS,
+  MAX_REMEMBERED_ENDED_CELLS,
 } from '../../../../live/protocol/log/kernel-log.ts';
 import { unitOf } from '../../agent/replica/fake-python.ts';
 import { META, submitOf } from '../../agent/replica/world.ts';
@@ -158,7 +158,7 @@ test('the log state keeps a bounded number of recent requests and decided cells'
   for (let cell = 0; cell < MAX_RECENT_REQUESTS + 10; cell++) fed.cell(cell, cell + 1);
   const state = fed.log.state();
   assert.is(state.requests.length, MAX_RECENT_REQUESTS);
-  assert.is(state.decided.length, MAX_DECIDED_CELLS);
+  assert.is(state.decided.length, MAX_REMEMBERED_ENDED_CELLS);
   assert.is(fed.log.open.size, 0);
 });
 

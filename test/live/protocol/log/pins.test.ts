@@ -1,17 +1,17 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { savingStatus } from '../../../../live/protocol/api/saving-status.ts';
-import { hibernationLosses } from '../../../../live/protocol/log/losses.ts';
 import {
   caveatsOf,
   isPinned,
-  keepLevelOf,
+  maxPinKeepLevel,
   pinsOf,
   unsavedCellsText,
   unsavedStateText,
   variablesWithAutograd,
 } from '../../../../live/protocol/log/process-pins.ts';
-import type { StateReport } from '../../../../live/protocol/wire/messages.ts';
+import { hibernationLossSentences } from '../../../../live/protocol/log/state-loss-texts.ts';
+import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
 
 const GRAPH = 'graph of a tensor: backward() works only in the process that computed it';
 
@@ -38,9 +38,9 @@ test('caveats do not pin a kernel, but raise its keep level', () => {
     pinKinds: ['graph', 'opaque', 'changed'],
     unreplicated: [{ name: 'loss', reason: 'graph' }],
   };
-  assert.equal([unsavedStateText(state), isPinned(state), keepLevelOf(state)], ['', false, 2]);
+  assert.equal([unsavedStateText(state), isPinned(state), maxPinKeepLevel(state)], ['', false, 2]);
   assert.equal(caveatsOf(state), ['model.py has changed', 'loss: graph', 'mol: untested']);
-  const levelOf = (kind: string) => keepLevelOf({ pinned: ['x'], pinKinds: [kind] });
+  const levelOf = (kind: string) => maxPinKeepLevel({ pinned: ['x'], pinKinds: [kind] });
   assert.equal(['lag', 'graph', 'opaque'].map(levelOf), [0, 1, 1]);
   const writes = { pinned: ['db writes at its import'], pinKinds: ['import'], unreplicated: [] };
   assert.equal([unsavedStateText(writes), isPinned(writes)], [writes.pinned[0], true]);
@@ -67,7 +67,7 @@ test('pins that release 0.2 wrote get their kinds', () => {
 });
 
 test('only verified variables count as saved, and the worst state wins', () => {
-  const stateOf = (fields: Partial<StateReport>, language = 'python') =>
+  const stateOf = (fields: Partial<SavedStateReport>, language = 'python') =>
     savingStatus(language, { unreplicated: [], pinned: [], stateBytes: 1, ...fields }).state;
   const pinnedBy = (...pinKinds: string[]) =>
     stateOf({ pinned: pinKinds, pinKinds, verification: 'passed' });
@@ -89,7 +89,7 @@ test('a module that waits for its import is not called lost in hibernation', () 
     pinKinds: ['import', 'activity'],
     unreplicated: [],
   };
-  assert.equal(hibernationLosses(state), ['Lost in hibernation: a thread runs.']);
+  assert.equal(hibernationLossSentences(state), ['Lost in hibernation: a thread runs.']);
 });
 
 test.run();

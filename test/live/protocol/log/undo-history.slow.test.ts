@@ -8,7 +8,7 @@ import { fileBlobsOf } from '../../../../live/protocol/log/delta.ts';
 import type { Delta, StateUnit, SubmitEntry } from '../../../../live/protocol/log/entries.ts';
 import { historyCommandOf } from '../../../../live/protocol/log/history-command.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
-import { allUnits } from '../../../../live/protocol/log/undo-history-format.ts';
+import { currentAndHistoryUnits } from '../../../../live/protocol/log/undo-history-format.ts';
 import { FIRST_SEED, seedCount } from '../../../support/seeds.ts';
 import { append, beginCell, NO_CHANGE, ROOMY } from './logged-cells.ts';
 
@@ -90,7 +90,7 @@ async function randomLife(seed: number): Promise<number> {
     assert.is(named.length, Number(copies.has('n0')) + Number(copies.has('n1')));
     const needed = new Set([now, ...kept].flatMap(Object.values));
     assert.equal(
-      new Set(fileBlobsOf(allUnits(log.state())).map(({ hash }) => Number(hash))),
+      new Set(fileBlobsOf(currentAndHistoryUnits(log.state())).map(({ hash }) => Number(hash))),
       needed,
     );
     assert.is(bytes, 10 * (needed.size - new Set(Object.values(now)).size));

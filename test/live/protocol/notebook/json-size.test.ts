@@ -1,7 +1,10 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { checkParsable, measureJson } from '../../../../live/protocol/notebook/json-size.ts';
+import {
+  assertJsonSafeToParse,
+  measureJson,
+} from '../../../../live/protocol/notebook/json-size.ts';
 import { splitIntoLines } from '../../../../live/protocol/notebook/model.ts';
 import { FIRST_SEED } from '../../../support/seeds.ts';
 
@@ -16,8 +19,8 @@ test('measureJson never underestimates the indented text', () => {
   fc.assert(property, { seed: FIRST_SEED, numRuns: 500 });
 });
 
-test('checkParsable refuses deep nesting and millions of objects, but not their like in a text', () => {
-  const check = (json: string) => () => checkParsable(Buffer.from(json));
+test('assertJsonSafeToParse refuses deep nesting and millions of objects, but not their like in a text', () => {
+  const check = (json: string) => () => assertJsonSafeToParse(Buffer.from(json));
   for (const json of ['['.repeat(501), `[${'{},'.repeat(3_000_000)}{}]`]) {
     assert.throws(check(json), /nested 501 levels|too many/);
     assert.not.throws(check(JSON.stringify(`"${json}`)));

@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dealer } from 'zeromq';
-import { LinkFaults } from '../../../../live/agent/links/faults.ts';
+import { LinkFaultInjector } from '../../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../../live/agent/links/gateway-link.ts';
 import {
   AllowList,
@@ -14,7 +14,7 @@ import {
   type KeyPair,
   loadOrCreateKeyPair,
   newKeyPair,
-  publicKeyOf,
+  readPublicKey,
   revokeKey,
 } from '../../../../live/protocol/keys/keys.ts';
 import { AgentLinks } from '../../../../live/protocol/wire/agent-links.ts';
@@ -127,13 +127,13 @@ function agent(
 test('keys are made once, kept to their owner, and read back', async () => {
   const again = await loadOrCreateKeyPair(folder, 'gateway');
   assert.equal(again, gatewayKeys);
-  assert.is(await publicKeyOf(folder, 'gateway'), gatewayKeys.publicKey);
+  assert.is(await readPublicKey(folder, 'gateway'), gatewayKeys.publicKey);
   assert.is((await stat(join(folder, 'gateway.key'))).mode & 0o777, 0o600);
   const made = await Promise.all(
     Array.from({ length: 8 }, () => loadOrCreateKeyPair(folder, 'raced')),
   );
   assert.is(new Set(made.map(({ publicKey }) => publicKey)).size, 1);
-  const missing = await publicKeyOf(folder, 'nobody').catch((error) => error);
+  const missing = await readPublicKey(folder, 'nobody').catch((error) => error);
   assert.is(missing.code, 'key-invalid');
 });
 
@@ -464,7 +464,7 @@ bothWays('an answer is batched with pending notices, except to an older gateway'
     heldNotices: 10,
     heldBytes: 10,
     outputWindowBytes: 10,
-    faults: new LinkFaults(() => undefined),
+    faults: new LinkFaultInjector(() => undefined),
     hello: () => hello('h1'),
     onMessage: (request) => void respond(request),
   });

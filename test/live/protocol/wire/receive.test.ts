@@ -1,7 +1,7 @@
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { LINK_SLICE_MS, receiveAll } from '../../../../live/protocol/wire/receive.ts';
+import { LINK_SLICE_MS, runReceiveLoop } from '../../../../live/protocol/wire/receive-loop.ts';
 
 /** Turns of the loop for 200 messages of 1 ms each, on a pretended clock. */
 async function iterationsFor(otherWorkMs: number, maxSliceMs?: number): Promise<number> {
@@ -17,7 +17,7 @@ async function iterationsFor(otherWorkMs: number, maxSliceMs?: number): Promise<
     for (let message = 0; message < 200; message++) yield [];
   }
   const take = (): void => void clockMs++;
-  await receiveAll(socket(), take, pino({ level: 'silent' }), () => false, maxSliceMs);
+  await runReceiveLoop(socket(), take, pino({ level: 'silent' }), () => false, maxSliceMs);
   clearImmediate(next);
   performance.now = now;
   return iterations;

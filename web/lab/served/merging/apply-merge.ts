@@ -1,6 +1,6 @@
 import type { MergedCell, MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
 import type { ContentsCell, ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
-import type { CellModel, NotebookModel } from './document.ts';
+import type { CellModel, NotebookModel } from './document-types.ts';
 
 type Change = (step: () => void) => void;
 

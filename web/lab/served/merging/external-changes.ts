@@ -1,8 +1,8 @@
 import { CONFLICT_TAG, type MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
 import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
-import type { Application, LabModules, NotebookPanel } from '../../jupyterlab.ts';
+import type { Application, LabModules, NotebookPanel } from '../../jupyterlab-types.ts';
 import { applyMerge } from './apply-merge.ts';
-import type { Contents, DocumentContext, FileModel } from './document.ts';
+import type { DocumentContext, FileModel, LabContentsService } from './document-types.ts';
 import { NotebookFileSync } from './notebook-file-sync.ts';
 import { RemovedCellsNotifier } from './removed-cells.ts';
 
@@ -13,8 +13,11 @@ const POLL_MS = 600;
  * that, so this wraps the two methods of its contents service through which it loads and saves.
  */
 export function mergeExternalChanges(lab: LabModules, app: Application): void {
-  const contents = app.serviceManager.contents as unknown as Contents;
-  const plain: Contents = { get: contents.get.bind(contents), save: contents.save.bind(contents) };
+  const contents = app.serviceManager.contents as unknown as LabContentsService;
+  const plain: LabContentsService = {
+    get: contents.get.bind(contents),
+    save: contents.save.bind(contents),
+  };
   const followed = new Map<object, NotebookFileSync>();
   const followedAt = (path: string): NotebookFileSync | undefined =>
     [...followed.values()].find(({ context }) => context.path === path);

@@ -9,7 +9,7 @@ import {
   fillMissingCellFields,
   notebookSchemaError,
 } from '../../../../live/protocol/notebook/model.ts';
-import type { Contents, DocumentContext, FileModel } from './document.ts';
+import type { DocumentContext, FileModel, LabContentsService } from './document-types.ts';
 
 /** How often a save is merged anew, because somebody else has saved meanwhile. */
 const MAX_SAVES = 20;
@@ -34,7 +34,7 @@ export type MergeDisplayCallback = (mine: ContentsNotebook, merged: MergedNotebo
 /** Keeps one open notebook in step with its file. */
 export class NotebookFileSync {
   readonly context: DocumentContext;
-  readonly #contents: Contents;
+  readonly #contents: LabContentsService;
   readonly #show: MergeDisplayCallback;
   readonly #queue = pLimit(1);
   /** the version of the file whose changes the page has; undefined until the page has loaded it */
@@ -45,7 +45,7 @@ export class NotebookFileSync {
   #mayOverwrite = false;
 
   /** `contents` is JupyterLab's own service, without merging. */
-  constructor(context: DocumentContext, contents: Contents, show: MergeDisplayCallback) {
+  constructor(context: DocumentContext, contents: LabContentsService, show: MergeDisplayCallback) {
     this.context = context;
     this.#contents = contents;
     this.#show = show;

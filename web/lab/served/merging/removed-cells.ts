@@ -1,8 +1,8 @@
 import { pluralize } from '../../../../core/text.ts';
 import type { MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
 import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
-import type { LabModules } from '../../jupyterlab.ts';
-import type { DocumentContext } from './document.ts';
+import type { LabModules } from '../../jupyterlab-types.ts';
+import type { DocumentContext } from './document-types.ts';
 
 /**
  * Offers to put back the cells that a change of the file removes from a tab. An editor that saves

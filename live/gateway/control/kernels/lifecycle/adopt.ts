@@ -18,6 +18,7 @@ import type { LifecycleEventOf } from './events.ts';
 import { outageGraceMs } from './host-outage.ts';
 import { removeSurplusReplicas } from './membership.ts';
 import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
+import { hasVariablesOnlyInProcess } from './predicates.ts';
 import {
   addExistingReplica,
   evictReplicas,
@@ -25,8 +26,7 @@ import {
   reportReplicaReadiness,
   syncCountersFromReport,
 } from './replica.ts';
-import { isBoundToProcess } from './status.ts';
-import { handleStateReport, pinEventOf } from './verification.ts';
+import { handleStateReport, keepProcessEventOf } from './verification.ts';
 
 /** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
 
@@ -94,8 +94,8 @@ export function beginAdoption(context: LifecycleContext, reports: KernelReportsB
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
     notifyScheduler(context, { kind: 'session-adopted', ...about });
   }
-  if (kernel.report.pinned.length > 0 || isBoundToProcess(kernel))
-    notifyScheduler(context, pinEventOf(kernel));
+  if (kernel.report.pinned.length > 0 || hasVariablesOnlyInProcess(kernel))
+    notifyScheduler(context, keepProcessEventOf(kernel));
   const own = [...reports.values()].find(({ member }) => member === kernel.executor);
   if (own?.verification !== undefined) handleStateReport(context, own);
 }

@@ -5,6 +5,7 @@ import { type LifecycleContext, notifyScheduler } from './context.ts';
 import type { LifecycleEventOf, ReplicaNotice } from './events.ts';
 import { hasStateToKeep, isIrreplaceable } from './host-outage.ts';
 import { isMigrationTarget, queueReplicaRemoval, removeSurplusReplicas } from './membership.ts';
+import { hasVariablesOnlyInProcess, isCellProcessStarting } from './predicates.ts';
 import {
   discardReplica,
   handleHostStartFailure,
@@ -16,7 +17,6 @@ import {
 } from './replica.ts';
 import { startInitialMember } from './replica-starts.ts';
 import { finishRestart } from './restart.ts';
-import { isBoundToProcess, isCellProcessStarting } from './status.ts';
 import { handleStateReport } from './verification.ts';
 
 /** Handles an agent's notice about a known replica. */
@@ -42,7 +42,7 @@ export function handleReplicaNotice(context: LifecycleContext, notice: ReplicaNo
     case 'process-died':
       kernel.notices.processDied(replica, notice.exit);
       handleProcessDeath(context, replica);
-      if (isBoundToProcess(kernel)) stateDied(context, notice.exit);
+      if (hasVariablesOnlyInProcess(kernel)) stateDied(context, notice.exit);
       break;
     case 'lost-quorum':
       kernel.life.stall = { index: kernel.cellQueue.appliedIndex, hasLeader: false };

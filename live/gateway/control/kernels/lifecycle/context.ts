@@ -2,8 +2,8 @@ import type { SchedulerState } from '../../../../../core/state/state.ts';
 import type { GatewayRequest } from '../../../../protocol/wire/messages.ts';
 import type { GatewayLimits } from '../../../limits.ts';
 import type { UntimedEvent } from '../../scheduler-loop.ts';
-import type { KernelWithLifecycle, LiveKernel } from '../kernel.ts';
-import type { EffectResult, LifecycleEffect } from './events.ts';
+import type { KernelWithMutableLifecycle, LiveKernel } from '../kernel.ts';
+import type { LifecycleEffect, LifecycleEffectResult } from './events.ts';
 
 /** The state machine's read-only view of hosts, the scheduler and limits. */
 export interface LifecycleView {
@@ -31,7 +31,7 @@ export interface LifecycleView {
 
 /** The context of one step of one kernel: the current time, and the effects so far. */
 export interface LifecycleContext {
-  readonly kernel: KernelWithLifecycle;
+  readonly kernel: KernelWithMutableLifecycle;
   readonly view: LifecycleView;
   /** the current time in ms since the epoch, for timestamps that must survive a gateway restart */
   readonly dateMs: number;
@@ -52,7 +52,7 @@ export function requestFromHost(
   { effects, view }: LifecycleContext,
   host: string,
   request: GatewayRequest,
-  outcome: EffectResult,
+  outcome: LifecycleEffectResult,
   withinMs = view.limits.startMs,
 ): void {
   effects.push({ kind: 'ask', host, request, withinMs, outcome });

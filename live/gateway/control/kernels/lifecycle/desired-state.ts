@@ -1,12 +1,12 @@
 import type { LifecycleContext } from './context.ts';
 import {
-  DAY_MINUTES,
   haveMinutesPassed,
   hibernationCause,
   MINUTE_MS,
-} from './hibernation-cause.ts';
+  MINUTES_PER_DAY,
+} from './hibernation-decision.ts';
+import { cannotHibernate } from './predicates.ts';
 import { scalesToZero } from './scale-to-zero.ts';
-import { cannotHibernate } from './status.ts';
 import { hasMajorityWithout, strandedReplica } from './stranded-replica.ts';
 
 /**
@@ -32,7 +32,7 @@ function keepsMachineRented(context: LifecycleContext): boolean {
 export function desiredKernelState(context: LifecycleContext): DesiredKernelState {
   const { kernel, view, dateMs } = context;
   const { limits } = view;
-  const retainedMs = limits.keepDeletedDays * DAY_MINUTES * MINUTE_MS;
+  const retainedMs = limits.keepDeletedDays * MINUTES_PER_DAY * MINUTE_MS;
   if (kernel.isRetained && dateMs - kernel.meta.removedAt! >= retainedMs) return 'deleted';
   if (cannotHibernate(kernel)) return 'unchanged';
   if (kernel.isRetained) return kernel.isHibernatedOrArchived ? 'archived' : 'no-process';
@@ -41,7 +41,11 @@ export function desiredKernelState(context: LifecycleContext): DesiredKernelStat
     return 'archived';
   const { lastActivityMs, lastOpenMs } = kernel.activity;
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
-  const isDueForArchive = haveMinutesPassed(context, limits.forgetAfterDays * DAY_MINUTES, seenMs);
+  const isDueForArchive = haveMinutesPassed(
+    context,
+    limits.forgetAfterDays * MINUTES_PER_DAY,
+    seenMs,
+  );
   if (kernel.isHibernatedOrArchived && isDueForArchive) return 'archived';
   if (hibernationCause(context) !== undefined) return 'no-process';
   if (kernel.servingReplica() === undefined) return 'unchanged';

@@ -3,7 +3,7 @@ import type { NbosError } from '../../../../../core/errors.ts';
 import type {
   LogEntry,
   MutableKernelMeta,
-  ShutdownState,
+  ShutdownStateRef,
 } from '../../../../protocol/log/entries.ts';
 import type {
   AgentNotification,
@@ -12,7 +12,7 @@ import type {
   KernelReport,
   ReplicaHeartbeat,
   RestoreAnswer,
-  StateReport,
+  SavedStateReport,
 } from '../../../../protocol/wire/messages.ts';
 import type { UntimedEvent } from '../../scheduler-loop.ts';
 import type { GatewayCell } from '../cell.ts';
@@ -29,7 +29,7 @@ export type ReplicaNotice = Extract<
 >;
 
 /** The result of an effect. The runner adds the error, or the host's answer. */
-export type EffectResult = { error?: NbosError } & (
+export type LifecycleEffectResult = { error?: NbosError } & (
   | { kind: 'founded' | 'started'; replica: ReplicaRecord }
   | { kind: 'rest-ended'; replica: ReplicaRecord; answer?: AnswerTo<'rest-replica'> }
   | { kind: 'store-checked'; replica: ReplicaRecord; answer?: AnswerTo<'stored-kernel'> }
@@ -55,7 +55,7 @@ export type EffectResult = { error?: NbosError } & (
 
 /** Inputs of a kernel's lifecycle state machine. */
 export type LifecycleEvent =
-  | EffectResult
+  | LifecycleEffectResult
   // Events from clients and operators.
   /** A cell or a message waits for a process. */
   | { kind: 'needed' }
@@ -68,9 +68,9 @@ export type LifecycleEvent =
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: MutableKernelMeta }
   /** `keeps`: the variables become this named state. */
-  | { kind: 'restart-asked'; keeps?: ShutdownState | undefined }
+  | { kind: 'restart-asked'; keeps?: ShutdownStateRef | undefined }
   /** The log of this new kernel has got the variables of its original. */
-  | { kind: 'forked'; count: number; report: Partial<StateReport> }
+  | { kind: 'forked'; count: number; report: Partial<SavedStateReport> }
   /**
    * The operator asks to restore the kernel from the store, and to discard its logs on hosts. If
    * `host` is set, the logs are discarded only after a restore on that host has succeeded.
@@ -125,7 +125,7 @@ export type LifecycleEvent =
 export type LifecycleEventOf<Kind extends LifecycleEvent['kind']> = LifecycleEvent & { kind: Kind };
 
 /** An effect for the runner. Its `outcome`, if any, comes back as an event when it finishes. */
-export type LifecycleEffect = { outcome?: EffectResult } & (
+export type LifecycleEffect = { outcome?: LifecycleEffectResult } & (
   | { kind: 'ask'; host: string; request: GatewayRequest; withinMs: number }
   | { kind: 'wait'; ms: number }
   | { kind: 'propose'; entry: LogEntry }

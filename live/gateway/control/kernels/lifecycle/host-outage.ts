@@ -1,6 +1,6 @@
 import { hasRoomToReserve, isInService } from '../../../../../core/state/adoption-capacity.ts';
 import { isBeingMoved } from '../../../../../core/state/session.ts';
-import { JOB_SESSION } from '../../../../protocol/api/job-types.ts';
+import { JOB_SESSION_ID } from '../../../../protocol/api/job-types.ts';
 import { isEndless } from '../../../../protocol/log/grace-period.ts';
 import { unsavedCellsText } from '../../../../protocol/log/process-pins.ts';
 import type { GatewayLimits } from '../../../limits.ts';
@@ -9,7 +9,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { hasLogOnLiveHost } from './status.ts';
+import { hasLogOnLiveHost } from './predicates.ts';
 
 /**
  * A host that is away is not lost. The scheduler forgets a silent host within seconds, but a kernel
@@ -47,7 +47,7 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: ReplicaRecord):
   const { meta, unsavedStateText: holds, cells } = kernel;
   const { resetAt } = kernel.life;
   const { decided } = kernel.cellQueue;
-  if (meta.language !== 'python' || meta.sessionType === JOB_SESSION) return false;
+  if (meta.language !== 'python' || meta.sessionType === JOB_SESSION_ID) return false;
   if (position?.store?.saved !== true || holds !== '' || unsavedCellsText(kernel.report) !== '')
     return false;
   const ends = [...decided.values(), ...cells.values()]
@@ -59,7 +59,7 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: ReplicaRecord):
 /** Whether the kernel has variables or named states, and its user has not asked for a restart. */
 export function hasStateToKeep({ meta, life, report, cellQueue: line }: LiveKernel): boolean {
   const isDiscarded = life.restart?.isApplied === false && !life.restart.keepsVariables;
-  if (meta.sessionType === JOB_SESSION || isDiscarded) return false;
+  if (meta.sessionType === JOB_SESSION_ID || isDiscarded) return false;
   return (line.executed > 0 && line.count > 0) || report.hasNamedStates === true;
 }
 
@@ -78,7 +78,7 @@ export function isIrreplaceable(kernel: LiveKernel, replica: ReplicaRecord): boo
 }
 
 /** Begins or ends the kernel's wait for the host of its only log. */
-export function updateHostWait(context: LifecycleContext): void {
+export function updateWaitForLogHost(context: LifecycleContext): void {
   const { kernel, view, effects } = context;
   const { life } = kernel;
   if (!kernel.hasOneLog || life.isFrozen || kernel.isRestoreInProgress) return;
@@ -222,7 +222,7 @@ function vacancyFor({ kernel, view }: LifecycleContext, replica: ReplicaRecord):
 }
 
 /** Tells the user that the kernel waits for its host, and how to go on; '' if it does not wait. */
-export function hostOutageNotice(
+export function kernelAwaitsHostNotice(
   { id, life, meta, isJob }: LiveKernel,
   hosts: { get(id: string): { isRevoked: boolean } | undefined },
 ): string {

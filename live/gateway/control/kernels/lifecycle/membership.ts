@@ -2,6 +2,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { PendingMemberChange, ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
+import { variablesLostOnMoveNotice } from './predicates.ts';
 import {
   discardReplica,
   otherReplicas,
@@ -9,8 +10,7 @@ import {
   reportReplicaReadiness,
   resumeWaitingWork,
 } from './replica.ts';
-import { awaitsThirdVoter } from './resizing.ts';
-import { newProcessNotice } from './status.ts';
+import { awaitsThirdVoter } from './replica-count.ts';
 import { mustKeepProcess, requestVerification } from './verification.ts';
 
 /**
@@ -58,7 +58,7 @@ export function isMigrationTarget(
 }
 
 /** Sends the oldest membership change that is still needed to a host. */
-export function changeMembers(context: LifecycleContext): void {
+export function sendNextMemberChange(context: LifecycleContext): void {
   const { kernel, view, effects } = context;
   const { changes, isFrozen } = kernel.life;
   while (changes[0]?.isBusy === false && !isWanted(context, changes[0])) {
@@ -199,7 +199,7 @@ function wouldEndRun(context: LifecycleContext, target: ReplicaRecord): boolean 
  * voter and its process is ready. If it replaces the process with the original variables, first
  * checks that their saved copies load.
  */
-export function reportJoined(context: LifecycleContext): void {
+export function reportMigrationTargetJoined(context: LifecycleContext): void {
   for (const replica of context.kernel.members.values()) {
     const { catchUp, container, joined, ready } = replica;
     if (catchUp === undefined || (catchUp.container === container && !(joined && ready))) continue;
@@ -220,7 +220,7 @@ export function reportJoined(context: LifecycleContext): void {
       queueReplicaRemoval(context, replica);
       continue;
     }
-    context.kernel.notices.replace(newProcessNotice(context.kernel, replica.host));
+    context.kernel.notices.replace(variablesLostOnMoveNotice(context.kernel, replica.host));
     const migrationMs = context.coreMs - catchUp.at;
     notifyScheduler(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     removeSurplusReplicas(context);

@@ -1,10 +1,10 @@
 import {
-  annotationOf,
   type KernelMeta,
   type MutableKernelMeta,
+  metaUpdateEntryOf,
 } from '../../../../protocol/log/entries.ts';
 import type { LifecycleContext } from './context.ts';
-import { isListedAsArchived } from './status.ts';
+import { isListedAsArchived } from './predicates.ts';
 
 /** Changes the kernel's metadata. `settle` then proposes the change to the log. */
 export function updateMetadata(
@@ -34,5 +34,5 @@ export function reconcileLoggedMetadata(
 }
 
 function namesOf(meta: KernelMeta): string {
-  return JSON.stringify(annotationOf(meta));
+  return JSON.stringify(metaUpdateEntryOf(meta));
 }

@@ -1,10 +1,10 @@
 import { caveatsOf } from '../../../../protocol/log/process-pins.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
-import { replicaStartRequest } from '../start-request.ts';
+import { replicaStartRequest } from '../replica-start-request.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import { desiredKernelState } from './desired-state.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { hibernationCause, isAwakeOnlyByPin } from './hibernation-cause.ts';
+import { hibernationCause, isAwakeOnlyByPin } from './hibernation-decision.ts';
 import { isMigrationTarget } from './membership.ts';
 import { discardReplica, hibernateReplica } from './replica.ts';
 import { handleStateReport, requestVerification } from './verification.ts';
@@ -13,7 +13,7 @@ import { handleStateReport, requestVerification } from './verification.ts';
 const GRACE_MS = 5_000;
 
 /** Starts or stops processes to move a kernel towards the state that `desiredKernelState` returns. */
-export function reconcile(context: LifecycleContext): void {
+export function reconcileKernelProcesses(context: LifecycleContext): void {
   const { kernel } = context;
   for (const replica of kernel.members.values())
     replica.rest.isCold ||= !kernel.isPerCell && hasEndedLate(replica, context);

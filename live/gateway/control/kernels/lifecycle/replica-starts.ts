@@ -1,8 +1,9 @@
 import type { PendingReplicaStart, ReplicaRecord } from '../lifecycle-state.ts';
-import { memberAddresses, replicaStartRequest } from '../start-request.ts';
+import { memberAddresses, replicaStartRequest } from '../replica-start-request.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
 import { isMigrationTarget, queueReplicaAddition, queueReplicaRemoval } from './membership.ts';
+import { hasLogOnLiveHost } from './predicates.ts';
 import {
   addNewReplica,
   evictReplicas,
@@ -12,7 +13,6 @@ import {
   resumeWaitingWork,
 } from './replica.ts';
 import { beginRestore } from './restore.ts';
-import { hasLogOnLiveHost } from './status.ts';
 
 /**
  * Starts replicas in the containers that the scheduler has assigned to the kernel. Does nothing
@@ -181,7 +181,7 @@ export function handleWakeResult(
 }
 
 /** The scheduler has stopped the container. */
-export function handleContainerStop(context: LifecycleContext, container: number): void {
+export function handleStopByScheduler(context: LifecycleContext, container: number): void {
   const { kernel, view } = context;
   kernel.life.runs.delete(container);
   kernel.life.starts = kernel.life.starts.filter((start) => start.container !== container);

@@ -1,11 +1,11 @@
 import type { NbosError } from '../../../../../core/errors.ts';
 import type { KernelReport } from '../../../../protocol/wire/messages.ts';
-import type { KernelWithLifecycle } from '../kernel.ts';
+import type { KernelWithMutableLifecycle } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
+import { hasVariablesOnlyInProcess } from './predicates.ts';
 import { finishRestart } from './restart.ts';
-import { isBoundToProcess } from './status.ts';
-import { pinEventOf } from './verification.ts';
+import { keepProcessEventOf } from './verification.ts';
 
 /** State transitions of one replica, shared by all event handlers. */
 
@@ -81,7 +81,7 @@ function isReturningExecutor(
 export function resumeWaitingWork(context: LifecycleContext, replica: ReplicaRecord): void {
   const { kernel, effects } = context;
   const { life } = kernel;
-  if (isBoundToProcess(kernel)) notifyScheduler(context, pinEventOf(kernel));
+  if (hasVariablesOnlyInProcess(kernel)) notifyScheduler(context, keepProcessEventOf(kernel));
   effects.push({ kind: 'use', replica });
   // A per-cell kernel's log may be leaving this replica, which then gets no START. The cell waits
   // for the next replica in the same container.
@@ -255,7 +255,10 @@ export function otherReplicas(
  * Updates the kernel's next member and cell numbers, log indexes and executor from a host's report.
  * The report must come from a Raft group that is able to commit.
  */
-export function syncCountersFromReport(kernel: KernelWithLifecycle, report: KernelReport): void {
+export function syncCountersFromReport(
+  kernel: KernelWithMutableLifecycle,
+  report: KernelReport,
+): void {
   const highest = Math.max(report.member, ...report.members.map(({ member }) => member));
   kernel.life.nextMember = Math.max(kernel.life.nextMember, highest + 1);
   kernel.cellQueue.catchUp(report);

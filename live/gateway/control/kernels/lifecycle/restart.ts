@@ -1,12 +1,15 @@
-import type { ShutdownState } from '../../../../protocol/log/entries.ts';
+import type { ShutdownStateRef } from '../../../../protocol/log/entries.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
-import { isListedAsArchived } from './status.ts';
+import { isListedAsArchived } from './predicates.ts';
 
 /**
  * Restarts the kernel by proposing a RESET entry. The entry cannot be withdrawn, so the restart
  * stays pending until the kernel's Raft group has a majority.
  */
-export function restart(context: LifecycleContext, keeps: ShutdownState | undefined): void {
+export function beginKernelRestart(
+  context: LifecycleContext,
+  keeps: ShutdownStateRef | undefined,
+): void {
   const { kernel, effects } = context;
   if (keeps) kernel.life.report = { ...kernel.report, hasNamedStates: true };
   effects.push({ kind: 'tell-state', state: 'restarting' });

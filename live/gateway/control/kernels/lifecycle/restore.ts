@@ -1,5 +1,5 @@
 import { NbosError } from '../../../../../core/errors.ts';
-import { pickHistoryReport } from '../../../../protocol/log/summaries.ts';
+import { pickUndoHistorySizeReport } from '../../../../protocol/log/summaries.ts';
 import type { RestoreAnswer } from '../../../../protocol/wire/messages.ts';
 import { hasExecutionCount } from '../execute-request.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -9,6 +9,7 @@ import { type LifecycleContext, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
 import { hasStateToKeep, isStoreCurrent } from './host-outage.ts';
 import { updateMetadata } from './metadata.ts';
+import { variablesLostOnMoveNotice } from './predicates.ts';
 import {
   addNewReplica,
   evictReplicas,
@@ -18,7 +19,6 @@ import {
   reportReplicaReadiness,
   syncCountersFromReport,
 } from './replica.ts';
-import { newProcessNotice } from './status.ts';
 import { handleStateReport } from './verification.ts';
 
 /**
@@ -171,7 +171,9 @@ function restored(
   replica.joined = true;
   replica.position = { ...report };
   if (!life.beginsEmpty && !kernel.restarting)
-    kernel.notices.replace(newProcessNotice(kernel, replica.host) ?? lossNotice(kernel, answer));
+    kernel.notices.replace(
+      variablesLostOnMoveNotice(kernel, replica.host) ?? lossNotice(kernel, answer),
+    );
   life.beginsEmpty = false;
   life.isUnreported = false;
   const { unreplicated, stateBytes } = kernel.report;
@@ -179,7 +181,7 @@ function restored(
     unreplicated,
     stateBytes,
     pinned: [],
-    ...pickHistoryReport(report),
+    ...pickUndoHistorySizeReport(report),
   });
   kernel.cellQueue.continueFrom({ count: Math.max(kernel.cellQueue.count, report.count) });
   syncCountersFromReport(kernel, report);

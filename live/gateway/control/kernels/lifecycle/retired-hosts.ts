@@ -1,4 +1,4 @@
-import { maxPossibleReplicas } from '../../../../../core/kernels/resizing.ts';
+import { maxPossibleReplicas } from '../../../../../core/kernels/replica-count.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
 import { queueReplicaRemoval } from './membership.ts';
 import { updateMetadata } from './metadata.ts';

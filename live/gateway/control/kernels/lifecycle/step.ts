@@ -1,4 +1,7 @@
-import { annotationOf, UNFINISHED_FORK } from '../../../../protocol/log/entries.ts';
+import {
+  metaUpdateEntryOf,
+  UNFINISHED_FORK_SESSION_TYPE,
+} from '../../../../protocol/log/entries.ts';
 import {
   adoptRunningCell,
   beginAdoption,
@@ -18,35 +21,35 @@ import type { LifecycleEffect, LifecycleEvent, LifecycleEventOf } from './events
 import {
   handleStoreCheck,
   readoptReplica,
-  updateHostWait,
+  updateWaitForLogHost,
   watchAbsentExecutor,
 } from './host-outage.ts';
 import {
   addMigrationTarget,
-  changeMembers,
   handleMemberChangeResult,
-  reportJoined,
+  reportMigrationTargetJoined,
+  sendNextMemberChange,
 } from './membership.ts';
 import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
+import { hasLogOnLiveHost, isWorthRetaining } from './predicates.ts';
 import {
   advanceArchiving,
   handleHibernateResult,
-  reconcile,
+  reconcileKernelProcesses,
   wakeFirstReplica,
 } from './reconcile.ts';
 import { addNewReplica, discardReplica, evictReplicas } from './replica.ts';
+import { adjustReplicaCount } from './replica-count.ts';
 import {
-  handleContainerStop,
   handleInitialMemberStart,
   handleReplicaStarted,
+  handleStopByScheduler,
   handleWakeResult,
   startReplicas,
 } from './replica-starts.ts';
-import { adjustReplicaCount } from './resizing.ts';
-import { finishRestart, restart, restartWithoutLog } from './restart.ts';
+import { beginKernelRestart, finishRestart, restartWithoutLog } from './restart.ts';
 import { advanceRestore, handleRestoreRequest, requestRestoreFromStore } from './restore.ts';
 import { shrinkToRemainingHosts } from './retired-hosts.ts';
-import { hasLogOnLiveHost, isWorthRetaining } from './status.ts';
 import { dropStrandedReplica } from './stranded-replica.ts';
 import { handleVerificationResult } from './verification.ts';
 
@@ -61,7 +64,7 @@ const HANDLERS: {
   'sleep-asked': (context, { force }) => {
     context.kernel.life.sleep = force ? 'forced' : 'asked';
     context.kernel.life.sleepAgainAt = 0;
-    reconcile(context);
+    reconcileKernelProcesses(context);
   },
   'memory-needed': ({ kernel }, { host, keepLevel }) => {
     kernel.life.relief = { host, keepLevel };
@@ -71,7 +74,7 @@ const HANDLERS: {
   'rest-ended': handleHibernateResult,
   verified: (context, event) => {
     handleVerificationResult(context, event);
-    reconcile(context);
+    reconcileKernelProcesses(context);
   },
   woken: handleWakeResult,
   'read-back': advanceArchiving,
@@ -97,7 +100,7 @@ const HANDLERS: {
   },
   'restart-asked': (context, { keeps }) => {
     const { kernel } = context;
-    restart(context, keeps);
+    beginKernelRestart(context, keeps);
     if (kernel.restarting) needed(context);
     // Evict the replicas, so that no host can bring the old variables back.
     else if (!kernel.isPerCell)
@@ -119,7 +122,7 @@ const HANDLERS: {
   },
   founded: handleInitialMemberStart,
   started: handleReplicaStarted,
-  stop: (context, { container }) => handleContainerStop(context, container),
+  stop: (context, { container }) => handleStopByScheduler(context, container),
   join: (context, { container }) => {
     const replica = context.kernel.memberOfContainer(container);
     if (replica !== undefined) addMigrationTarget(context, replica);
@@ -204,9 +207,9 @@ function settle(context: LifecycleContext): void {
   else if (life.log.kind === 'lost' && hasLogOnLiveHost(kernel, view))
     life.log = { kind: 'on-hosts' };
   watchAbsentExecutor(context);
-  updateHostWait(context);
-  reportJoined(context);
-  changeMembers(context);
+  updateWaitForLogHost(context);
+  reportMigrationTargetJoined(context);
+  sendNextMemberChange(context);
   startReplicas(context);
   requestRestoreFromStore(context);
   annotate(context);
@@ -233,7 +236,7 @@ function tick(context: LifecycleContext): void {
     effects.push({ kind: 'dismiss' });
   if (isInterruptedFork(context)) effects.push({ kind: 'delete' });
   else if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false }, true);
-  else reconcile(context);
+  else reconcileKernelProcesses(context);
 }
 
 /**
@@ -241,7 +244,8 @@ function tick(context: LifecycleContext): void {
  * notebook can get it. A gateway keeps its own forks claimed while it makes them.
  */
 function isInterruptedFork({ kernel, view }: LifecycleContext): boolean {
-  if (kernel.meta.sessionType !== UNFINISHED_FORK || kernel.activity.claimedUntil > 0) return false;
+  if (kernel.meta.sessionType !== UNFINISHED_FORK_SESSION_TYPE || kernel.activity.claimedUntil > 0)
+    return false;
   if (kernel.executor !== 0 || kernel.isNeeded || kernel.clients.links.size > 0) return false;
   // Without a leader, the log may have an entry that finished the fork and is not yet applied.
   return kernel.reachable(view.isUp).some(({ position }) => position?.role === 'leader');
@@ -299,7 +303,7 @@ function shutDown(
     jupyterSession: '',
     ...(loss && { loss }),
   });
-  reconcile(context);
+  reconcileKernelProcesses(context);
 }
 
 /**
@@ -308,6 +312,6 @@ function shutDown(
 function annotate({ kernel, effects }: LifecycleContext): void {
   if (kernel.life.annotation !== 'due' || kernel.restoring) return;
   kernel.life.annotation = 'proposed';
-  const entry = annotationOf(kernel.meta);
+  const entry = metaUpdateEntryOf(kernel.meta);
   effects.push({ kind: 'propose', entry, outcome: { kind: 'annotation-ended' } });
 }

@@ -1,4 +1,4 @@
-import { strandedContainer } from '../../../../../core/kernels/resizing.ts';
+import { strandedReplicaContainer } from '../../../../../core/kernels/replica-count.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import type { LifecycleContext } from './context.ts';
 import { queueReplicaRemoval } from './membership.ts';
@@ -14,7 +14,7 @@ export function strandedReplica({
 }: LifecycleContext): ReplicaRecord | undefined {
   const session = core.sessions[kernel.session];
   const awaitsRun = kernel.isNeeded && kernel.running === undefined;
-  const container = session && strandedContainer(core, session, awaitsRun);
+  const container = session && strandedReplicaContainer(core, session, awaitsRun);
   return container === undefined ? undefined : kernel.memberOfContainer(container);
 }
 

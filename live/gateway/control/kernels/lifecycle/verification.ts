@@ -1,13 +1,13 @@
 import type { SchedulerState } from '../../../../../core/state/state.ts';
-import { lostWithProcessText } from '../../../../protocol/log/losses.ts';
 import { isPinned, wouldMoveLoseState } from '../../../../protocol/log/process-pins.ts';
-import type { StateReport } from '../../../../protocol/wire/messages.ts';
+import { lostWithProcessText } from '../../../../protocol/log/state-loss-texts.ts';
+import type { SavedStateReport } from '../../../../protocol/wire/messages.ts';
 import type { UntimedEvent } from '../../scheduler-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { isBoundToProcess } from './status.ts';
+import { hasVariablesOnlyInProcess } from './predicates.ts';
 
 /** Verification: the process with the original variables stays until another has loaded them. */
 
@@ -15,19 +15,20 @@ import { isBoundToProcess } from './status.ts';
  * Stores an agent's report on the kernel's variables. Tells the scheduler if the report changes
  * whether the kernel must keep its current process.
  */
-export function handleStateReport(context: LifecycleContext, report: StateReport): void {
+export function handleStateReport(context: LifecycleContext, report: SavedStateReport): void {
   const { kernel } = context;
-  const before = JSON.stringify(pinEventOf(kernel));
+  const before = JSON.stringify(keepProcessEventOf(kernel));
   kernel.life.report = report;
   kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcessText(report));
-  if (JSON.stringify(pinEventOf(kernel)) !== before) notifyScheduler(context, pinEventOf(kernel));
+  if (JSON.stringify(keepProcessEventOf(kernel)) !== before)
+    notifyScheduler(context, keepProcessEventOf(kernel));
 }
 
 /**
  * The event that tells the scheduler whether the kernel should keep its current process, because
  * some of its state is not saved or not known to load.
  */
-export function pinEventOf(kernel: LiveKernel): UntimedEvent {
+export function keepProcessEventOf(kernel: LiveKernel): UntimedEvent {
   const { session } = kernel;
   const { verification, hasUntested } = kernel.report;
   const isLossy = wouldLoseInMove(kernel);
@@ -38,7 +39,9 @@ export function pinEventOf(kernel: LiveKernel): UntimedEvent {
 }
 
 function wouldLoseInMove(kernel: LiveKernel): boolean {
-  return isBoundToProcess(kernel) || (!kernel.isPerCell && wouldMoveLoseState(kernel.report));
+  return (
+    hasVariablesOnlyInProcess(kernel) || (!kernel.isPerCell && wouldMoveLoseState(kernel.report))
+  );
 }
 
 /**

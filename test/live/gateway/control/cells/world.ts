@@ -17,7 +17,7 @@ import type {
   StartEntry,
 } from '../../../../../live/protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../../../../live/protocol/log/kernel-log.ts';
-import type { AppliedEntry } from '../../../../../live/protocol/wire/messages.ts';
+import type { AppliedEntrySummary } from '../../../../../live/protocol/wire/messages.ts';
 import type { Dice } from '../../../../core/random-run.ts';
 import { type Bound, CoreQueue } from './core-queue.ts';
 import { NO_CHANGE, newLine, replyOf, submitOf, TIMINGS } from './line.ts';
@@ -177,7 +177,7 @@ export class World {
     return notice !== undefined;
   }
 
-  #applied(entry: AppliedEntry): void {
+  #applied(entry: AppliedEntrySummary): void {
     if (entry.type === 'submit' && this.#foreign.has(entry.cell))
       this.#calls.push(() => this.#fetchReport());
     else if (entry.type === 'submit')
@@ -193,7 +193,7 @@ export class World {
     }
   }
 
-  #started({ won, running, ...entry }: Extract<AppliedEntry, { type: 'start' }>): void {
+  #started({ won, running, ...entry }: Extract<AppliedEntrySummary, { type: 'start' }>): void {
     const { cell, attempt, epoch, executor } = entry;
     const isAway = this.isPerCell && executor !== this.#member;
     this.line.epoch = Math.max(this.line.epoch, epoch);

@@ -1,5 +1,5 @@
 import { devicesAreFree } from '../../../../../core/state/host.ts';
-import { schedulerExecutionOf } from '../../../../../live/gateway/control/cells/scheduler-view.ts';
+import { schedulerExecutionOf } from '../../../../../live/gateway/control/cells/scheduler-queries.ts';
 import type { ControlPlane } from '../../../../../live/gateway/control/control-plane.ts';
 import type { LiveKernel } from '../../../../../live/gateway/control/kernels/kernel.ts';
 

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import type { ControlPlane } from '../../../../../live/gateway/control/control-plane.ts';
-import type { ShutdownState } from '../../../../../live/protocol/log/entries.ts';
+import type { ShutdownStateRef } from '../../../../../live/protocol/log/entries.ts';
 import { Client } from '../control-plane-kit.ts';
 
 interface SentCell {
@@ -30,7 +30,7 @@ export class Notebook {
   /** Variables that a restart has removed, as its answer said. */
   readonly removed = new Set<string>();
   /** The variables that the named state of each shutdown must have. */
-  readonly shutdowns: { state: ShutdownState; variables: string[] }[] = [];
+  readonly shutdowns: { state: ShutdownStateRef; variables: string[] }[] = [];
 
   constructor(path: string, kernel: string, controlPlane: ControlPlane) {
     this.path = path;
@@ -102,7 +102,7 @@ export class Notebook {
   }
 
   /** The notebook was reopened after a shutdown, and was told that `state` has its variables. */
-  startEmpty(state: ShutdownState | undefined): void {
+  startEmpty(state: ShutdownStateRef | undefined): void {
     const variables = this.acknowledged();
     if (variables.length > 0) this.shutdowns.push({ state: state!, variables });
     for (const name of variables) this.removed.add(name);

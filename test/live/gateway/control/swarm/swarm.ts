@@ -6,7 +6,7 @@ import { batchFcfsPolicy } from '../../../../../core/policies/batch-fcfs.ts';
 import { lcpPolicy } from '../../../../../core/policies/lcp.ts';
 import { reservationPolicy } from '../../../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../../../live/gateway/control/control-plane.ts';
-import { needsHost } from '../../../../../live/gateway/control/hosts/shortage.ts';
+import { kernelDependsOnHost } from '../../../../../live/gateway/control/hosts/host-shortage.ts';
 import { SpareHostProvisioner } from '../../../../../live/gateway/control/hosts/spare-host-provisioner.ts';
 import type { LiveKernel } from '../../../../../live/gateway/control/kernels/kernel.ts';
 import { needsFreshStart } from '../../../../../live/gateway/control/kernels/retained-kernels.ts';
@@ -266,7 +266,7 @@ export class Swarm {
     const host = this.#joined[this.#draw(this.#joined.length)]!;
     if (this.#joined.length < this.agents.hosts.length || this.#down.size > 0) return;
     await this.#endCells();
-    if ([...table].some((kernel) => needsHost(hosts, kernel, host))) return;
+    if ([...table].some((kernel) => kernelDependsOnHost(hosts, kernel, host))) return;
     this.history.push(`  ${host} is removed`);
     this.#joined.splice(this.#joined.indexOf(host), 1);
     this.agents.destroy(host);

@@ -1,0 +1,229 @@
+import { formatDuration } from '../../core/config/duration.ts';
+import { pluralize } from '../../core/text.ts';
+import { minutesText } from '../../sim/record/measures.ts';
+import { percentText } from '../../traces/native/import-notes.ts';
+import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
+import { escapeMarkup } from '../figures/index.ts';
+import type { ResultTable } from '../report/findings.ts';
+import { htmlDocument, tableHtml } from '../report/page.ts';
+import {
+  type ClusterSizing,
+  MAX_SITE_GROWTH_FACTOR,
+  type PolicySizing,
+  type SitePlan,
+} from './site-plan.ts';
+import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload.ts';
+import type { ServiceLevelTarget } from './target.ts';
+
+/** Everything that `nbos plan --trace` reports. */
+export interface SiteCapacityReport extends SitePlan {
+  /** number of GPU servers that the site owns, minus those needed for work outside the trace */
+  readonly hosts: number;
+  /** GPU use by work that is not in the imported log: peak GPUs, GPU-hours and servers set aside */
+  readonly otherWork:
+    | { gpus: number; gpuHours: number; servers: number; isCovered: boolean }
+    | undefined;
+  /** share of the GPU-hours that --oversize has dropped or clipped for the first policy */
+  readonly oversizeShare: number;
+  readonly target: ServiceLevelTarget;
+  /** true if the cells come from periodic samples, which miss short cells and their waits */
+  readonly isLowerBound: boolean;
+  readonly spanMs: number;
+  readonly gpuHours: { readonly owned: number; readonly held: number; readonly used: number };
+  readonly assumptions: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+const TITLE = 'How many GPU servers do we need?';
+const LOWER_BOUND =
+  'Servers and waits are lower bounds: GPU samples miss most short cells, and users may wait many times as long. For a firm answer, record every cell with nbos trace recorder.';
+const LABELS = new Map([
+  ['notebookos', "Whole GPUs (the paper's policy notebookos)"],
+  ['fair', 'Whole GPUs in turns (policy fair)'],
+  ['shared', 'NotebookOS'],
+  ['plain-sharing', 'Plain sharing'],
+  ['batch-easy', 'A batch queue with backfilling (policy batch-easy)'],
+  ['batch-fcfs', 'A batch queue (policy batch-fcfs)'],
+  ['culling', 'Stopping idle notebooks'],
+  ['culling-saved', 'Saving and stopping idle notebooks'],
+  ['reservation', 'Reserving GPUs for each notebook'],
+]);
+const STYLE = `body { max-width: 60rem; margin: auto; } section { margin: 1.5rem 0; }
+p { max-width: none; } table { width: 100%; } thead th { white-space: normal; }
+@media (min-width: 50rem) { tbody th { white-space: nowrap; } }
+ul, .caveat { font-size: .875rem; overflow-wrap: anywhere; }
+ul { padding-left: 1.25rem; margin: 0; }
+.bar { border-top: .75rem solid var(--link); margin-bottom: .4rem; }
+@media print { html { font-size: 9pt; } section { margin: .75rem 0; } }`;
+
+function labelOf({ name }: ClusterSizing): string {
+  return LABELS.get(name) ?? name;
+}
+
+/** Formats a delay, rounded up to whole seconds so that "cells start within …" stays true. */
+function within(ms: number): string {
+  return formatDuration(1000 * Math.ceil(ms / 1000)).replace('.0 s', ' s');
+}
+
+function needText(
+  sizing: ClusterSizing,
+  { hosts: owned, isLowerBound }: SiteCapacityReport,
+): string {
+  const [label, servers] = [labelOf(sizing), pluralize(sizing.hosts, 'server')];
+  const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the cells start within ${within(sizing.delayP99Ms)}`;
+  const floor =
+    sizing.usefulHosts === undefined
+      ? ` The search stops at ${MAX_SITE_GROWTH_FACTOR} times your servers (--hosts), or at the limits of hostTypes.`
+      : ` Beyond ${pluralize(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
+  if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.${floor}`;
+  const need =
+    sizing.hosts === owned ? `the ${servers} that you have` : `${servers} instead of ${owned}`;
+  const losses = pluralize(sizing.stateLosses, 'time');
+  const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
+  return `${label} needs ${isLowerBound ? 'at least ' : ''}${need}: ${delay}.${cost}`;
+}
+
+function oversizeText({ oversizeShare }: SiteCapacityReport): string {
+  if (oversizeShare === 0) return '';
+  return `This plan leaves out ${percentText(oversizeShare)} of the GPU-hours, which no server can hold, so the real need is higher. `;
+}
+
+function otherWorkText({ otherWork, hosts }: SiteCapacityReport): string {
+  if (otherWork === undefined) return '';
+  const { gpus, servers, isCovered } = otherWork;
+  const fact = `Work outside the log keeps up to ${pluralize(gpus, 'GPU')} busy`;
+  return isCovered
+    ? `${fact}, and needs ${servers} of your ${servers + hosts} servers. The rest of this page counts only the other ${hosts}. `
+    : `${fact}, and needs all your servers at its peak, so none can go. The rest of this page supposes that it leaves one free. `;
+}
+
+/**
+ * Sentences that say how many servers the site needs, starting with the policy of new sites.
+ */
+function answerOf(report: SiteCapacityReport): string[] {
+  const { policies, variations, hosts, users } = report;
+  const main = policies[0]!;
+  if (report.isApart)
+    return [
+      `No answer: ${NO_NOTEBOOK_OVERLAP_WARNING}`,
+      'The tables only replay the notebooks at their recorded times.',
+    ];
+  const shared = policies.slice(1).find(({ name }) => name === 'shared');
+  const [first, ...others] =
+    shared === undefined
+      ? [needText(main, report)]
+      : [
+          `As new sites run it, ${needText(shared, report)}`,
+          `The rest of this page is for the policy ${main.name}. ${needText(main, report)}`,
+        ];
+  const sentences = [oversizeText(report) + otherWorkText(report) + first, ...others];
+  if (report.isLowerBound) sentences.push(LOWER_BOUND);
+  if (main.moreUsers !== null)
+    sentences.push(
+      `If you keep ${pluralize(hosts, 'server')}, there is room for ${main.isAtLimit ? 'at least ' : report.isLowerBound && main.moreUsers > 0 ? 'at most ' : ''}` +
+        `${pluralize(main.moreUsers, 'more user')} beside the ${users} who worked in this period.`,
+    );
+  const rivals = policies
+    .slice(1)
+    .filter(({ name }) => ['culling', 'plain-sharing'].includes(name));
+  sentences.push(...rivals.map((rival) => needText(rival, report)));
+  const single = variations.find(({ replicas, isMet }) => isMet && replicas < main.replicas);
+  if (single !== undefined && single.hosts < main.hosts)
+    sentences.push(
+      `Without standby replicas, ${labelOf(main)} needs ${report.isLowerBound ? 'at least' : 'only'} ${pluralize(single.hosts, 'server')}.`,
+    );
+  return sentences;
+}
+
+function hoursOf({
+  gpuHours: { owned, held, used },
+  otherWork,
+}: SiteCapacityReport): [text: string, share: number][] {
+  const parts = {
+    owned,
+    [held > owned ? 'needed to give each notebook its own GPUs' : 'held by notebooks or jobs']:
+      held,
+    'used for computing': used,
+    ...(otherWork && { 'used by work outside the log': otherWork.gpuHours }),
+  };
+  return Object.entries(parts).map(([name, hours]) => [
+    `${formatShortNumber(Math.round(hours))} ${name} (${percentText(hours / owned)})`,
+    hours / Math.max(...Object.values(parts)),
+  ]);
+}
+
+function hoursTitle({ spanMs }: SiteCapacityReport): string {
+  return `GPU-hours in the recorded ${formatDuration(spanMs)}`;
+}
+
+function tablesOf({ policies, variations, hosts }: SiteCapacityReport): ResultTable[] {
+  const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
+  const missed = ({ hosts: max, usefulHosts }: ClusterSizing): string =>
+    usefulHosts === undefined ? `not met on ${max}` : `not met; no gain beyond ${usefulHosts}`;
+  const cells = (sizing: ClusterSizing): string[] => [
+    labelOf(sizing),
+    sizing.isMet ? String(sizing.hosts) : missed(sizing),
+    minutesText(sizing.dailyWaitMinutes),
+    minutesText(sizing.worstUserDailyWaitMinutes),
+    within(sizing.delayP99Ms),
+  ];
+  const room = ({ moreUsers, isAtLimit }: PolicySizing): string =>
+    `${moreUsers ?? '-'}${isAtLimit ? ' or more' : ''}`;
+  return [
+    {
+      name: 'policies',
+      title: 'The alternatives',
+      columns: [
+        'policy',
+        ...columns,
+        'variables lost',
+        `more users on ${pluralize(hosts, 'server')}`,
+      ],
+      rows: policies.map((each) => [
+        ...cells(each),
+        pluralize(each.stateLosses, 'time'),
+        room(each),
+      ]),
+    },
+    {
+      name: 'variations',
+      title: `${labelOf(policies[0]!)}, if the assumptions are wrong`,
+      columns: ['change', ...columns],
+      rows: variations.map(cells),
+    },
+  ];
+}
+
+/** Formats a site's capacity plan as text for the terminal. */
+export function siteCapacityText(report: SiteCapacityReport): string {
+  const tables = tablesOf(report).map(({ title, columns, rows }) => [
+    title,
+    textTable(columns, rows, { right: [...columns.keys()].slice(1) }).trimEnd(),
+  ]);
+  const blocks = [
+    [...answerOf(report), ...report.warnings.map((warning) => `Warning: ${warning}`)],
+    [hoursTitle(report), ...hoursOf(report).map(([text]) => `  ${text}`)],
+    ...tables,
+    ['Assumptions', ...report.assumptions.map((text) => `* ${text}`)],
+  ];
+  return blocks.map((lines) => lines.join('\n')).join('\n\n');
+}
+
+/** Formats a site's capacity plan as a self-contained HTML page. */
+export function siteCapacityHtml(report: SiteCapacityReport, command: string): string {
+  const [answer, ...more] = answerOf(report).map(escapeMarkup);
+  const bars = hoursOf(report).map(
+    ([text, share]) => `${text}<div class="bar" style="width:${(100 * share).toFixed(1)}%"></div>`,
+  );
+  const assumptions = report.assumptions.map((text) => `<li>${escapeMarkup(text)}</li>`);
+  const body = [
+    `<main><h1>${TITLE}</h1><p class="result">${answer!.replace(/ (?=%|s\b)/g, '&nbsp;')}</p>`,
+    ...more.map((text) => `<p>${text}</p>`),
+    ...report.warnings.map((text) => `<p class="caveat">Warning: ${escapeMarkup(text)}</p>`),
+    `<section><h2>${hoursTitle(report)}</h2>${bars.join('\n')}</section>`,
+    ...tablesOf(report).map((table) => tableHtml(table, new Map())),
+    `<section><h2>Assumptions</h2><ul>${assumptions.join('\n')}</ul></section>`,
+    `<p><code>${escapeMarkup(command)}</code></p></main>`,
+  ];
+  return htmlDocument(TITLE, body.join('\n'), STYLE);
+}

@@ -1,0 +1,55 @@
+import { type Measure, measureNamed } from '../../sim/record/measures.ts';
+import { type CurvePanelData, curvesFigure, type Figure } from '../figures/index.ts';
+import { labelWithoutRate } from '../matrix/matrix.ts';
+import type { ResultRow } from '../store/result.ts';
+import {
+  createBaselineLookup,
+  groupAcrossSeeds,
+  measureGroup,
+  type SeedGroup,
+} from './comparison.ts';
+
+const PANELS = { delay_mean_ms: 'Mean wait', delay_p95_ms: 'Wait, 95th percentile' };
+const TIME_UNITS = [
+  { unit: 'hours', ms: 3_600_000 },
+  { unit: 'minutes', ms: 60_000 },
+  { unit: 'seconds', ms: 1_000 },
+] as const;
+const CAPTION =
+  'The time from the submission of a cell or job until it starts. Points are means over seeds, and bands their 95 % confidence intervals.';
+
+/** The figure of waiting against the arrival rate, or none if no trace was run at several rates. */
+export function arrivalRateFigures(rows: readonly ResultRow[]): Figure[] {
+  const settings = new Map<string, SeedGroup[]>();
+  for (const group of groupAcrossSeeds(rows)) {
+    const trace = labelWithoutRate(group.rows[0]!.trace);
+    const setting = [trace, group.cluster, group.options].filter(Boolean).join(', ');
+    settings.set(setting, [...(settings.get(setting) ?? []), group]);
+  }
+  const swept = [...settings].filter(([, groups]) => new Set(groups.map(rateOf)).size > 1);
+  if (swept.length === 0) return [];
+  const panels = swept.flatMap(([setting, groups]) =>
+    Object.entries(PANELS).map(([name, title]) =>
+      panelOf(swept.length > 1 ? `${title}: ${setting}` : title, measureNamed(name), groups),
+    ),
+  );
+  const axis = { label: "Arrival rate, as a multiple of the trace's" };
+  return [curvesFigure('load', 'Waiting against load', CAPTION, axis, panels)];
+}
+
+function rateOf({ rows }: SeedGroup): number {
+  return rows[0]!.trace.spec.arrivalRate ?? 1;
+}
+
+function panelOf(title: string, measure: Measure, groups: readonly SeedGroup[]): CurvePanelData {
+  const partner = createBaselineLookup(groups.flatMap(({ rows }) => rows));
+  const waits = groups.map((group) => measureGroup(group, measure, partner).value);
+  const longestMs = Math.max(...waits.map(({ mean }) => mean || 0));
+  const { unit, ms } = TIME_UNITS.find((each) => longestMs >= 2 * each.ms) ?? TIME_UNITS[2];
+  const values = groups.map((group, at) => {
+    const { mean, low, high, count } = waits[at]!;
+    const value = { mean: mean / ms, low: low / ms, high: high / ms, count };
+    return { policy: group.policy, x: rateOf(group), value };
+  });
+  return { title, unit, values };
+}

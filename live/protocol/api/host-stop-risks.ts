@@ -1,0 +1,80 @@
+import type { KernelStatus, SystemStatus } from './admin-types.ts';
+import type { SavingState } from './saving-status.ts';
+
+/** What a restart of the agent would mean for a kernel whose process is in that state. */
+const AT_RESTART: Record<SavingState, 'safe' | 'too-early' | 'loss'> = {
+  saved: 'safe',
+  caveats: 'loss',
+  unverified: 'safe',
+  incomplete: 'safe',
+  verifying: 'too-early',
+  lagging: 'too-early',
+  pinned: 'loss',
+  failed: 'loss',
+  'not-saved': 'loss',
+  unsupported: 'loss',
+};
+
+interface Obstacle {
+  readonly text: string;
+  /** Waiting does not remove the obstacle. */
+  readonly isLasting: boolean;
+  readonly advice?: string;
+}
+
+export type StatusForStopCheck = Pick<SystemStatus, 'kernels'> &
+  Partial<Pick<SystemStatus, 'hosts'>>;
+
+/** What would be lost or stopped if the agent of `host` ended now. */
+export function risksOfStoppingHost(status: StatusForStopCheck, host: string): Obstacle[] {
+  return status.kernels.flatMap(
+    (kernel) => kernelRiskOfHostStop(kernel, host) ?? quorumLossRisk(status, kernel, host) ?? [],
+  );
+}
+
+/** Says so if a replicated kernel could run no cell anywhere while the host is stopped. */
+export function quorumLossRisk(
+  { hosts = [] }: StatusForStopCheck,
+  kernel: KernelStatus,
+  host: string,
+): Obstacle | undefined {
+  const voters = kernel.replicas.filter(({ role }) => role !== 'learner');
+  const others = voters.filter((each) => each.host !== host);
+  if (others.length === 0 || others.length === voters.length) return undefined;
+  const down = others.filter(({ role }) => role === 'gone').map((each) => each.host);
+  if ((others.length - down.length) * 2 > voters.length) return undefined;
+  // The gateway soon takes the vote of a removed host away, and then leaves a single replica.
+  const awaited = down.filter((id) => hosts.some((each) => each.id === id && !each.isRetired));
+  const why = down.length === 0 ? 'it has only two' : `${down.join(', ')} is down`;
+  return {
+    text: `${nameOf(kernel)} would lose the majority of its replicas, because ${why}`,
+    isLasting: awaited.length > 0,
+    advice: `Start ${awaited.join(', ')} first, or take it out for good with nbos hosts remove`,
+  };
+}
+
+function nameOf({ id, job, path, user }: KernelStatus): string {
+  const name = job === undefined ? `kernel ${id.slice(0, 8)} ${path}`.trim() : `job ${job}`;
+  return `${name} of ${user}`;
+}
+
+/** What the kernel would lose with its replica on `host`. */
+export function kernelRiskOfHostStop(kernel: KernelStatus, host: string): Obstacle | undefined {
+  const { replicas, executor, queue, saving } = kernel;
+  const here = replicas.find((replica) => replica.host === host);
+  if (here === undefined) return undefined;
+  const obstacle = (what: string, isLasting = false): Obstacle => ({
+    text: `${nameOf(kernel)} ${what}`,
+    isLasting,
+  });
+  const isExecutor = here.id === executor;
+  if (isExecutor && queue.some(({ state }) => state === 'running')) return obstacle('is running');
+  const others = replicas.filter((replica) => replica !== here && replica.role !== 'gone');
+  if (others.some(({ role, process }) => role === 'learner' || process === 'starting'))
+    return obstacle('is moving');
+  if (!isExecutor || here.pid === 0 || saving === undefined) return undefined;
+  if (AT_RESTART[saving.state] === 'safe') return undefined;
+  return AT_RESTART[saving.state] === 'too-early'
+    ? obstacle('is being saved and verified')
+    : obstacle(`has state that is not saved (${saving.reason})`, true);
+}
