@@ -29,6 +29,7 @@ const KIND_OF: Readonly<Record<ActivityEventKind, ActivityFilter>> = {
   'host-up': 'hosts',
   'host-down': 'hosts',
   'host-suspect': 'hosts',
+  'host-heard': 'hosts',
   'host-drained': 'hosts',
   'host-enabled': 'hosts',
   opened: 'notebooks',
@@ -170,6 +171,8 @@ function textOf({
       return detail === 'lost' ? 'went down' : 'left';
     case 'host-suspect':
       return 'missed heartbeats, and gets no new work until it responds';
+    case 'host-heard':
+      return 'responds again';
     case 'host-drained':
       return 'is being drained, and gets no new work';
     case 'host-enabled':

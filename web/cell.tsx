@@ -33,7 +33,10 @@ interface CellProps {
 }
 
 /** One cell: its steps from submission to reply, why it waited, and its output. */
-export function CellDetails({ cell, record, path, isFirst, isChosen }: CellProps) {
+export function CellDetails({ cell: logged, record, path, isFirst, isChosen }: CellProps) {
+  // The journal lacks the end of a cell during a restart, which the kernel's log may still have.
+  const isKnownBetter = logged.outcome?.is === 'unknown' && record?.outcome !== undefined;
+  const cell = isKnownBetter ? { ...logged, outcome: record.outcome } : logged;
   const { state, outcome = { is: 'unknown' }, steps } = cell;
   const hasBegun = state?.is !== 'waiting' || steps.some(({ step }) => step === 'run');
   const code = (record?.code ?? '').trim();

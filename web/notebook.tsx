@@ -1,5 +1,6 @@
 import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
+import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/protocol/api/admin-types.ts';
 import { jobIdOf } from '../live/protocol/api/job-name.ts';
@@ -113,7 +114,7 @@ function doingText({ state, host, idleMs }: NotebookRow, cell: CellView | undefi
 }
 
 function Facts({ row }: { row: NotebookRow }) {
-  const { user, hosts, host, gpus, kernel, mark } = row;
+  const { user, hosts, host, gpus, kernel, mark, state } = row;
   const saving = kernel?.job ? undefined : kernel?.saving;
   const size = savedSizeText(kernel);
   const none = shownDashboardView.value?.note ? 'not recorded' : 'none';
@@ -126,7 +127,7 @@ function Facts({ row }: { row: NotebookRow }) {
         {hosts.length === 0 ? none : hosts.join(', ')}
         {host !== '' && hosts.length > 1 && ` (the last cell ran on ${host})`}
       </dd>
-      <dt>Each cell uses</dt>
+      <dt>{isNotebookStalled(state) || state.is === 'running' ? 'This cell' : 'Each cell'} uses</dt>
       <dd>{gpus === 0 ? 'no GPU' : gpusText(gpus)}</dd>
       {size !== '' && (
         <>

@@ -69,9 +69,8 @@ export function NotebookTable({ rows, isPast }: { rows: readonly NotebookRow[]; 
       {rows.length === 0 && isPast && <p class="empty">No notebook was open.</p>}
       {rows.length === 0 && !isPast && (
         <p class="empty">
-          {systemStatus.value?.user?.admin ? 'Nobody has an' : 'You have no'} open notebook. In
-          JupyterLab, choose the “NotebookOS” kernel. <code>nbos connect</code> prints other ways to
-          connect.
+          {systemStatus.value?.user?.admin ? 'Nobody has an' : 'You have no'} open notebook.{' '}
+          <code>nbos connect</code> prints the ways to open one.
         </p>
       )}
       {rows.length > 0 && shown.length === 0 && <p class="empty">No notebooks match.</p>}

@@ -108,11 +108,13 @@ export async function measureFidelity(
   const { part, why, measured } = live;
   const run: RecordedRun = { ...live, seeds, signal };
   const warnings = [...live.warnings];
-  const summary = measured.summary();
+  const isOwn = (session: number): boolean => !live.otherSessions.includes(session);
+  const own = why === '' && live.otherSessions.length > 0 ? isOwn : undefined;
+  const summary = measured.summary(own);
   const samples = measured.samples();
   const fitted = fittedLatencies(samples);
   warnings.push(...fewParkingSamplesWarnings(samples));
-  const simulated = await simulations(run, fitted);
+  const simulated = await simulations(run, fitted, own && inSimulation(run, own));
   const headlines = headlinesOf(MEASURES, summary, simulated);
   const heldOut = await heldOutOf(run);
   const events = part.events.length;
@@ -145,10 +147,12 @@ interface LiveRun extends TraceWithOptions {
   readonly measured: Measured;
   readonly memory: MeasuredGpuMemory | undefined;
   readonly warnings: readonly string[];
+  /** the sessions of the site that a replay has not played; they compete, but are not measured */
+  readonly otherSessions: readonly number[];
 }
 
 async function readLiveRun(folder: string): Promise<LiveRun> {
-  readRun(folder);
+  const { otherSessions = [] } = Object(readRun(folder)['live']);
   const { part } = joinLastRunParts(await readJournal(folder));
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
   const why = whyReplayDiverges(part);
@@ -166,7 +170,16 @@ async function readLiveRun(folder: string): Promise<LiveRun> {
       : [
           `all kernels are simulated with replicas=${cluster.replicas}, because no more hosts can hold the largest one`,
         ];
-  return { trace, options: { ...options, ...cluster }, part, why, measured, memory, warnings };
+  return {
+    trace,
+    options: { ...options, ...cluster },
+    part,
+    why,
+    measured,
+    memory,
+    warnings,
+    otherSessions,
+  };
 }
 
 /**
@@ -258,21 +271,29 @@ const OF_CELLS = /^(delay|tct)_(p\d+|mean)_ms$|^(immediate|reuse)_share$/;
  * of the other two are compared.
  */
 async function heldOutOf(run: RecordedRun): Promise<ComparedMetric[]> {
-  const { measured, trace } = run;
-  const { work } = measured;
-  const numbers = [...work.sessions.keys()];
+  const { measured } = run;
+  const numbers = [...measured.work.sessions.keys()];
   const held = new Set(numbers.filter((_, index) => index % 4 >= 2));
-  const ids = new Set([...held].map((number) => work.sessions.get(number)!.id));
   const samples = measured.samples((session) => !held.has(session));
   if (held.size === 0 || samples.requestHop.length === 0) return [];
   const live = measured.summary((session) => held.has(session));
-  const isHeld = (session: number): boolean => ids.has(trace.sessions.ids[session]!);
+  const isHeld = inSimulation(run, (session) => held.has(session));
   const simulated = await simulations(run, fittedLatencies(samples), isHeld);
   return headlinesOf(
     MEASURES.filter(({ name: measure }) => OF_CELLS.test(measure)),
     live,
     simulated,
   );
+}
+
+/** Converts a filter of the live run's sessions to the numbers that they have in a simulation. */
+function inSimulation(
+  { measured, trace }: LiveRun,
+  counts: (session: number) => boolean,
+): (session: number) => boolean {
+  const chosen = [...measured.work.sessions.values()].filter(({ session }) => counts(session));
+  const ids = new Set(chosen.map(({ id }) => id));
+  return (session) => ids.has(trace.sessions.ids[session]!);
 }
 
 /** Rare events on shared GPUs. Each is compared if the live run or a simulation has any. */

@@ -65,8 +65,8 @@ export function summaryFromHistory(
 }
 
 /**
- * Collects step durations from the recorded cells. Unlike `collectStepDurations`, this sees only the steps
- * that a cell waited for, so it has no samples of container starts for the prewarm pool.
+ * Collects step durations from the recorded cells. Unlike `collectStepDurations`, this sees only
+ * the steps that a cell waited for, so it has no samples of container starts for the prewarm pool.
  */
 export function stepSamplesFromHistory(
   history: RecordedRunHistory,

@@ -63,7 +63,7 @@ export async function writeRecordedRun(
     warnings.push(...(run.warnings ?? []));
     if (leftOut.size > 0)
       warnings.push(
-        `the figures of hosts and GPUs, and the comparison, include ${pluralize(leftOut.size, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
+        `the figures of hosts and GPUs include ${pluralize(leftOut.size, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
       );
     if (!isWhole)
       warnings.push(`the gateway was started ${parts.length} times: reports tell the last part`);
@@ -72,7 +72,11 @@ export async function writeRecordedRun(
       trace: { name: run.name },
       policy: part.policy instanceof NbosError ? part.start.policy : part.policy.name,
       config: part.config,
-      live: { startedAt: new Date(part.start.epochMs).toISOString(), parts: parts.length },
+      live: {
+        startedAt: new Date(part.start.epochMs).toISOString(),
+        parts: parts.length,
+        ...(leftOut.size > 0 && { otherSessions: [...leftOut] }),
+      },
       warnings,
     });
     return { summary, warnings };

@@ -74,7 +74,10 @@ async function rowOf(folder: string, label?: string): Promise<ResultRow> {
     matrix: '',
     trace: { label: name, spec: { path: hash } },
     policy: { label: label ?? policy, policy, config: {} },
-    cluster: { label: clusterLabel({ hosts, gpusPerHost, fixed }), config: {} },
+    cluster: {
+      label: record['live'] ? 'live site' : clusterLabel({ hosts, gpusPerHost, fixed }),
+      config: {},
+    },
     options: { label: '', config: {} },
     seed,
     resample: false,

@@ -61,8 +61,8 @@ function withdraw(path: string): void {
   try {
     rmSync(path, { force: true });
   } catch {
-    // Deleting fails after dropping root. `listRunningGateways` deletes the file once this process is
-    // gone.
+    // Deleting fails after dropping root. `listRunningGateways` deletes the file once this process
+    // is gone.
   }
 }
 
@@ -160,8 +160,8 @@ export function findGatewayByDataFolder(
 }
 
 /**
- * The data directory of the gateway that commands talk to (see `findGatewayAddress`). Undefined if this
- * user does not run that gateway on this machine.
+ * The data directory of the gateway that commands talk to (see `findGatewayAddress`). Undefined if
+ * this user does not run that gateway on this machine.
  */
 export function runningDataFolder(
   env: NodeJS.ProcessEnv = process.env,

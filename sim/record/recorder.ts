@@ -275,8 +275,11 @@ export class Recorder implements SimulationObserver {
     const gpuMillis = this.gpuMillisOf(execution);
     this.lostSum[session]! += execution.steps[CELL_STEP_INDEX.lost]!;
     this.suspendedSum[session]! += execution.steps[CELL_STEP_INDEX.suspended]!;
-    this.firstSubmittedAt = Math.min(this.firstSubmittedAt, execution.submittedAt);
-    this.lastRepliedAt = at;
+    const isCounted = this.targets.counts?.(session) ?? true;
+    if (isCounted) {
+      this.firstSubmittedAt = Math.min(this.firstSubmittedAt, execution.submittedAt);
+      this.lastRepliedAt = at;
+    }
     if (status === 'completed') {
       const first = this.completedCells[session] === 0;
       this.completedCells[session]!++;
@@ -296,8 +299,7 @@ export class Recorder implements SimulationObserver {
       if (delay > this.delayMax[session]!) this.delayMax[session] = delay;
       this.tctSum[session]! += taskCompletionMs(execution);
       this.lostState?.completed(session, durationMs, gpuMillis);
-      if (this.targets.counts?.(session) ?? true)
-        this.statistics.add(execution, gpuMillis, durationMs, first);
+      if (isCounted) this.statistics.add(execution, gpuMillis, durationMs, first);
     } else if (status === 'aborted') {
       this.aborted++;
     } else {

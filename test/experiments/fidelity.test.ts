@@ -76,6 +76,9 @@ test("writeRecordedRun lists and counts only the replay's own notebooks", () =>
     assert.equal(await idsIn(own, 'cells.csv'), cells);
     assert.equal([ids.length, summary['sessions'], summary['cells']], [3, 3, cells.length]);
     assert.match(warnings[0]!, `${part!.sessions.size - 3} other notebooks`);
+    const { live } = await measureFidelity(own, { seeds: 1 });
+    for (const name of ['delay_mean_ms', 'tct_p99_ms', 'makespan_ms'])
+      assert.is(live[name], summary[name] ?? 'missing', name);
   }));
 
 test('writeRecordedRun turns a journal into the same reports as the simulator writes', () =>

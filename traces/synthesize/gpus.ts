@@ -57,8 +57,8 @@ export function drawSessionGpuCounts(
 }
 
 /**
- * Picks an index into GPU_COUNT_CHOICES, other than `not`, with a probability proportional to its weight
- * in `owed`. `u` is a uniform random number.
+ * Picks an index into GPU_COUNT_CHOICES, other than `not`, with a probability proportional to its
+ * weight in `owed`. `u` is a uniform random number.
  */
 function pick(owed: readonly number[], u: number, not: number): number {
   let total = 0;

@@ -147,7 +147,7 @@ export function AddedPeopleResult({ tokens }: Pick<AddProps, 'tokens'>) {
     });
   return (
     <>
-      {failures.value.length > 0 && <NotAdded tokens={tokens} />}
+      <NotAdded tokens={tokens} />
       {links.length > 0 && (
         <section class="listing" aria-labelledby="links">
           <div class="title">
@@ -187,7 +187,12 @@ function codeOf({ error }: Failure): string {
 }
 
 function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
-  const unknown = failures.value.filter((each) => codeOf(each) === 'account-refused');
+  // A command in a terminal may have added somebody since.
+  const isAdded = (failure: Failure): boolean =>
+    codeOf(failure) === 'account-refused' && tokens.some(({ name }) => name === failure.name);
+  const open = failures.value.filter((each) => !isAdded(each));
+  if (open.length === 0) return null;
+  const unknown = open.filter((each) => codeOf(each) === 'account-refused');
   const names = unknown.map(({ name }) => shellQuote(name)).join(' ');
   return (
     <section aria-labelledby="not-added">
@@ -198,7 +203,7 @@ function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
         </button>
       </div>
       <div role="alert">
-        {failures.value.map((failure) => (
+        {open.map((failure) => (
           <p key={failure.name} class="refusal">
             <b>{failure.name}:</b> {failure.error.message}{' '}
             {codeOf(failure) === 'user-exists' &&
@@ -212,8 +217,8 @@ function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
       </div>
       {unknown.length > 0 && (
         <p class="command">
-          Only root can create Unix accounts. To create them with their links, run this on the
-          server:
+          Only root can create Unix accounts. To create those that are missing, with their links,
+          run this on the server:
           <code>sudo nbos users add --create-accounts {names}</code>
         </p>
       )}

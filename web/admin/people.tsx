@@ -43,7 +43,7 @@ export function PeoplePage({ status }: { status: SystemStatus }) {
   const close = (): void => setOpened(undefined);
   const PersonDialog = typeof opened === 'object' && DIALOGS[opened.dialog];
   return (
-    <main class="admin">
+    <main class="admin people">
       <AddedPeopleResult tokens={tokens} />
       <section class="listing" aria-labelledby="people">
         <div class="title">
@@ -108,15 +108,12 @@ function accessText(token: TokenRecord): string {
 }
 
 function UsedOf({ used, most }: QuotaUsage) {
-  const text = (value: number): string =>
-    value.toLocaleString(
-      'en-US',
-      value < 0.1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 2 },
-    );
+  const limitText = most.toLocaleString('en-US', { maximumSignificantDigits: 6 });
+  const digits = used < 0.1 ? 3 : 2;
   return (
     <>
-      {text(used)}
-      {most > 0 && <span class="help"> of {text(most)}</span>}
+      {used.toLocaleString('en-US', { maximumFractionDigits: digits })}
+      {most > 0 && <span class="help"> of {limitText}</span>}
     </>
   );
 }

@@ -118,7 +118,8 @@ class Indicator {
     const name = this.#panel.title.label;
     // JupyterLab cuts a notification off after 140 characters.
     const actions = [{ label: 'Read all', callback: () => showLabDialog(this.#lab, name, text) }];
-    this.#lab.Notification.warning(`${name}: ${text}`, { autoClose: false, actions });
+    const [summary] = text.split(/(?<=\.) /);
+    this.#lab.Notification.warning(`${name}: ${summary}`, { autoClose: false, actions });
   }
 
   async #poll(): Promise<void> {

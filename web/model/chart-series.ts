@@ -148,7 +148,7 @@ export class CellDelayCalculator {
    * which the cells ended.
    */
   of(notebook: string | number, cell: Answered, answeredAt: number): number {
-    const behindMs = (this.#answeredAt.get(notebook) ?? 0) - cell.submittedAt;
+    const behindMs = (this.#answeredAt.get(notebook) ?? cell.submittedAt) - cell.submittedAt;
     this.#answeredAt.set(notebook, answeredAt);
     return Math.max(0, startDelayMs(cell) - Math.max(0, behindMs));
   }

@@ -186,8 +186,10 @@ export class JournalReplay {
     this.#replies.delete(key);
     for (const each of replied ?? []) each.outcome = outcome;
     if (replied !== undefined) return;
-    // A job can end before the scheduler has had its cell.
-    if (cell === WHOLE_JOB_CELL_NUMBER && (this.core.state.sessions[session]?.active ?? -1) === -1)
+    // A job can end before the scheduler has had its cell, and a cell while no gateway runs.
+    const isByServer = outcome.is === 'stopped' && outcome.by === 'server';
+    const isIdle = (this.core.state.sessions[session]?.active ?? -1) === -1;
+    if (isIdle && (cell === WHOLE_JOB_CELL_NUMBER || isByServer))
       this.#notify({ ...NO_DETAILS, at, session, kind: 'reply', outcome });
     else this.#outcomes.set(key, outcome);
   }
@@ -254,8 +256,8 @@ export class JournalReplay {
       // A notebook that was shut down earlier now only loses its kept variables.
       if (this.#kernels.get(session)?.facts.life !== 'closed')
         this.#notify({ ...none, kind: 'closed', session });
-    } else if (event.kind === 'host-suspected' && event.on)
-      this.#notify({ ...none, kind: 'host-suspect', host: event.host });
+    } else if (event.kind === 'host-suspected')
+      this.#notify({ ...none, kind: event.on ? 'host-suspect' : 'host-heard', host: event.host });
     else if (event.kind === 'drain-requested')
       this.#notify({ ...none, kind: event.on ? 'host-drained' : 'host-enabled', host: event.host });
     // The scheduler notes a parking when it asks for one, and a gateway when its host has done it.

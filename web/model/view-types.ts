@@ -164,6 +164,7 @@ export type ActivityEventKind =
   | 'host-down'
   /** the gateway has not heard from a host for a short time, but does not yet count it as lost */
   | 'host-suspect'
+  | 'host-heard'
   | 'host-drained'
   | 'host-enabled'
   | 'opened'

@@ -48,7 +48,7 @@ export function longestWaits(
     for (const row of rows) {
       const key = `${epochMs} ${row.session}`;
       const end = row.endedAt === -1 ? Number.POSITIVE_INFINITY : row.endedAt;
-      const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? 0);
+      const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? row.submittedAt);
       const freeAt = Math.max(firstAt, end);
       endedAt.set(key, freeAt);
       const ranMs = isAbortedCellRow(row) ? row.steps[CELL_STEP_INDEX.lost]! : 0;

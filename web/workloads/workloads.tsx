@@ -161,7 +161,10 @@ function Details(workload: Workload) {
         <>
           <h3>Live compared with simulated</h3>
           <p>{comparison.words}</p>
-          <p class="help">Both cover all activity since the gateway started.</p>
+          <p class="help">
+            Figures of cells are the workload's own. Those of hosts and GPUs cover the site since
+            the gateway started.
+          </p>
           <div class="scrolls">
             <table>
               <thead>

@@ -10,6 +10,7 @@ import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
 import { RemainingNotebookCells } from '../../../live/client/exec/remaining-cells.ts';
 import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
+import { EXEC_CELL_ID_DIGITS } from '../../../live/protocol/notebook/model.ts';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import {
   getString,
@@ -111,7 +112,7 @@ export async function execCode(given: ParsedArguments): Promise<void> {
 }
 
 function newCellId(): string {
-  return randomBytes(6).toString('hex');
+  return randomBytes(EXEC_CELL_ID_DIGITS / 2).toString('hex');
 }
 
 function isFile(name: string): boolean {

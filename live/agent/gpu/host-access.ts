@@ -64,8 +64,9 @@ export interface HostGpuAccessOptions {
 }
 
 /**
- * GpuAccessControl for this machine. A container's cgroup blocks opening a device without a lease, if the
- * agent can see and modify the host's cgroups. Otherwise such use is only detected afterwards.
+ * GpuAccessControl for this machine. A container's cgroup blocks opening a device without a lease,
+ * if the agent can see and modify the host's cgroups. Otherwise such use is only detected
+ * afterwards.
  */
 export class HostGpuAccess implements GpuAccessControl {
   readonly count: number;

@@ -276,7 +276,7 @@ const NOTHING: ReadonlySet<string> = new Set();
 const OF_STORE: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied', 'disk-full']);
 const MAX_DOUBLINGS = 20;
 /**
- * Most uploads of a kernel that one call of `HostStoreSaver.save` waits for. One is not enough, because
- * an upload in progress may have begun before the change that must be saved.
+ * Most uploads of a kernel that one call of `HostStoreSaver.save` waits for. One is not enough,
+ * because an upload in progress may have begun before the change that must be saved.
  */
 const MAX_JOINED = 3;

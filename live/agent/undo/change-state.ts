@@ -13,7 +13,7 @@ import {
   type TargetState,
   truncatedListText,
 } from './target.ts';
-import { undoSummaryText } from './texts.ts';
+import { otherClientsUndoneCells, undoSummaryText } from './texts.ts';
 
 /** The parts of a replica that take a kernel to another state. */
 export interface StateChangeDependencies {
@@ -98,7 +98,10 @@ export async function prepareUndoOrRestore(
     delta: plan.delta,
     forGuest: target.selection
       ? { restored: { takenBack: target.selection.takenBack } }
-      : { undoneTo: lastIncludedCellCount(target) },
+      : {
+          undoneTo: lastIncludedCellCount(target),
+          ofOthers: otherClientsUndoneCells(log, target, plan).map(({ count }) => count),
+        },
   };
 }
 

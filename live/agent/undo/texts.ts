@@ -6,6 +6,7 @@ import {
   senderOf,
 } from '../../protocol/log/cell-sender.ts';
 import { formatUtcDay } from '../../protocol/log/entries.ts';
+import { historyCommandOf } from '../../protocol/log/history-command.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import {
   pinsOf,
@@ -111,7 +112,7 @@ export function undoSummaryText(
             : [unchangedText(log, target)]),
         ]
       : selectionLines(target.selection, when)),
-    ...(target.selection ? [] : othersCellsLines(log, target, [...restored, ...removed])),
+    ...(target.selection ? [] : othersCellsLines(otherClientsUndoneCells(log, target, plan))),
     ...line('Left as they are, because they cannot be saved', untouched),
     ...line('Not stopped, and still using the objects from before the undo', plan.running, '; '),
     ...line('Lost', losses, '; '),
@@ -129,25 +130,28 @@ export function undoSummaryText(
   ].join('\n');
 }
 
-/** Names the cells of other clients whose changes to the variables `names` are taken back. */
-function othersCellsLines(
+/** The cells of other clients whose changes an undo takes back, oldest first. */
+export function otherClientsUndoneCells(
   { history, running }: KernelLogStateMachine,
   { count: to, isBeforeRestart }: TargetState,
-  names: readonly string[],
-): string[] {
+  { restored, removed }: UndoPlan,
+): StateOrigin[] {
   const asker = running && senderOf(running.submit);
   const recent = history.states.flatMap(({ label }) => (label.last >= 0 ? label : []));
-  const cells = [...recent, history.head]
-    .filter(({ count }) => isBeforeRestart || count > to)
-    .filter(({ changed }) => changed.some((name) => names.includes(name)))
+  return [...recent, history.head]
+    .filter(({ count, code }) => (isBeforeRestart || count > to) && !historyCommandOf(code))
+    .filter(({ changed }) => changed.some((name) => [...restored, ...removed].includes(name)))
     .filter(({ sender }) => sender && asker && !isSameCellSender(sender, asker));
+}
+
+function othersCellsLines(cells: readonly StateOrigin[]): string[] {
   return SENDER_KINDS.flatMap((kind) => {
     const own = cells.filter(({ sender }) => sender!.kind === kind);
     const counts = [...new Set(own.map(({ count }) => `[${count}]`))];
     const fate =
       kind === 'exec'
         ? 'Its next command removes the cells that it has appended from the file.'
-        : 'Such cells stay in the notebook, so Run All would run them again.';
+        : 'Cells that were typed there stay in the notebook, so Run All would run them again.';
     return counts.length === 0
       ? []
       : `This takes back ${truncatedListText(counts)} from ${SENDER_LABELS[kind]}. ${fate}`;

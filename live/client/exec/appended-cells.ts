@@ -22,8 +22,10 @@ export function isAppendedCellOutOfSync(
   entry: AppendedCellEntry,
   now: number,
 ): boolean {
+  const runs = [entry.count, ...(entry.reruns ?? [])];
   const belongs =
-    entry.restarts !== journal.restarts || isCellInCurrentState(journal, entry.count, now);
+    entry.restarts !== journal.restarts ||
+    runs.some((count) => isCellInCurrentState(journal, count, now));
   return belongs === (entry.outside !== undefined);
 }
 

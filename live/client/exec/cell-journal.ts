@@ -34,9 +34,9 @@ export interface ExecJournal {
   appended: AppendedCellEntry[];
   /**
    * For each undo: its own execution count, and the execution count whose state it restored. A
-   * `%restore` has its own count in `to`, and the one cell that it took back in `without`.
+   * `%restore` has its own count in `to`, and any one cell that it took back in `without`.
    */
-  undos: { count: number; to: number; without?: number }[];
+  undos: { count: number; to: number; without?: number | undefined }[];
   /** the outputs in the notebook that a later cell may update */
   displays?: DisplayEntry[];
   /** whether the user was told to run `jupyter trust` */
@@ -66,6 +66,8 @@ export interface AppendedCellEntry {
   id: string;
   code: string;
   count: number;
+  /** the execution counts of later runs of the cell, as from the notebook */
+  reruns?: number[] | undefined;
   restarts?: number | undefined;
   /**
    * The complete cell, kept here while it is not in the notebook, so that it can be inserted later,

@@ -29,7 +29,7 @@ import {
 import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
 import { countsByCellId, recordUndosInJournal } from './recent-cells.ts';
 import type { SentCellOutcome } from './sent-cell.ts';
-import { addUnsavedCells } from './unsaved-cells.ts';
+import { addUnsavedCells, cellsBeyondState } from './unsaved-cells.ts';
 
 /** A sent cell that the gateway still does not list after this time is considered lost. */
 const MAX_ARRIVAL_MS = 60_000;
@@ -178,7 +178,7 @@ export class NotebookWriter {
     await withExecJournal(this.#kernel, async (journal) => {
       if (this.#name !== undefined) journal.notebook = absoluteNotebookName(this.#name);
       const file = this.open(this.#name ?? journal.notebook);
-      const { restarts = journal.restarts, restored } = own?.guest ?? {};
+      const { restarts = journal.restarts } = own?.guest ?? {};
       const before = journal.restarts ?? restarts;
       if (restarts !== before) Object.assign(journal, { undos: [], displays: [] });
       journal.restarts = restarts;
@@ -189,12 +189,13 @@ export class NotebookWriter {
       const isTracking = journal.sent.length + journal.appended.length > 0;
       const records = isTracking ? await this.#client.cells(this.#kernel) : [];
       const ended = await this.#takeResults(journal, file, records, own, before);
-      const hasUndo = recordUndosInJournal(journal, records);
-      if (restored && !journal.appended.some(({ count }) => count === restored.takenBack))
-        this.#note(
-          `no cell of ${file.name} does what this %restore did. Check that a rerun of the file gives these variables the values that you want.`,
-        );
-      await this.#write(journal, file, ended, hasUndo);
+      const undos = recordUndosInJournal(journal, records);
+      for (const { count, to, without } of undos)
+        if (to === count && !journal.appended.some((entry) => entry.count === without))
+          this.#note(
+            `no cell of ${file.name} does what the %restore in [${count}] did. Check that a rerun of the file gives these variables the values that you want.`,
+          );
+      await this.#write(journal, file, ended, undos.length > 0);
       journal.appended = journal.appended.filter(isRecent);
       if (this.#trustAdvice === undefined || journal.hasAdvisedTrust) return;
       journal.hasAdvisedTrust = true;
@@ -209,14 +210,21 @@ export class NotebookWriter {
     const unsaved = await addUnsavedCells(this.open(copy), records, lastCell, outputsOf);
     if (unsaved.length > 0)
       this.#note(
-        `the copy also has these cells as they ran, which the notebook's file lacks so far: ${unsaved.map((count) => `[${count}]`).join(', ')}.`,
+        `the copy also has these cells as they ran, which the notebook's file lacks so far: ${countsText(unsaved)}.`,
       );
-    if (!hasExecJournal(this.#kernel)) return;
-    await withExecJournal(this.#kernel, async (journal) => {
-      await this.#fetchLackingOutputs(journal, lastCell);
-      if (journal.appended.length > 0)
-        await this.open(copy).change((notebook) => syncAppendedCells(notebook, journal, lastCell));
-    });
+    if (hasExecJournal(this.#kernel))
+      await withExecJournal(this.#kernel, async (journal) => {
+        await this.#fetchLackingOutputs(journal, lastCell);
+        if (journal.appended.length > 0)
+          await this.open(copy).change((notebook) =>
+            syncAppendedCells(notebook, journal, lastCell),
+          );
+      });
+    const beyond = await cellsBeyondState(this.open(copy), records, lastCell);
+    if (beyond.length > 0)
+      this.#note(
+        `the copy keeps ${countsText(beyond)}, whose changes its variables do not have. Run All would run them.`,
+      );
   }
 
   /**
@@ -327,6 +335,10 @@ export class NotebookWriter {
         `no earlier cell of ${name} makes ${names.join(', ')}, so the saved file will not rerun. If somebody has the notebook open, her next save may add that cell. Otherwise run %undo, and append the missing code first.`,
       );
   }
+}
+
+function countsText(counts: readonly number[]): string {
+  return counts.map((count) => `[${count}]`).join(', ');
 }
 
 /** What the user is told about an appended cell that did not simply succeed. */

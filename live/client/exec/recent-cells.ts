@@ -1,7 +1,10 @@
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import { type ExecJournal, isCellInCurrentState } from './cell-journal.ts';
+import type { ExecJournal } from './cell-journal.ts';
 
 /** Reads what the gateway's list of a kernel's recent cells says about the notebook. */
+
+/** Runs of one cell that the journal keeps; no fewer than the gateway lists. */
+const MAX_RERUNS = 64;
 
 /** The cells that have an execution count from after the kernel's last restart. */
 export function cellsSinceRestart(records: readonly CellRecord[]): CellRecord[] {
@@ -16,30 +19,28 @@ export function countsByCellId(records: readonly CellRecord[]): Map<string | und
   return new Map(recent.map(({ cellId, count }) => [cellId, count]));
 }
 
-/** The undos among these cells, and each `%restore` that has taken back one whole cell. */
+/** The `%undo` and `%restore` cells among these that have changed the variables. */
 export function undosIn(records: readonly CellRecord[]): ExecJournal['undos'] {
   return records.flatMap(({ count, undo }) => {
     if (undo?.undoneTo !== undefined) return { count, to: undo.undoneTo };
-    const without = undo?.restored?.takenBack;
-    return without === undefined ? [] : { count, to: count, without };
+    return undo?.restored ? { count, to: count, without: undo.restored.takenBack } : [];
   });
 }
 
-/** Adds the undos of all clients to the journal. Returns whether any of them is new. */
+/** Adds all clients' undos, and their runs of appended cells, to the journal. Returns the new undos. */
 export function recordUndosInJournal(
   journal: ExecJournal,
   records: readonly CellRecord[],
-): boolean {
+): ExecJournal['undos'] {
+  const first = Math.min(...journal.appended.map(({ count }) => count));
   const fresh = undosIn(records.filter(({ undo }) => undo?.restarts === journal.restarts)).filter(
-    ({ count }) => !journal.undos.some((known) => known.count === count),
+    ({ count }) => count > first && !journal.undos.some((known) => known.count === count),
   );
   journal.undos.push(...fresh);
-  // An undone cell that somebody has run again from the notebook is in effect again.
-  const counts = countsByCellId(records);
-  for (const entry of journal.appended) {
-    const count = counts.get(entry.id) ?? 0;
-    if (count > entry.count && !isCellInCurrentState(journal, entry.count, Infinity))
-      entry.count = count;
+  for (const { cellId, count } of cellsSinceRestart(records)) {
+    const entry = journal.appended.find(({ id }) => id === cellId);
+    if (entry !== undefined && count > entry.count && !entry.reruns?.includes(count))
+      entry.reruns = [...(entry.reruns ?? []), count].slice(-MAX_RERUNS);
   }
-  return fresh.length > 0;
+  return fresh;
 }

@@ -62,7 +62,32 @@ function unsavedCells(
     .slice(lastSaved + 1)
     .filter(({ state, code }) => state === 'ok' && historyCommandOf(code!) === undefined)
     .filter(({ count }) => isCellInCurrentState({ undos }, count, lastCell));
-  const sources = new Set(saved.map(cellSourceText));
+  const isSaved = ({ cellId = '', code }: CellRecord): boolean =>
+    saved.some((cell) => mayBeSameCell(cell, cellId) && cellSourceText(cell) === code);
   const latest = new Map(inEffect.map((record) => [record.cellId, record]));
-  return [...latest.values()].filter(({ code }) => !sources.has(code!));
+  return [...latest.values()].filter((record) => !isSaved(record));
+}
+
+function mayBeSameCell({ id }: NotebookCell, cellId: string): boolean {
+  return id === undefined || !CELL_ID.test(cellId) || id === cellId;
+}
+
+/** The latest runs of those cells of a fork's copy that have no run in the forked state. */
+export async function cellsBeyondState(
+  copy: NotebookFile,
+  records: readonly CellRecord[],
+  lastCell: number,
+): Promise<number[]> {
+  const recent = cellsSinceRestart(records);
+  const undos = undosIn(recent);
+  const runs = recent.filter(({ cellId, code = '' }) => cellId && !historyCommandOf(code));
+  const isInState = ({ count }: CellRecord): boolean =>
+    isCellInCurrentState({ undos }, count, lastCell);
+  if (runs.every(isInState)) return [];
+  return (await copy.read()).cells.flatMap((cell) => {
+    const own = runs.filter(
+      ({ cellId, code }) => cellId === cell.id && code === cellSourceText(cell),
+    );
+    return own.length === 0 || own.some(isInState) ? [] : own.at(-1)!.count;
+  });
 }

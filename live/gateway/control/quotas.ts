@@ -365,7 +365,7 @@ function usedUp(user: string, kind: QuotaKind, { used, most }: QuotaUsage): stri
 }
 
 function hint(user: string, kind: QuotaKind): string {
-  return `An administrator can change that: nbos quota ${user} --${QUOTA_DEFINITIONS[kind].flag} N.`;
+  return `An administrator can change that on the page People, or with: nbos quota ${user} --${QUOTA_DEFINITIONS[kind].flag} N.`;
 }
 
 /** The file of per-user quotas and usage. Without it, all users have the default limits. */

@@ -43,7 +43,8 @@ export function proofPath(secret: string, folder = LOGIN_PROOF_FOLDER): string {
 }
 
 /**
- * Makes LOGIN_PROOF_FOLDER as root. The returned function writes LOCAL_GATEWAY_INFO_FILE, also after root is dropped.
+ * Makes LOGIN_PROOF_FOLDER as root. The returned function writes LOCAL_GATEWAY_INFO_FILE, also
+ * after root is dropped.
  */
 export function prepareLocalLogin(gateway: {
   uid: number;

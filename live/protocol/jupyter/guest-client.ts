@@ -16,6 +16,8 @@ export interface GuestReplyMetadata {
   readonly restarts: number;
   /** After an undo: the execution count of the cell whose resulting state was restored. */
   readonly undoneTo?: number | undefined;
+  /** After an undo: the execution counts of other clients' cells whose changes it took back. */
+  readonly ofOthers?: readonly number[] | undefined;
   /** After a `%restore`: the execution count of the cell that it has taken back whole, if any. */
   readonly restored?: { readonly takenBack?: number | undefined } | undefined;
 }

@@ -93,3 +93,10 @@ export function notebookSchemaError({
   const at = cells.findIndex((cell) => !isValid(cell));
   return at === -1 ? '' : `cell ${at + 1} lacks a known cell_type, metadata, source or outputs`;
 }
+
+/** `nbos exec` gives its cells ids of this many hex digits. Jupyter's own have 8, or are UUIDs. */
+export const EXEC_CELL_ID_DIGITS = 12;
+
+export function isExecCellId(id = ''): boolean {
+  return id.length === EXEC_CELL_ID_DIGITS && /^[0-9a-f]+$/.test(id);
+}

@@ -219,7 +219,7 @@ check('%restore through nbos exec removes the appended cell that it takes back',
   await exec('%undo');
   assert.is(divisions(), 1);
   await exec('--append', 'price += 1');
-  assert.match(await exec('%restore price from 1'), /no cell of .* does what this %restore did/);
+  assert.match(await exec('%restore price from 1'), /no cell of .* does what the %restore in/);
   assert.is(divisions(), 1);
 });
 
@@ -234,12 +234,15 @@ check('nbos exec removes the appended cell that an undo in the notebook took bac
   assert.match(await run('%undo 1'), 'This takes back [2] from nbos exec');
   const said = await exec('--append', 'p /= 100; print(p)');
   assert.match(said, '60.0');
-  assert.match(said, 'the notebook has undone your cells after [1]');
+  assert.match(said, 'the notebook has taken back your [2]');
   assert.equal(sourcesIn('hers.ipynb'), ['pass', 'p = 6000', 'p /= 100; print(p)']);
   await run('%undo 3');
   await client.run('p /= 100; print(p)', { metadata: { cellId: cellsIn('hers.ipynb')[2]!.id } });
-  assert.match(await exec('print(p)'), '60.0');
+  assert.is((await exec('print(p)')).trim(), '60.0');
   assert.is(sourcesIn('hers.ipynb').length, 3, 'a cell that she ran again stays');
+  await run('%undo 4');
+  assert.is((await exec('print(p)')).trim(), '60.0');
+  assert.is(sourcesIn('hers.ipynb').length, 3, 'so it does when its first run is back');
 });
 
 check("a notebook's next cell says once that nbos exec has undone its cells", async () => {
@@ -250,7 +253,7 @@ check("a notebook's next cell says once that nbos exec has undone its cells", as
   await exec('%undo');
   assert.is(await run('hers += 1'), '');
   assert.match(await exec('%undo 1'), 'This takes back [2], [5] from the notebook');
-  assert.match(await run('print(x)'), 'nbos exec has undone your cells after [1]');
+  assert.match(await run('print(x)'), 'nbos exec has taken back your [2], [5]');
   assert.is(await run('print(x)'), '1');
 });
 
@@ -261,10 +264,20 @@ check('nbos fork gives the copy the cells that the notebook has run but not save
   await type('mistake', 'rate = 99');
   await type('undo', '%undo');
   await type('new', 'step = rate * 5');
+  await type('twin', 'pass');
   await exec('--append', 'print(step)');
   await system.nbos(['fork', join(workspace, 'unsaved.ipynb'), '--to', 'copy.ipynb']);
-  assert.equal(sourcesIn('copy.ipynb'), ['pass', 'rate = 2', 'step = rate * 5', 'print(step)']);
+  assert.equal(sourcesIn('copy.ipynb'), [
+    'pass',
+    'rate = 2',
+    'step = rate * 5',
+    'pass',
+    'print(step)',
+  ]);
   assert.equal(sourcesIn('unsaved.ipynb'), ['pass', 'rate = 1', 'print(step)']);
+  await type('c0', 'pass');
+  const earlier = ['fork', join(workspace, 'unsaved.ipynb'), '--to', 'early.ipynb', '--at', '6'];
+  assert.match((await system.nbos(earlier)).stderr, 'the copy keeps [7], whose changes');
 });
 
 check('--append puts a cell above an empty last cell, and above one that ran later', async () => {

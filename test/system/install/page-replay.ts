@@ -36,7 +36,7 @@ export async function replayFromPage(server: Server): Promise<void> {
     assert.match(await server.run('nbos replay list'), /done .* 3 of 3/);
     const verdict = await page.getByText(/The simulator is within 10 %/).innerText();
     assert.match(verdict, 'the trace gives no GPU memory for 3 sessions');
-    assert.match(verdict, /the comparison, include \d+ other notebook/);
+    assert.match(verdict, /hosts and GPUs include \d+ other notebook/);
     const cells = (await download('cells.csv')).split('\n');
     assert.is(cells.filter((row) => row.includes('admin/') && row.includes('completed')).length, 3);
     assert.match(await download('report.html'), '<svg');

@@ -229,8 +229,8 @@ const LIFECYCLE = 'live/gateway/control/kernels/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS = [
-  /^core\/(backoff|kernels\/resizing)\.ts$/,
-  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|grace-period|losses|process-pins|summaries))|gateway\/(limits|control\/kernels\/(execute-request|start-request))))\.ts$/,
+  /^core\/(backoff|kernels\/replica-count)\.ts$/,
+  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|grace-period|state-loss-texts|process-pins|summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
   /^core\/state\/(must-stay|resources|adoption-capacity|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,
 ];
@@ -254,7 +254,7 @@ test('the state machine of a kernel does no I/O, and calls no other part of the 
 });
 
 /** These files fill in a kernel before any other part sees it. */
-const BUILDERS = /^live\/gateway\/control\/kernels\/(reports|table)\.ts$/;
+const BUILDERS = /^live\/gateway\/control\/kernels\/(recovery-from-reports|table)\.ts$/;
 
 /** Who may write each group of a kernel's fields. The runner passes `mutable` to the state machine. */
 const WRITERS: Record<string, string> = {

@@ -13,10 +13,11 @@ import {
 } from '../../../protocol/jupyter/user-notes.ts';
 import { hibernationLossSentences } from '../../../protocol/log/state-loss-texts.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
+import { buildResponseMessage } from '../delivery/jupyter-replies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
 import { shortageNotice } from '../hosts/host-shortage.ts';
 import { excludedGpuNotices } from '../hosts/unusable-gpus.ts';
-import { type GatewayCell, requestHeaderOf } from '../kernels/cell.ts';
+import { type GatewayCell, isUnstarted, requestHeaderOf } from '../kernels/cell.ts';
 import { hasExecutionCount, isInteractive } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { kernelAwaitsHostNotice } from '../kernels/lifecycle/host-outage.ts';
@@ -189,13 +190,21 @@ export class WaitNotices {
     // A short cell can end before a poll has seen that its wait is over.
     if (cell.decision?.type === 'end' && this.#said.get(cell)?.kind === 'waiting')
       this.#sayStarted(kernel, cell);
-    if (kernel.cells.values().next().value === cell)
+    // The reply of a cell that ended under an earlier gateway may only be repeated now.
+    const isRepeated = cell.isInherited && cell.submit.submittedAt === 0;
+    if (kernel.cells.values().next().value === cell && !isRepeated)
       this.#answeredAt.set(kernel, performance.now());
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, backText(kernel));
   }
 
   #send(kernel: LiveKernel, cell: GatewayCell, text: string, kind: WaitNoteKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
+    // The page may still show an earlier gateway's note, and the cell has no output of its own yet.
+    if (!cell.noticed && cell.receivedAt === -1 && isUnstarted(cell)) {
+      const header = requestHeaderOf(cell);
+      const clear = buildResponseMessage('clear_output', kernel.id, header, '{"wait":true}');
+      this.#delivery.broadcast(kernel, clear, cell.cell);
+    }
     const note = { kind, text: [this.#woke.get(cell), text].filter(Boolean).join('\n') };
     const message = buildDisplayNote(note, {
       parent: requestHeaderOf(cell),

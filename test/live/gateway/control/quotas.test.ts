@@ -49,7 +49,8 @@ async function refusal(env: Record<string, string> = {}): Promise<string> {
 test('one kernel too many is refused: which limit, what is used, who can change it', async () => {
   start({ kernelsPerUser: 1 });
   const id = await create(kit);
-  const why = 'An administrator can change that: nbos quota ann --kernels N.';
+  const why =
+    'An administrator can change that on the page People, or with: nbos quota ann --kernels N.';
   assert.is(await refusal(), `ann has 1 of 1 kernels: shut one down first. ${why}`);
   await kit.controlPlane.kernels.remove(id, true);
   await create(kit);

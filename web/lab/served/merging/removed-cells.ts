@@ -1,6 +1,6 @@
 import { pluralize } from '../../../../core/text.ts';
 import type { MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
-import type { ContentsNotebook } from '../../../../live/protocol/notebook/model.ts';
+import { type ContentsNotebook, isExecCellId } from '../../../../live/protocol/notebook/model.ts';
 import type { LabModules } from '../../jupyterlab-types.ts';
 import type { DocumentContext } from './document-types.ts';
 
@@ -22,9 +22,10 @@ export class RemovedCellsNotifier {
   afterMerge(mine: ContentsNotebook, merged: MergedNotebook): void {
     const kept = new Set(merged.cells.map(({ mineAt }) => mineAt));
     const gone = [...mine.cells.entries()].filter(([at]) => !kept.has(at));
-    const own = gone.filter(
-      ([, { id, source }]) => source !== '' && this.#ofOthers.get(id) !== source,
-    );
+    // An undo removes appended cells, also those from before the tab was opened.
+    const isOthers = ({ id, source }: ContentsNotebook['cells'][number]): boolean =>
+      this.#ofOthers.has(id) ? this.#ofOthers.get(id) === source : isExecCellId(id);
+    const own = gone.filter(([, cell]) => cell.source !== '' && !isOthers(cell));
     for (const [, { id }] of gone) this.#ofOthers.delete(id);
     for (const { cell, mineAt } of merged.cells)
       if (mineAt === undefined) this.#ofOthers.set(cell.id, cell.source);
