@@ -181,7 +181,8 @@ ${gridHtml({ ...table, rows: major }, styles)}${folded}</section>`;
 
 function foldedTable(table: ResultTable, styles: DrawnFigures['styles']): string {
   const file = table.isForPeople ? '' : `${table.rows.length} rows, also in ${table.name}.csv`;
-  return `<details><summary>${escapeMarkup(table.title)} <small>${escapeMarkup(file)}</small></summary>
+  const summary = `${escapeMarkup(table.title)} <small>${escapeMarkup(file)}</small>`;
+  return `<details><summary>${summary}</summary>
 ${gridHtml(table, styles)}</details>`;
 }
 

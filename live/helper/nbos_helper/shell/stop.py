@@ -35,9 +35,11 @@ def take_differences(given: dict) -> list[str]:
     if Losses.accepted != 'all':
         with noting('the saved state could not be compared with this process'):
             add(Unrepeated.take_notes(), Cause(was_pinned=True))
-            add(take_change_notes(), Cause(was_pinned='changed' in Losses.kinds))
-            # An undo refuses to leave variables unloaded, unless the user insists.
-            is_foreseen = bool(given.get('isAfterUndo') or Losses.kinds & {'import', 'unverified'})
+            # An undo says that modules keep their edits. It leaves variables unloaded only if the
+            # user insists.
+            is_after_undo = bool(given.get('isAfterUndo'))
+            add(take_change_notes(), Cause(is_after_undo or 'changed' in Losses.kinds))
+            is_foreseen = is_after_undo or bool(Losses.kinds & {'import', 'unverified'})
             add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
         REGISTRY.newly_loaded.clear()
     sentences = list(Losses.untold)
