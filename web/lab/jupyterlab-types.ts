@@ -29,6 +29,9 @@ export interface Widget {
 
 /** JupyterLab's WebSocket to a kernel or a terminal. */
 export interface LabSocketConnection {
+  readonly isDisposed: boolean;
+  /** private to JupyterLab, whose `connecting` also covers the wait between two attempts */
+  readonly _ws?: WebSocket | null;
   readonly connectionStatus: string;
   reconnect(): Promise<void>;
 }

@@ -24,6 +24,19 @@ function connectionsOf(app: Application): LabSocketConnection[] {
 }
 
 /**
+ * Reconnects the connections that wait for their next attempt, and returns those in the middle of
+ * one. Replacing a socket that is just opening would drop the replies that the gateway sends first.
+ */
+function reconnectIdle(connections: readonly LabSocketConnection[]): LabSocketConnection[] {
+  const down = connections.filter(
+    (each) => !each.isDisposed && each.connectionStatus !== 'connected',
+  );
+  const opening = down.filter(({ _ws }) => (_ws?.readyState ?? WebSocket.CLOSED) <= WebSocket.OPEN);
+  for (const each of down) if (!opening.includes(each)) each.reconnect().catch(console.warn);
+  return opening;
+}
+
+/**
  * Shows a banner while the gateway is unreachable or the login is lost. JupyterLab's notifications
  * cannot do that: they first load a script, which needs both. Reconnects when the gateway is back,
  * because JupyterLab waits up to a minute between attempts, and gives up after seven.
@@ -37,6 +50,8 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
     target: '_blank',
   });
   let [reach, wasSignedOut, checkedAt]: [Reach, boolean, number] = ['ok', false, Date.now()];
+  /** the connections that have yet to be renewed since the gateway came back */
+  let broken: LabSocketConnection[] = [];
   const show = (...parts: (string | Node)[]): void =>
     document.body.appendChild(banner).replaceChildren(...parts);
   const check = async (): Promise<void> => {
@@ -50,8 +65,7 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
     else if (wasSignedOut) show(SIGNED_IN);
     else {
       banner.remove();
-      for (const each of connectionsOf(app))
-        if (each.connectionStatus !== 'connected') each.reconnect().catch(console.warn);
+      broken = connectionsOf(app);
     }
   };
   // JupyterLab reports a lost login as a dead kernel.
@@ -65,7 +79,10 @@ export function watchGatewayConnection(lab: LabModules, app: Application, base: 
     const isBroken = connectionsOf(app).some((each) => each.connectionStatus === 'connecting');
     const isDue = !document.hidden && Date.now() - checkedAt >= CHECK_MS;
     const checking = isDue || isBroken || reach === 'unreachable' ? check() : Promise.resolve();
-    void checking.finally(() => setTimeout(poll, RETRY_MS));
+    void checking.finally(() => {
+      broken = reconnectIdle(broken);
+      setTimeout(poll, RETRY_MS);
+    });
   };
   poll();
 }

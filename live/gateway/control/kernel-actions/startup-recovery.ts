@@ -387,7 +387,9 @@ export class StartupRecovery {
           ? entry.entry.reason === 'executor-died'
           : isEndedByServerStop(entry);
       const isUnseen = replied === undefined && decided === best.decided.at(-1) && isEndedByReboot;
-      if (!isUnseen && !isReplyLikelyUnsent(kernel, decided, replied)) {
+      // A gateway has run since an earlier stop if a later cell has begun.
+      const isOfEarlierStop = isEndedByServerStop(entry) && decided.count < best.count;
+      if (isOfEarlierStop || (!isUnseen && !isReplyLikelyUnsent(kernel, decided, replied))) {
         markAnswered(kernel, cell, entry);
         continue;
       }

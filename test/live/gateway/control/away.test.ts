@@ -375,4 +375,25 @@ test('a new page is told once of a cell that a reboot has ended', async () => {
   }
 });
 
+for (const returnsFirst of ['page', 'host'])
+  test(`an open page gets the end of a cell that a reboot has ended, if the ${returnsFirst} returns first`, async () => {
+    const { agents, id, client, kernel, host, replaceGateway } = await site(2, true);
+    await pause(LONG_MS);
+    const cell = client.run('hang', IN_NOTEBOOK);
+    await until(() => kernel.running !== undefined, 'it runs');
+    kit.controlPlane.close();
+    agents.powerOff();
+    const others = agents.hosts.filter((each) => each !== host);
+    for (const each of others) agents.boot(each);
+    await replaceGateway(others);
+    await pause(LONG_MS);
+    const attach = () => new Client('s').attach(kit.controlPlane, id);
+    const early = returnsFirst === 'page' ? attach() : undefined;
+    await pause(LONG_MS);
+    agents.boot(host);
+    agents.hello(host);
+    await pause(LONG_MS);
+    assert.is((await (early ?? attach()).reply(cell))['status'], 'error');
+  });
+
 test.run();
