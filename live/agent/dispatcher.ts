@@ -10,7 +10,7 @@ import type {
   RequestKind,
   RequestOf,
 } from '../protocol/wire/messages.ts';
-import { answerError, answerOk, type WireAnswer } from '../protocol/wire/requests.ts';
+import { answerError, answerOk, type WireAnswer } from '../protocol/wire/request-tracker.ts';
 import type { HostListAndOptions } from './agent-options.ts';
 import type { GrantClient } from './grants/grant-client.ts';
 import type { HostSetupService } from './grants/host-setup.ts';

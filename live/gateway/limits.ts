@@ -8,7 +8,7 @@ import {
   MAX_MIGRATION_TIMEOUT_MS,
   ZERO_ALLOWED_BOUNDS,
 } from '../protocol/limit-definitions.ts';
-import { DEFAULT_GRACE_PERIOD } from '../protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../protocol/log/silent-host-grace.ts';
 
 const MIB = 1024 * 1024;
 

@@ -3,11 +3,11 @@ import { chmodSync, lstatSync, mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { unwritableError } from '../../util/files/output.ts';
-import { userRuntimePath } from '../../util/files/user-runtime-folder.ts';
+import { userRuntimeFolder } from '../../util/files/user-runtime-folder.ts';
 
 /** The folder for a system's Unix sockets, inside a per-user folder. */
 export function socketFolderPath(data: string, env = process.env): string {
-  return join(userRuntimePath(env), createHash('sha256').update(data).digest('hex').slice(0, 8));
+  return join(userRuntimeFolder(env), createHash('sha256').update(data).digest('hex').slice(0, 8));
 }
 
 /**

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import { readVerdicts } from '../../live/agent/trial/verdicts.ts';
+import { readGpuTrialVerdicts } from '../../live/agent/trial/verdicts.ts';
 import {
   kernelsWithUnwrittenResults,
   withExecJournal,
@@ -14,8 +14,8 @@ for (const release of readdirSync(dataFile('releases'))) {
   const folder = dataFile(`releases/${release}/host`);
   if (!existsSync(folder)) continue;
 
-  test(`${release}: readVerdicts reads the stored results of GPU trials`, async () => {
-    const verdicts = await readVerdicts(folder);
+  test(`${release}: readGpuTrialVerdicts reads the stored results of GPU trials`, async () => {
+    const verdicts = await readGpuTrialVerdicts(folder);
     assert.equal(
       verdicts.map(({ model, state, reason }) => [model, state, reason]),
       [

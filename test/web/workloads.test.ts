@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { traceNameOf, workloadNameOf } from '../../web/workloads/names.ts';
+import { traceNameFromFileName, workloadNameOf } from '../../web/workloads/names.ts';
 import { timelinePathOf } from '../../web/workloads/timeline-path.ts';
 
 test('timelinePathOf draws one SVG segment for each run of a state', () => {
@@ -9,9 +9,9 @@ test('timelinePathOf draws one SVG segment for each run of a state', () => {
   assert.is(timelinePathOf('www', 'w'), 'M0 .5h3');
 });
 
-test('traceNameOf and workloadNameOf turn any file name into a valid name', () => {
+test('traceNameFromFileName and workloadNameOf turn any file name into a valid name', () => {
   const names = ['my trace (1).csv', 'données.csv', '訓練.csv.gz', `${'x'.repeat(200)}.csv`];
-  const traces = names.map(traceNameOf);
+  const traces = names.map(traceNameFromFileName);
   const cut = `${'x'.repeat(96)}.csv`;
   assert.equal(traces, ['my trace 1.csv', 'donnees.csv', 'trace.csv.gz', cut]);
   assert.is(workloadNameOf('my trace 1.csv', new Set(['my-trace-1'])), 'my-trace-1-2');

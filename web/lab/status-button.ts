@@ -13,9 +13,9 @@ import type {
   NotebookPanel,
   Widget,
 } from './jupyterlab-types.ts';
-import { openStatusMenu } from './menu.ts';
 import { KERNEL_CHANGE_TIMEOUT_MS, sendNotebookRequest } from './notebook-request.ts';
 import { CellReattacher } from './reattachment.ts';
+import { openStatusMenu } from './status-menu.ts';
 import { statusButtonSegments, statusDetailLines, statusDotKind } from './status-text.ts';
 import { duplicateWithVariables, runUndo } from './variable-commands.ts';
 

@@ -1,5 +1,5 @@
 /** Derives a valid trace name from a file name such as `my trace (1).csv`. */
-export function traceNameOf(file: string): string {
+export function traceNameFromFileName(file: string): string {
   const plain = file.normalize('NFKD').replace(/[^\w. -]+/g, '');
   const name = /^[A-Za-z0-9]/.test(plain) ? plain : `trace${plain}`;
   // Keep the end of a long name, because some formats are detected by extension.

@@ -7,7 +7,7 @@ import type {
   TraceFile,
   Workload,
 } from '../../live/protocol/api/workload-types.ts';
-import { traceNameOf } from './names.ts';
+import { traceNameFromFileName } from './names.ts';
 
 const EVERY_MS = 1_000;
 
@@ -114,7 +114,7 @@ export function requestTraceCheck(name: string): Promise<boolean> {
  * Uploads a trace file. Resolves with the trace's name, or undefined if it was refused or unusable.
  */
 export async function uploadTrace(file: File, columns: string): Promise<string | undefined> {
-  const name = traceNameOf(file.name);
+  const name = traceNameFromFileName(file.name);
   const query = columns === '' ? '' : `?${new URLSearchParams({ columns })}`;
   const isUsable = await checked(ask('PUT', trace(name) + query, file));
   await refreshTraceList();

@@ -1,7 +1,7 @@
 import type { GpuHealthProblem } from './access.ts';
 import {
-  gpuUnusableError,
   type NvidiaQueryOptions,
+  nvidiaSmiError,
   queryNvidiaSmi,
   splitSmiFields,
   splitSmiLines,
@@ -116,7 +116,7 @@ export class NvidiaHealthChecker {
     const lines = splitSmiLines(answer).map(splitSmiFields);
     const listed = new Map(lines.map(([uuid, ...fields]) => [uuid, fields]));
     if (!this.#uuids.some((uuid) => listed.has(uuid)))
-      throw gpuUnusableError(this.#places, 'it no longer lists any of the GPUs');
+      throw nvidiaSmiError(this.#places, 'it no longer lists any of the GPUs');
     return new Map(this.#uuids.map((uuid) => [uuid, this.#judge(uuid, listed.get(uuid))]));
   }
 

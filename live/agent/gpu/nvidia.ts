@@ -107,7 +107,7 @@ async function gpuOf(places: NvidiaQueryOptions, line: string): Promise<NvidiaGp
       'Run this host without GPUs, with --gpus-per-host 0.',
     );
   if (!/^\d+$/.test(index) || !/^GPU-[\w-]+$/.test(uuid))
-    throw gpuUnusableError(places, `it answered "${line.slice(0, 80)}"`);
+    throw nvidiaSmiError(places, `it answered "${line.slice(0, 80)}"`);
   const path = `/dev/nvidia${await minorOf(places, bus, index)}`;
   return { index: Number(index), uuid, memoryMb: Number(memory) || 0, name: name.join(', '), path };
 }
@@ -220,10 +220,10 @@ function runQuery(
       if (error === null) resolve(stdout);
       else if (error.code === ('ENOENT' as never)) resolve(undefined);
       else if (error.killed)
-        reject(gpuUnusableError(places, `it did not answer within ${limitMs} ms`));
+        reject(nvidiaSmiError(places, `it did not answer within ${limitMs} ms`));
       else {
         const said = (stdout.trim() || stderr.trim() || error.message).split('\n')[0] ?? '';
-        reject(gpuUnusableError(places, `it ended with "${said.slice(0, 200)}"`));
+        reject(nvidiaSmiError(places, `it ended with "${said.slice(0, 200)}"`));
       }
     });
   });
@@ -239,7 +239,7 @@ export function splitSmiLines(text: string): string[] {
 
 export const DRIVER_MESSAGE_PREFIX = 'the NVIDIA driver of this host: ';
 
-export function gpuUnusableError({ program }: NvidiaQueryOptions, reason: string): NbosError {
+export function nvidiaSmiError({ program }: NvidiaQueryOptions, reason: string): NbosError {
   return new NbosError(
     'gpu-unusable',
     `${DRIVER_MESSAGE_PREFIX}${program}: ${reason}`,

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { join, sep } from 'node:path';
-import { userRuntimePath } from '../../../util/files/user-runtime-folder.ts';
+import { userRuntimeFolder } from '../../../util/files/user-runtime-folder.ts';
 import { HELPER_LOADER_FILE, helperFolder } from '../../helper/helper-folder.ts';
 
 /** The Python helper, packaged for injection into a kernel. */
@@ -62,7 +62,7 @@ const STALE_MS = 3_600_000;
  * Cache directory for the compiled helper, shared by this user's agents and kept across restarts.
  * Returns '' unless the directory is private to this user, because its contents are executed.
  */
-export async function helperCacheFolder(base = userRuntimePath()): Promise<string> {
+export async function helperCacheFolder(base = userRuntimeFolder()): Promise<string> {
   const cache = join(base, 'compiled');
   try {
     for (const folder of [base, cache]) {

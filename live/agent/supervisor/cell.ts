@@ -1,6 +1,6 @@
 import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { DEFAULT_GRACE_PERIOD } from '../../protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../protocol/log/silent-host-grace.ts';
 import type { SupervisorContext } from './context.ts';
 import type { CellRunOutcome } from './events.ts';
 import { IsolationFence } from './fence.ts';

@@ -1,4 +1,4 @@
-import type { GracePeriod } from '../../protocol/log/grace-period.ts';
+import type { GracePeriod } from '../../protocol/log/silent-host-grace.ts';
 import type { PeerTransport } from '../interfaces.ts';
 
 export interface FenceLimits {

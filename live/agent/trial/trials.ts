@@ -21,7 +21,7 @@ import {
   trialFailedError,
 } from './trial-kernel.ts';
 import {
-  readVerdicts,
+  readGpuTrialVerdicts,
   type StoredVerdict,
   type TrialConditions,
   type TrialKind,
@@ -85,7 +85,7 @@ export class GpuFeatureTrials implements GpuFeatureTester {
 
   async #stored(kind: TrialKind, model: string): Promise<TrialVerdict | undefined> {
     const setting = await this.#settingOf(kind, model);
-    const stored = (await readVerdicts(this.#parts.folder, kind)).find(
+    const stored = (await readGpuTrialVerdicts(this.#parts.folder, kind)).find(
       (each) => verdictAppliesTo(each, setting) && each.library === setting.library,
     );
     if (stored?.state === 'trying') return { kind: 'impossible', reason: UNFINISHED_TRIAL_REASON };

@@ -43,7 +43,7 @@ export function isFailedVerdict({ state, at }: StoredVerdict): boolean {
  * The verdicts in a host's directory. A missing or damaged file has none, so the trial is repeated.
  * @throws NbosError format-version
  */
-export async function readVerdicts(
+export async function readGpuTrialVerdicts(
   folder: string,
   kind: TrialKind = 'parking',
 ): Promise<StoredVerdict[]> {
@@ -72,7 +72,7 @@ export async function writeVerdict(
 ): Promise<void> {
   const stored: Record<string, StoredVerdict[]> = {};
   for (const [each, name] of Object.entries(LISTS))
-    stored[name] = await readVerdicts(folder, each as TrialKind);
+    stored[name] = await readGpuTrialVerdicts(folder, each as TrialKind);
   const verdicts = stored[LISTS[kind]]!.filter((each) => !verdictAppliesTo(each, setting));
   if (outcome !== undefined) verdicts.push({ ...setting, ...outcome, at: Date.now() });
   const content = { v: VERDICTS_FORMAT, ...stored, [LISTS[kind]]: verdicts };
@@ -82,7 +82,7 @@ export async function writeVerdict(
 /** The verdicts of all hosts of a data directory. */
 export async function verdictsOfSite(data: string, kind?: TrialKind): Promise<StoredVerdict[]> {
   const folders = await hostFolders(data);
-  return (await Promise.all(folders.map((each) => readVerdicts(each, kind)))).flat();
+  return (await Promise.all(folders.map((each) => readGpuTrialVerdicts(each, kind)))).flat();
 }
 
 /** Makes the hosts of a data directory repeat their trials when they next start. */

@@ -1,7 +1,7 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import type { ResourceVector } from '../../../core/state/resources.ts';
-import type { GracePeriod } from './grace-period.ts';
+import type { GracePeriod } from './silent-host-grace.ts';
 
 /** Format version of the entries of a kernel's Raft log. Each entry is one JSON payload. */
 

@@ -1,5 +1,5 @@
 import type { AbortEntry, CellTimings, KernelMeta, SubmitEntry } from './entries.ts';
-import type { GracePeriod } from './grace-period.ts';
+import type { GracePeriod } from './silent-host-grace.ts';
 
 /** A log entry summarized for the gateway, without state and request bodies. */
 export type AppliedEntrySummary =

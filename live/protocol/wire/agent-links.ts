@@ -15,7 +15,7 @@ import type {
   RequestKind,
   RequestOf,
 } from './messages.ts';
-import { RequestTracker, type WireAnswer } from './requests.ts';
+import { RequestTracker, type WireAnswer } from './request-tracker.ts';
 
 /** Settings and callbacks for the gateway's connections to the hosts' agents. */
 export interface AgentLinksOptions {

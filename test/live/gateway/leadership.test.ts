@@ -26,7 +26,7 @@ import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import type { LeadershipRequest } from '../../../live/protocol/wire/gateway-leadership.ts';
 import { LinkClient } from '../../../live/protocol/wire/link-client.ts';
 import { gatewayMessageValidator } from '../../../live/protocol/wire/message-fields.ts';
-import { answerError, answerOk } from '../../../live/protocol/wire/requests.ts';
+import { answerError, answerOk } from '../../../live/protocol/wire/request-tracker.ts';
 import { seeded } from '../protocol/jupyter/seeded.ts';
 import { errorOf, eventually } from '../protocol/wire/eventually.ts';
 

@@ -193,7 +193,7 @@ test('a restore that does not fit is planned again with what a thread has taken 
   assert.is(ann.devices.kept()?.keptMb, 5_500 + CONTEXT_MB);
 });
 
-test('after an error, idle caches are emptied for any code', async () => {
+test('after an out-of-memory error, an idle cache is emptied even for a cell with other code', async () => {
   const { site, ann, bob } = await server();
   await ann.run([load(200), batch(6_000)]);
   bob.asksForRoom = false;

@@ -6,7 +6,7 @@ import type { CellOrJobOutcome } from '../../../../core/status/outcome.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
 import type { StartEntry } from '../../../protocol/log/entries.ts';
-import { ENDLESS_GRACE, fixedGracePeriod } from '../../../protocol/log/grace-period.ts';
+import { ENDLESS_GRACE, fixedGracePeriod } from '../../../protocol/log/silent-host-grace.ts';
 import {
   ALL_VARIABLES_LOST_TEXT,
   rollbackPointText,

@@ -1,7 +1,7 @@
 import { type ResourceVector, ZERO_RESOURCES } from '../../../../core/state/resources.ts';
 import type { CellOutputCollector } from '../../../protocol/jupyter/output-collector.ts';
 import type { AbortReason, SubmitEntry } from '../../../protocol/log/entries.ts';
-import type { GracePeriod } from '../../../protocol/log/grace-period.ts';
+import type { GracePeriod } from '../../../protocol/log/silent-host-grace.ts';
 import type { AppliedEntrySummary } from '../../../protocol/wire/messages.ts';
 import type { AttachedClient } from './service-interface.ts';
 

@@ -7,7 +7,7 @@ import {
   DEFAULT_GRACE_PERIOD,
   ENDLESS_GRACE,
   type GracePeriod,
-} from '../../../../live/protocol/log/grace-period.ts';
+} from '../../../../live/protocol/log/silent-host-grace.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import { pause } from '../../gateway/control/control-plane-kit.ts';
 

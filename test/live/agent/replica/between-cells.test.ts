@@ -58,7 +58,7 @@ test('a last check that finds what cannot be saved keeps the process', async () 
   assert.is(executor().replica!.position().process, 'ready');
 });
 
-test('a caveat that the last check finds keeps the process above the agreed level', async () => {
+test('rest keeps the process if its last check finds a pin above keepLevel', async () => {
   await world.run(3_000);
   const python = executor().python!;
   const pins = { pinned: ['model.py has changed'], pinKinds: ['changed'] };

@@ -1,5 +1,5 @@
 import type { LogEntry } from '../../../../live/protocol/log/entries.ts';
-import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/silent-host-grace.ts';
 import type { AgentNotification } from '../../../../live/protocol/wire/messages.ts';
 import { type Host, startOf, submitOf, type World } from './world.ts';
 

@@ -24,7 +24,7 @@ import {
   unreplicatedVariables,
 } from '../../../../live/protocol/log/delta.ts';
 import type { Delta } from '../../../../live/protocol/log/entries.ts';
-import { fixedGracePeriod } from '../../../../live/protocol/log/grace-period.ts';
+import { fixedGracePeriod } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
 import { META } from './world.ts';

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
-import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';
 

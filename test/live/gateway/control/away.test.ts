@@ -7,7 +7,7 @@ import {
   NOTEBOOK_REPLY_MSG_TYPE,
   NOTEBOOK_REQUEST_MSG_TYPE,
 } from '../../../../live/protocol/api/notebook-status.ts';
-import { ENDLESS_GRACE } from '../../../../live/protocol/log/grace-period.ts';
+import { ENDLESS_GRACE } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import {
   Client,

@@ -8,9 +8,9 @@ import type { HostSetupReport } from '../../../../live/protocol/grants/host-setu
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/protocol/log/entries.ts';
-import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/grace-period.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
 import { maxPinKeepLevel } from '../../../../live/protocol/log/process-pins.ts';
+import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { jupyterMessageToFrames } from '../../../../live/protocol/wire/codec.ts';
 import type {
   AgentHello,

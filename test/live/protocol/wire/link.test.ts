@@ -23,7 +23,7 @@ import { InProcessTransport } from '../../../../live/protocol/wire/in-process-tr
 import { LinkClient } from '../../../../live/protocol/wire/link-client.ts';
 import { gatewayMessageValidator } from '../../../../live/protocol/wire/message-fields.ts';
 import type { AgentHello, AgentNotification } from '../../../../live/protocol/wire/messages.ts';
-import { answerError, answerOk } from '../../../../live/protocol/wire/requests.ts';
+import { answerError, answerOk } from '../../../../live/protocol/wire/request-tracker.ts';
 import { errorOf, eventually } from './eventually.ts';
 
 const log = pino({ level: 'silent' });

@@ -1,8 +1,8 @@
 import { hasRoomToReserve, isInService } from '../../../../../core/state/adoption-capacity.ts';
 import { isBeingMoved } from '../../../../../core/state/session.ts';
 import { JOB_SESSION_ID } from '../../../../protocol/api/job-types.ts';
-import { isEndless } from '../../../../protocol/log/grace-period.ts';
 import { unsavedCellsText } from '../../../../protocol/log/process-pins.ts';
+import { isEndless } from '../../../../protocol/log/silent-host-grace.ts';
 import type { GatewayLimits } from '../../../limits.ts';
 import type { GatewayCell } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
