@@ -59,7 +59,12 @@ async function save(): Promise<void> {
     (answer) =>
       answer.request().method() === 'PUT' && answer.url().includes('a.ipynb') && answer.ok(),
   );
+  // JupyterLab ignores Ctrl+S until the last save has also made its checkpoint.
+  const finished = ann.waitForResponse(
+    (answer) => answer.request().method() === 'POST' && answer.url().includes('/checkpoints'),
+  );
   await ann.keyboard.press('Control+s');
+  await (await finished).finished();
   await saved;
   await site.system.until('it is saved', async () => !(await isDirty()));
   assert.is(await ann.getByRole('dialog').count(), 0);

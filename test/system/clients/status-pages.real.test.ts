@@ -132,6 +132,8 @@ check('a wait for a quota reads alike in the toolbar, the dashboard and nbos sta
 
 check('after a restart in her absence, Ann is told and gets her variables back', async () => {
   await choose(ann, 'File', 'Save Notebook');
+  const isSaved = async () => readFileSync(join(site.work, TRAIN), 'utf8').includes('epoch 1');
+  await site.system.until('it is saved', isSaved);
   await ann.goto('about:blank');
   await act(TRAIN, 'Restart');
   await table().getByText('Kernel restarted.').waitFor();
