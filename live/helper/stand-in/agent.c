@@ -1,4 +1,4 @@
-// Sends requests to the host's agent, which answers them in agent/kernel/room/channel.ts.
+// Sends requests to the agent, which answers them in its kernel/memory-requests/channel.ts.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

@@ -12,7 +12,7 @@ interface Quota {
 
 /**
  * Every per-user quota. The API, the stored file and the commands derive from this table. For a new
- * entry, the compiler asks for its option in gateway/limits.ts and its use in users/quotas.ts.
+ * entry, the compiler asks for its option in gateway/limits.ts and its use in control/quotas.ts.
  */
 export const QUOTA_DEFINITIONS = {
   kernels: {

@@ -44,8 +44,8 @@ done
 [[ ! -f $checkout/dist/live/gateway/record/journal.js ]] || node --input-type=module - "$checkout/dist" <<'JS'
 import { readFileSync } from 'node:fs';
 const load = (path) => import(`${process.argv[2]}/${path}.js`);
-const { Journal } = await load('live/gateway/record/journal');
-const { Core } = await load('core/scheduler');
+const { JournalRecorder: Journal } = await load('live/gateway/record/journal');
+const { SchedulerCore: Core } = await load('core/scheduler');
 const { POLICIES } = await load('core/policies/index');
 const [start, ...lines] = readFileSync('live/journal.ndjson', 'utf8').trim().split('\n').map(JSON.parse);
 const core = Core.create(start.config, POLICIES[start.policy]);
