@@ -72,11 +72,12 @@ for (const hosts of ['1', '3'])
         await reopen();
         writeFileSync(join(workspace, 'config.py'), 'LR = 0.001\n');
         const first = await run("import config; print(config.LR, 'model' in dir())");
-        assert.match(first, /started empty.*%undo shutdown-1.*\n0\.001 False$/);
+        assert.match(first, /started empty.*%undo shutdown-1.*0\.001 False$/s);
 
         await run('other = 2');
         await reopen({ fromStore: true });
-        assert.match(await run("print('other' in dir())"), /%undo shutdown-2.*\nFalse$/);
+        // A slow start adds a note about the wait.
+        assert.match(await run("print('other' in dir())"), /%undo shutdown-2.*False$/s);
         assert.match(await run('%undo shutdown-2'), 'as they were before the shutdown');
         assert.is(await run('print(other)'), '2');
         assert.match(await run('%undo shutdown-1'), /model.*modules keep any edits/s);

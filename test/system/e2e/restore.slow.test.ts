@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import type { ForkAnswer } from '../../../live/protocol/wire/fork.ts';
 import { ownCache } from '../../support/own-cache.ts';
 import { testWithPart } from '../../support/skip.ts';
+import { gateIn } from './gate.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
@@ -282,10 +283,13 @@ check('nbos fork gives the copy the cells that the notebook has run but not save
 
 check('--append puts a cell above an empty last cell, and above one that ran later', async () => {
   const { client, exec } = await open('order.ipynb', 'print(w)', '');
-  await exec('--append', 'w = 1', '--detach');
+  const gate = gateIn(workspace);
+  const slow = `${gate.waits}\nw = 1`;
+  await exec('--append', slow, '--detach');
+  gate.open();
   await client.run('print(w)', { metadata: { cellId: 'c1' } });
   await exec('--append', 'w = 2');
-  assert.equal(sourcesIn('order.ipynb'), ['pass', 'w = 1', 'print(w)', 'w = 2', '']);
+  assert.equal(sourcesIn('order.ipynb'), ['pass', slow, 'print(w)', 'w = 2', '']);
 });
 
 /** Like a molecule of RDKit, it leaves its properties out of its pickle. */
