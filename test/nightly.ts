@@ -27,7 +27,7 @@ function randomTests(): RandomTest[] {
     .sort()
     .flatMap((file) => {
       const text = readFileSync(join(folder, file), 'utf8');
-      if (!/from '[./]+\/seeds\.ts'/.test(text)) return [];
+      if (!/from '[\w./]+\/seeds\.ts'/.test(text)) return [];
       const takesCount = text.includes('seedCount(');
       const kind = !takesCount ? 'oneSeed' : WHOLE_SYSTEM.test(file) ? 'wholeSystem' : 'manySeeds';
       return [{ name: file.replace(/\.test\.ts$/, ''), weight: WEIGHTS[kind], takesCount }];
