@@ -231,7 +231,7 @@ const LIFECYCLE = 'live/gateway/control/kernels/lifecycle/';
 const PURE_HELPERS = [
   /^core\/(backoff|kernels\/replica-count)\.ts$/,
   /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|silent-host-grace|state-loss-texts|process-pins|summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
-  /^core\/state\/(must-stay|resources|adoption-capacity|session)\.ts$/,
+  /^core\/state\/(adoption-capacity|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,
 ];
 
