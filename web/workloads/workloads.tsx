@@ -165,7 +165,7 @@ function Details(workload: Workload) {
             Figures of cells are the workload's own. Those of hosts and GPUs cover the site since
             the gateway started.
           </p>
-          <div class="scrolls">
+          <div class="listing">
             <table>
               <thead>
                 <tr>

@@ -20,7 +20,10 @@ def tell_agent(kind, content, metadata=None):
 
 
 def note_parts(kind: str, *texts: str) -> dict:
-    """A `stream` message's content and metadata. For `kind`, see live/protocol/jupyter/user-notes.ts."""
+    """A `stream` message's content and metadata.
+
+    live/protocol/jupyter/user-notes.ts lists the values of `kind`.
+    """
     text = ''.join(f'NotebookOS: {text}\n' for text in texts)
     return {'content': {'name': 'stderr', 'text': text}, 'metadata': {'nbos_note': kind}}
 

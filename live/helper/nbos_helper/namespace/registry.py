@@ -8,9 +8,9 @@ Registry(user_ns=None)
     maps names that stay out to the reason shown. `units` maps a unit's id to its UnitRecord.
 
 capture(user_ns, reached, registry, tracker, limits) -> delta
-    A Delta of live/protocol/log/entries.ts as a dict, without `pinned` ([]). `reached` is the set of names
-    that the cell can have touched, or None for all; units that those reach, rebound, new and
-    deleted names are found here. When nothing changed, `units` and `dropped` are empty.
+    A Delta of live/protocol/log/entries.ts as a dict, without `pinned` ([]). `reached` is the set
+    of names that the cell can have touched, or None for all; units that those reach, rebound, new
+    and deleted names are found here. When nothing changed, `units` and `dropped` are empty.
     `tracker.hashes({(address, nbytes): view})` gives each buffer's SHA-256 under the same key, in
     hex or as a Digest that is known after `tracker.finish()`.
     `tracker.write_blob(view) -> blob` hashes and spools bytes (and keeps no reference to `view`).

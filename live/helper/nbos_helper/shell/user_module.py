@@ -168,7 +168,7 @@ def rounded(hours: float | None) -> float | None:
 
 
 def ask_gateway() -> dict | None:
-    """The `NotebookStatus` of `live/protocol/api/notebook-status.ts`, or None when it cannot be had.
+    """The `NotebookStatus` of `live/protocol/api/notebook-status.ts`, or None without an answer.
 
     The answer comes on stdin. On another channel, ipykernel would tell all clients that it is idle.
     """
