@@ -305,16 +305,17 @@ export class Kernel {
   async #checkedIdleMb(): Promise<number> {
     if (!this.asksForRoom) return 0;
     const endedCells = this.#site.kernels.map((each) => each.#endedCell);
+    // A neighbour that closes while the answer is on its way was idle when the answer was made.
+    const others = this.#site.kernels.filter((each) => each !== this && each.phase !== 'closed');
     const { idleMb } = await this.devices.neighbours();
     if (this.phase !== 'running') return 0;
-    const others = this.#site.kernels.filter((each) => each !== this && each.phase !== 'closed');
     const givenMb = ({ process, canLeave }: Kernel): number =>
       Math.min(process.mbOn(this.#gpu), canLeave ? Infinity : process.cacheMb);
-    const idle = others.filter(({ phase }) => phase === 'idle');
+    const idle = others.filter(({ phase }) => phase === 'idle' || phase === 'closed');
     const trueMb = idle.reduce((sum, each) => sum + givenMb(each), 0);
     const told = `${this.session} was told of ${idleMb} MB, and idle neighbours have ${trueMb}`;
     assert.ok(idleMb <= trueMb, told);
-    if (others.every((each) => each.#cell === endedCells[each.session]))
+    if (others.every((each) => each.phase !== 'closed' && each.#cell === endedCells[each.session]))
       assert.is(idleMb, trueMb, told);
     if (idleMb > 0) this.#site.counted.push('available');
     return idleMb;
