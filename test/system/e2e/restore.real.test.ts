@@ -207,8 +207,10 @@ live('the user is told when a damaged snapshot leaves only an older one', () =>
     const recovered = await system.nbos(['recover', id, '--from', 'store'], 60_000);
     if (recovered.status !== 0) assert.match(recovered.stderr, /nothing is lost/, recovered.stderr);
     const cell = client.execute('first', WAIT);
-    assert.is((await cell.done)['status'], 'ok');
+    // If the gateway has restored the kernel before anybody asked, the next cell is stopped once.
+    assert.is((await cell.done)['ename'], recovered.status === 0 ? undefined : 'StateChanged');
     assert.match(JSON.stringify(cell.outputs), /is damaged. Its variables come from an older copy/);
+    assert.is((await client.execute('first', WAIT).done)['status'], 'ok');
   }),
 );
 
