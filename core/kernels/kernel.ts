@@ -111,8 +111,8 @@ export function hasTooManyFailedStarts(state: SchedulerState, session: Session):
 }
 
 /**
- * The phase (an index in `CELL_STEPS`) under which reports count a cell's wait for its kernel to
- * start.
+ * Reports split a cell's delay into phases, such as `queue` and `provisioning`. Returns the index
+ * in `CELL_STEPS` of the phase that gets the time which the cell waits for its kernel to start.
  */
 export function kernelWaitStep(state: SchedulerState, session: Session): number {
   if (session.waitingSince !== -1) {

@@ -33,7 +33,7 @@ export interface WriteRecordedRunOptions {
   readonly journal: string;
   readonly name: string;
   readonly warnings?: readonly string[];
-  /** the ids of the kernels that a replay has played; the journal may have others too */
+  /** If given, the run folder leaves out every notebook whose kernel id is not in this set. */
   readonly kernels?: ReadonlySet<string>;
   readonly provenance: Readonly<Record<string, unknown>>;
 }
