@@ -144,6 +144,9 @@ check('after a restart in her absence, Ann is told and gets her variables back',
   await outputs('has False').waitFor();
   await outputs(/boss \(an administrator\) restarted this kernel.*%undo shutdown-1/).waitFor();
   await run('%undo shutdown-1');
+  // An undo that another cell follows at once is refused as part of a Run All.
+  const undo = ann.locator('.jp-CodeCell:visible', { hasText: '%undo shutdown-1' }).last();
+  await undo.locator('.jp-InputPrompt', { hasText: /\[\d+\]/ }).waitFor();
   await run('print("sum", sum(weights))');
   await outputs('sum 6').waitFor();
 });
