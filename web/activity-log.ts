@@ -79,9 +79,21 @@ export interface ActivityLine {
 export function activityLinesOf(happenings: readonly ActivityEvent[]): ActivityLine[] {
   const placeOf = ({ at, host }: ActivityEvent): string => `${at} ${host}`;
   const lost = new Set(happenings.filter(({ kind }) => kind === 'host-down').map(placeOf));
-  return withoutFalseStarts(happenings)
+  return withoutFalseStarts(withoutRepeatedStops(happenings))
     .filter((each) => each.kind !== 'replica-lost' || !lost.has(placeOf(each)))
     .flatMap(lineOf);
+}
+
+/**
+ * Keeps only the first report of each cell that a server's stop ended, from events that are newest
+ * first. Until another cell has run, each new gateway reports that cell again.
+ */
+function withoutRepeatedStops(happenings: readonly ActivityEvent[]): ActivityEvent[] {
+  const isStop = ({ outcome }: ActivityEvent): boolean =>
+    outcome?.is === 'stopped' && outcome.by === 'server';
+  const cellOf = ({ notebook, cell }: ActivityEvent): string => `${notebook} ${cell}`;
+  const first = new Map(happenings.filter(isStop).map((stop) => [cellOf(stop), stop]));
+  return happenings.filter((each) => !isStop(each) || first.get(cellOf(each)) === each);
 }
 
 /**

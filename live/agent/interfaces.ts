@@ -134,6 +134,8 @@ export interface ReplicaHandle {
   readonly latestMeta?: KernelMeta | undefined;
   readonly kernel: string;
   readonly member: number;
+  /** Resolves once the replica has applied the entries that it knows to be committed. */
+  settled(): Promise<void>;
   /** Delivers Raft messages. `from` is the sender's host, which this log may not know yet. */
   step(messages: readonly RaftMessage[], from: string): void;
   /** One Raft tick. Cheap while the group is idle. */

@@ -291,6 +291,17 @@ test('activity names only notebooks that the user may see', () => {
     ['a.ipynb lost its replica on h1', 'Host h1 went down'],
     'copies that go with their host are not told one by one',
   );
+  const stop = { ...about, ...A, kind: 'reply', outcome: { is: 'stopped', by: 'server' } } as const;
+  const stops = [
+    { ...stop, cell: 1, at: 9 },
+    { ...stop, cell: 0, at: 7 },
+    { ...stop, cell: 0, at: 5 },
+  ];
+  assert.equal(
+    activityLinesOf(stops).map(({ at }) => at),
+    [9, 5],
+    'a stop that a later gateway reports again is listed once',
+  );
 });
 
 test('notebookRows sums GPU memory over all GPUs, and marks parked notebooks', () => {

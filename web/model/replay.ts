@@ -190,7 +190,7 @@ export class JournalReplay {
     const isByServer = outcome.is === 'stopped' && outcome.by === 'server';
     const isIdle = (this.core.state.sessions[session]?.active ?? -1) === -1;
     if (isIdle && (cell === WHOLE_JOB_CELL_NUMBER || isByServer))
-      this.#notify({ ...NO_DETAILS, at, session, kind: 'reply', outcome });
+      this.#notify({ ...NO_DETAILS, at, session, cell, kind: 'reply', outcome });
     else this.#outcomes.set(key, outcome);
   }
 

@@ -70,6 +70,7 @@ export class RaftGroupMember {
   #freshTicks: number;
   #toldLostQuorum = false;
   #write: Promise<void> = Promise.resolve();
+  #batches: Promise<void> = Promise.resolve();
 
   constructor(
     options: RaftGroupOptions,
@@ -111,6 +112,11 @@ export class RaftGroupMember {
     this.#restore(this.#storage.snapshot(), data);
     if (this.#freshTicks > 0 || isOnlyMember(this.node, this.member)) this.node.campaign();
     this.#pump();
+  }
+
+  /** Resolves once the Raft work that is pending now is on disk and applied. Never rejects. */
+  settled(): Promise<void> {
+    return this.#batches;
   }
 
   get member(): number {
@@ -285,7 +291,7 @@ export class RaftGroupMember {
   #pump(): void {
     if (this.#pumping || this.#stopped) return;
     this.#pumping = true;
-    void this.#loop();
+    this.#batches = this.#loop();
   }
 
   /** Handles the Raft node's batches of pending work (Readys) until none is left. Never rejects. */

@@ -453,6 +453,8 @@ export class HostReplicas {
     const { options, notify } = this.#deps;
     try {
       await this.#open(kernel, true, '', undefined);
+      // From a report made any earlier, the gateway would take the log's old cells for new ones.
+      await this.#replicas.get(kernel)?.settled();
     } catch (error) {
       const reason = asNbosError(error);
       this.#unusable.set(kernel, reason);

@@ -276,6 +276,10 @@ export class KernelReplica implements ReplicaHandle, GroupStateMachine {
       this.#supervisor.send({ kind: 'wake' });
   }
 
+  settled(): Promise<void> {
+    return this.#group.settled();
+  }
+
   get member(): number {
     return this.#group.member;
   }

@@ -55,6 +55,7 @@ export class PaperReplica implements ReplicaHandle {
   readonly vacateGpu = async (): Promise<boolean> => false;
   suspend = async () => ({ refused: 'busy' as const });
   resume = async () => ({ isResumed: false });
+  settled = async (): Promise<void> => {};
   readonly kernel: string;
   readonly member: number;
   readonly parts: AgentReplicaDependencies;

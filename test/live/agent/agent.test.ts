@@ -182,6 +182,23 @@ test('a killed agent finds its kernels again, at the same endpoint', async () =>
   assert.equal((await readdir(join(system.folder, 'h1', 'blobs'))).sort(), [K1, K2]);
 });
 
+test('a restarted agent reports a kernel only once its log is applied again', async () => {
+  await ask(start(K1));
+  await one.agent.leave();
+  const openReplica: ReplicaOpener = async (parts, fresh) => {
+    const replica = await PaperReplica.open(parts, fresh);
+    const report = replica.report();
+    replica.settled = async () => {
+      await parts.store.load(K1);
+      replica.report = () => ({ ...report, count: 7 });
+    };
+    return replica;
+  };
+  one = await system.startHost('h1', {}, { openReplica });
+  await eventually(() => system.hellos.length === 2);
+  assert.is(system.hellos[1]!.kernels[0]!.count, 7);
+});
+
 test('a log that cannot be read keeps only its own kernel', async () => {
   await ask(start(K1, 3));
   await ask(start(K2, 4));

@@ -58,6 +58,21 @@ test('a kernel with one replica runs cells without peers', async () => {
   await world.close();
 });
 
+test('the only replica has all its cells again once it has settled after a crash', async () => {
+  const world = await started({ hosts: 1 });
+  const [host] = world.hosts as [Host];
+  for (const cell of [0, 1, 2]) await runCell(world, cell, 'x=1', 1);
+  host.kill();
+  await host.restart();
+  let ended: number[] | undefined;
+  void host.replica!.settled().then(() => {
+    ended = host.replica!.report().decided.map(({ cell }) => cell);
+  });
+  await world.run(1_000, () => ended !== undefined);
+  assert.equal(ended, [0, 1, 2]);
+  await world.close();
+});
+
 test('Raft leadership moves to the executor, and an idle group writes nothing', async () => {
   const world = await started();
   await runCell(world, 0, 'x=1;sleep 200', 3);
