@@ -75,15 +75,21 @@ export function earliestMoveAt(
   if (home === undefined) return state.now;
   const since = waitingSince(state, cell);
   const costMs = moveMs(state, home.proc);
-  const patienceMs = gpuBusyForMs(state, home) > costMs ? 0 : costMs;
-  return since + Math.round(patienceMs + contendedSaveMs(state, home.host, home.proc, since));
+  const savedAt = since + contendedSaveMs(state, home.host, home.proc, since);
+  if (gpuBusyForMs(state, home) > costMs) return Math.round(savedAt);
+  // A running cell is expected to last as long again, so its age alone can justify the move.
+  const startedAt = Math.min(...cellsThatKeepBusy(state, home).map((each) => each.executedAt));
+  const outlastsAt = Math.floor(startedAt + costMs) + 1;
+  return Math.round(Math.min(savedAt + costMs, Math.max(savedAt, outlastsAt)));
 }
 
-export function gpuBusyForMs(state: SchedulerState, { host, gpu }: PlacementCandidate): number {
-  const cells = cellsOnGpu(state, host, gpu).filter(
-    (each) => !isLongCellWithoutGpuMemory(state, each),
-  );
+export function gpuBusyForMs(state: SchedulerState, candidate: PlacementCandidate): number {
+  const cells = cellsThatKeepBusy(state, candidate);
   return Math.max(0, ...cells.map((each) => expectedRemainingMs(state, each)));
+}
+
+function cellsThatKeepBusy(state: SchedulerState, { host, gpu }: PlacementCandidate): Execution[] {
+  return cellsOnGpu(state, host, gpu).filter((each) => !isLongCellWithoutGpuMemory(state, each));
 }
 
 /** Computes when the cell could start on the candidate GPU, and with which plan. */
