@@ -17,6 +17,8 @@ interface Suspension {
   readonly since: number;
   readonly nomination: Nomination;
   readonly at: number;
+  /** Whether a host has already refused a suspension for this wait. */
+  readonly isRetry: boolean;
   /** The size of each process on the host, as the scheduler knew it then. */
   readonly sizesMb: ReadonlyMap<number, number>;
   readonly parked: Set<number>;
@@ -66,7 +68,7 @@ const EXCUSES = {
 const excuses = new Excuses<keyof typeof EXCUSES>({
   'its host or GPU has failed, or is drained': 2,
   'its kernel or quota no longer lets it run there': 10,
-  'its host has refused to suspend a victim': 70,
+  'its host has refused to suspend a victim': 45,
   'a victim has ended before it was parked': 1,
   'a long cell without GPUs keeps its process there': 0.5,
   'a process is larger than was known': 0.5,
@@ -83,6 +85,8 @@ export function checkSuspensionExcuses(): void {
  */
 export class SuspensionsServe {
   #open: Suspension[] = [];
+  /** A busy victim is asked again every second, so the caps count one refusal for each wait. */
+  readonly #refusedWaits = new Set<string>();
 
   /** Call after each step of the scheduler. Throws if the property is violated. */
   after(state: SchedulerState, event: SchedulerEvent, effects: readonly SchedulerEffect[]): void {
@@ -91,6 +95,8 @@ export class SuspensionsServe {
         if (nomination.victims.includes(event.ticket))
           (event.kind === 'execution-parked' ? parked : refused).add(event.ticket);
     if (state.inBatch) return;
+    for (const { id, since, refused } of this.#open)
+      if (refused.size > 0) this.#refusedWaits.add(`${id} ${since}`);
     this.#open = this.#open.filter((each) => isOpen(state, each));
     for (const effect of effects)
       if (effect.kind === 'execute' || effect.kind === 'resume-execution')
@@ -104,13 +110,15 @@ export class SuspensionsServe {
       const allocated = state.executions.slots.filter(
         (each) => each.state === 'container-wait' && each.host === nomination.plan.host,
       );
-      suspensions++;
+      const isRetry = this.#refusedWaits.has(`${id} ${since}`);
+      if (!isRetry) suspensions++;
       this.#open.push({
         claimant,
         id,
         since,
         nomination,
         at: state.now,
+        isRetry,
         sizesMb,
         parked: new Set(),
         refused: new Set(),
@@ -136,6 +144,7 @@ function isOpen(state: SchedulerState, suspension: Suspension): boolean {
   const { claimant, id, since, nomination, at } = suspension;
   if (claimant.id !== id || claimant.waitingSince !== since) return false;
   if (claimant.nomination === nomination) return true;
+  if (suspension.isRetry && suspension.refused.size > 0) return false;
   assert.ok(
     excuses.applies(
       Object.fromEntries(

@@ -106,10 +106,10 @@ def run(folder, seed):
             table[unit['id']] = unit
 
     cell(GRAPH)
-    for number in range(CHANGES):
+    # Drawn without replacement, so that every seed has about the same mix.
+    for number, change in enumerate(chance.sample(CHANGES_OF * 2, CHANGES)):
         cell('nodes[0].n')
         at, other = chance.randrange(1, NODES), chance.randrange(1, NODES)
-        change = chance.choice(CHANGES_OF)
         before = patched
         cell(f'a, b = nodes[{at}], nodes[{other}]\n{change}\ndel a, b')
         expected = shape_of(side.names)

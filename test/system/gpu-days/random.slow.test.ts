@@ -30,6 +30,7 @@ const REGRESSIONS = Object.values({
 });
 /** As `REGRESSIONS`, on days with other libraries. */
 const LIBRARY_REGRESSIONS = Object.values({
+  "a neighbour's age alone justifies a move, before the cell's timer": 662_918_262,
   'a repeat takes a small GPU, because a cell on the large one waits for memory': 421_803_606,
   'the same, where the host reports the waiting cell as stuck': 421_803_866,
   'a piece fits after a wait, although the extra memory of a later try does not': 421_803_809,
