@@ -317,7 +317,7 @@ def result_of(command: Command) -> dict:
     limits = getattr(command.kernel, 'nbos_limits', None)
     error = command.last_output.decode(errors='replace') if code else None
     for note in limits.notes(error) if limits else ():
-        command.publish('stderr', f'NotebookOS: {note}\n'.encode())
+        command.publish('stderr', f'NotebookOS: {note}\n'.encode(), nbos_note='limit')
     if code < 0:
         code, reason = 128 - code, f'ended by signal {-code} ({signal.strsignal(-code)})'
     shortage = memory.explain(code)
