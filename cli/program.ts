@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
 import { NbosError } from '../core/errors.ts';
 import { toOutOfMemoryError, watchHeap } from '../experiments/run/heap-limits.ts';
-import { interruptController } from '../util/async/interrupt.ts';
+import { interruptController } from '../util/async/ctrl-c-controller.ts';
 import { sourceMapStack } from '../util/source-map-stack.ts';
 import { nearestWord } from '../util/text/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';

@@ -1,6 +1,6 @@
 import type { HandoverStep } from './allocation/handover.ts';
+import type { DelayReason } from './delay-reasons.ts';
 import type { TimerKind } from './events.ts';
-import type { DelayReason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
 import type { MemoryClaim } from './state/gpu.ts';
 

@@ -1,5 +1,5 @@
 import { assert } from './errors.ts';
-import { hasTooManyFailedStarts } from './kernels/kernel.ts';
+import { hasTooManyFailedStarts } from './kernels/kernel-and-replica-updates.ts';
 import { LazyHostView, lazyHostViews } from './policy-calls/lazy-views.ts';
 import { refreshNotebookLists } from './policy-calls/notebook-lists.ts';
 import { ContendingUsers } from './state/contending-users.ts';

@@ -8,13 +8,7 @@ import {
   learnMemoryNeedFromReport,
 } from './allocation/shared-gpu-reports.ts';
 import { buildWaitReport } from './allocation/wait-report.ts';
-import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adoption.ts';
-import {
-  handleContainerLost,
-  handleDeviceExcluded,
-  handleDeviceRestored,
-  handleLossOfHost,
-} from './cells/host-and-device-loss.ts';
+import { adoptExecution, adoptReturnedReplica, adoptSession } from './cells/adopt-after-restart.ts';
 import {
   handleExecutionFailed,
   handleExecutionReleased,
@@ -22,7 +16,13 @@ import {
   handleExecutionSuspended,
   handleExecutionYielded,
   handleMemoryExhausted,
-} from './cells/outcomes.ts';
+} from './cells/execution-end-events.ts';
+import {
+  handleContainerLost,
+  handleDeviceExcluded,
+  handleDeviceRestored,
+  handleLossOfHost,
+} from './cells/host-and-device-loss.ts';
 import { setQuota } from './cells/quota.ts';
 import { cancelWaitingCell, submitCell } from './cells/submit.ts';
 import {
@@ -44,8 +44,7 @@ import type {
 } from './events.ts';
 import { setAwaitingInput } from './fair-share/awaiting-input.ts';
 import { armRankingTimer, handleRankingTimer, setUserShare } from './fair-share/ranks.ts';
-import { applyIdleGpuReport } from './gpus/processes.ts';
-import { couldEverFit } from './hosts/admission.ts';
+import { applyIdleGpuReport } from './gpus/process-tracking.ts';
 import {
   clearStartBackoff,
   handleHostFailed,
@@ -58,22 +57,24 @@ import {
 import { initLiveSite } from './hosts/live-site-hosts.ts';
 import { handlePoolContainerStarted } from './hosts/prewarm-pool.ts';
 import { addUnrequestedHost, provision } from './hosts/provisioning.ts';
+import { couldEverFit } from './hosts/replica-admission.ts';
 import { countFailedStart } from './hosts/start-failures.ts';
 import { checkInvariants } from './invariants.ts';
+import { beginScalingRound, handleEmptyHostTimer } from './kernels/cluster-scaling.ts';
 import { requestDrain } from './kernels/drains.ts';
+import { armIdleTimeout, reclaimIdleKernel } from './kernels/idle-timeout.ts';
 import {
   closeSession,
   markActiveCellDirty,
   requestKernelReplicas,
   stopKernel,
-} from './kernels/kernel.ts';
+} from './kernels/kernel-and-replica-updates.ts';
 import {
   handleMigrationJoined,
   handleMigrationStarted,
   migrationOf,
   requestMove,
 } from './kernels/migrations.ts';
-import { armIdleTimeout, reclaimIdleKernel } from './kernels/reclamation.ts';
 import { setKernelReplicaCount } from './kernels/replica-count.ts';
 import {
   handleReplicaContainerUp,
@@ -81,13 +82,13 @@ import {
   handleReplicaRecovering,
   handleStartSucceeded,
   retryStart,
-} from './kernels/replicas.ts';
-import { beginScalingRound, handleEmptyHostTimer } from './kernels/scaling.ts';
+} from './kernels/replica-events.ts';
 import { setKernelUnreachable } from './kernels/unreachable.ts';
 import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { runSchedulingPass } from './scheduling-pass.ts';
+import { advanceTotals } from './state/cluster-totals.ts';
 import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
 import type { WaitReport } from './state/plan.ts';
@@ -96,7 +97,6 @@ import { ZERO_RESOURCES } from './state/resources.ts';
 import { gpuUseOf, newSession, type Session } from './state/session.ts';
 import { restoreState, type SchedulerSnapshot, takeSnapshot } from './state/snapshot.ts';
 import { addSession, newState, type SchedulerOptions, type SchedulerState } from './state/state.ts';
-import { advanceTotals } from './state/totals.ts';
 
 type EventOf<K extends SchedulerEventKind> = Extract<SchedulerEvent, { kind: K }>;
 type Handlers = {

@@ -5,9 +5,9 @@ import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
 import { rankCells } from './fair-share/ranks.ts';
 import { fillPools } from './hosts/prewarm-pool.ts';
+import { scaleCluster } from './kernels/cluster-scaling.ts';
 import { releaseDrainedHosts } from './kernels/drains.ts';
-import { placeReplicas } from './kernels/placing.ts';
-import { scaleCluster } from './kernels/scaling.ts';
+import { placeReplicas } from './kernels/place-replicas.ts';
 import type { SchedulerState } from './state/state.ts';
 
 /** Limit on the iterations of `runSchedulingPass`, to catch an endless loop. No real event comes near it. */

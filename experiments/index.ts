@@ -19,9 +19,9 @@ export { resample, type SampleRequest, sample } from '../traces/native/trace-tra
 export { type SynthesisRequest, synthesize, synthesizeDemo } from '../traces/synthesize/index.ts';
 export { type Matrix, parseExperiment, readExperiment } from './matrix/matrix.ts';
 export type { ComparedMeasure, ComparedPolicy } from './report/comparison.ts';
+export { type Verdict, verdictsOf } from './report/comparison-verdicts.ts';
 export { writeReport } from './report/report.ts';
 export { type Study, studyOf } from './report/study.ts';
-export { type Verdict, verdictsOf } from './report/verdict.ts';
 export {
   type ComparedPolicies,
   type ComparedPolicies as Comparison,

@@ -1,14 +1,14 @@
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config } from '../core/config/options.ts';
-import { hostTypeFits } from '../core/hosts/admission.ts';
 import { minimalGangHostTypes } from '../core/hosts/gang-packing.ts';
+import { hostTypeFits } from '../core/hosts/replica-admission.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import {
   type ImportNoteList,
   percentText,
   totalCellGpuMillisMs,
 } from '../traces/native/import-notes.ts';
-import { fitToHosts } from '../traces/native/oversize.ts';
+import { fitToHosts } from '../traces/native/oversized-sessions.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
 /**

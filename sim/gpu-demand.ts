@@ -1,6 +1,6 @@
 import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
-import { gpuTimeOf } from '../traces/native/measures.ts';
+import { gpuTimeOf } from '../traces/native/gaps-and-busy-shares.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { allowsSharing, GpuUsageModel, hasUnmeasuredBatchJobs } from './chance/gpu-usage-model.ts';
 import { LatencyModel } from './chance/latency.ts';

@@ -9,7 +9,7 @@ import { POLICIES } from '../core/policies/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
 import { parseConfig } from '../util/config/config.ts';
 import { didYouMeanHint } from '../util/text/suggest.ts';
-import { markIfPolicyReadsFuture } from './foresight.ts';
+import { markIfPolicyReadsFuture } from './future-reading-policies.ts';
 import { guardPolicy } from './policy-guard.ts';
 import { throwSite } from './policy-stack-trace.ts';
 

@@ -1,7 +1,7 @@
 import { NbosError } from '../core/errors.ts';
 import type { GpuChoice, Place, Policy } from '../core/policies/policy.ts';
 import { SHARED_POLICY_HOOK_MARK, sharedPolicy } from '../core/policies/shared.ts';
-import { markIfPolicyReadsFuture } from './foresight.ts';
+import { markIfPolicyReadsFuture } from './future-reading-policies.ts';
 import { throwSite } from './policy-stack-trace.ts';
 
 const NAN_HINT =

@@ -12,12 +12,12 @@ import {
   occupiedMb,
   occupiesGpu,
 } from '../core/gpus/memory-booking.ts';
-import { copyProcessWith } from '../core/gpus/processes.ts';
+import { copyProcessWith } from '../core/gpus/process-tracking.ts';
+import { pluralize } from '../core/number-text.ts';
 import { hasCudaStarted, processInContainer, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
 import type { ProcessEvictionInfo } from '../core/state/idle-gpu-state.ts';
 import type { SchedulerState } from '../core/state/state.ts';
-import { pluralize } from '../core/text.ts';
 import type { SimulatedCellRun } from './cell-run.ts';
 import { sharedGpuSpeed } from './chance/gpu-load.ts';
 import type { GpuUsageModel } from './chance/gpu-usage-model.ts';

@@ -1,4 +1,4 @@
-import { type OutputOptions, SimulationReportWriter } from './record/output.ts';
+import { type OutputOptions, SimulationReportWriter } from './record/report-writer.ts';
 import { type RunResult, runSimulation, type SimulationOptions } from './simulation.ts';
 
 export type { RunResult, RunTimings } from './simulation.ts';

@@ -2,10 +2,10 @@ import { checkConfig } from '../core/config/check.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
+import { pluralize } from '../core/number-text.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { totalSuspendedMs } from '../core/state/execution.ts';
 import type { SchedulerState } from '../core/state/state.ts';
-import { pluralize } from '../core/text.ts';
 import { type IdealGpuUsage, idealGpuUsageOf } from '../traces/inspect/ideal-gpu-usage.ts';
 import { ImportNoteList } from '../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
@@ -13,10 +13,10 @@ import { withAmpleHosts } from './ample-hosts.ts';
 import { SimulationEngine } from './engine.ts';
 import { fitToCluster } from './fit-to-cluster.ts';
 import { gpuDemandOf } from './gpu-demand.ts';
-import { areAllSessionsWaiting, overloadWarnings } from './overload.ts';
+import { areAllSessionsWaiting, overloadWarnings } from './overload-warnings.ts';
 import { policyWarnings, unfairComparisonWarnings } from './policy-warnings.ts';
+import type { FinishedSimulation } from './record/end-of-run-files.ts';
 import { type ExplainedDecision, Recorder, type RecorderCsvWriters } from './record/recorder.ts';
-import type { FinishedSimulation } from './record/reports.ts';
 import { type RunSummary, summarize } from './record/summary.ts';
 
 /** Number of events between progress reports and checks of the abort signal. */

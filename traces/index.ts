@@ -13,10 +13,15 @@ export {
 export { type LoadedTrace, type LoadOptions, loadTrace } from './formats/load.ts';
 export { readOpenbNodes } from './formats/openb.ts';
 export { checkTrace, type TraceCheckResult, type TraceFinding } from './inspect/check.ts';
-export { type CellInput, type SessionInput, TraceBuilder, type TraceMeta } from './native/build.ts';
-export { fitToHosts, type OversizePolicy } from './native/oversize.ts';
+export { fitToHosts, type OversizePolicy } from './native/oversized-sessions.ts';
 export { mean, quantileSorted, sortedCopy } from './native/quantiles.ts';
 export type { CellColumns, ImportNote, SessionColumns, Trace } from './native/trace.ts';
+export {
+  type CellInput,
+  type SessionInput,
+  TraceBuilder,
+  type TraceMeta,
+} from './native/trace-builder.ts';
 export { type NativeWriteOptions, writeNativeTrace } from './native/writer.ts';
 export {
   ReportTable,

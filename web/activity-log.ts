@@ -1,4 +1,5 @@
-import { reasonText } from '../core/reasons.ts';
+import { reasonText } from '../core/delay-reasons.ts';
+import { gpusText } from '../core/number-text.ts';
 import { isFailureOutcome } from '../core/status/outcome.ts';
 import {
   notebookStateText,
@@ -6,7 +7,6 @@ import {
   STATE_LABELS,
   WAITING_FOR_LABELS,
 } from '../core/status/state-labels.ts';
-import { gpusText } from '../core/text.ts';
 import {
   type AdminIntervention,
   INTERVENTION_VERBS,

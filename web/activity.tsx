@@ -6,7 +6,7 @@ import {
   activityLinesOf,
   interventionLine,
 } from './activity-log.ts';
-import { useInterventions } from './interventions.ts';
+import { useInterventions } from './admin-interventions.ts';
 import { type UserAction, userActions } from './kernel-actions.tsx';
 import type { ActivityEvent } from './model/view-types.ts';
 import { toggleNotebookSelection } from './state-badge.tsx';

@@ -1,6 +1,6 @@
 import { DELAY_STEPS, type DelayStep, type RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
-import { reasonText } from '../core/reasons.ts';
+import { reasonText } from '../core/delay-reasons.ts';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';
 import {
   notebookStateText,

@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { OPTIONS } from '../core/config/options.ts';
+import { pluralize } from '../core/number-text.ts';
 import { POLICIES } from '../core/policies/index.ts';
-import { pluralize } from '../core/text.ts';
 import { workRemarks } from '../sim/record/completed-work.ts';
 import type { RunSummary } from '../sim/record/summary.ts';
 import type { WhatIfAnswer } from './model/chart-types.ts';

@@ -26,7 +26,7 @@ import { type ExperimentOutcome, runExperiment } from '../../experiments/run/run
 import { shardOf } from '../../experiments/run/shard.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,

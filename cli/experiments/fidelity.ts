@@ -1,5 +1,5 @@
 import { fidelityText, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { getNumber, type ParsedArguments, printResult, requireString } from '../arguments.ts';
 
 /** `nbos fidelity`: simulates a recorded live run, and prints how far the two results differ. */

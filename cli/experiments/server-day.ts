@@ -1,6 +1,6 @@
 // A worker of `nbos demo --server`, which simulates one day for each order.
 import { serverConfig } from '../../experiments/builtin/one-server-setup.ts';
-import type { ServerVariant } from '../../experiments/builtin/server-variants.ts';
+import type { ServerVariant } from '../../experiments/builtin/server-demo-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';

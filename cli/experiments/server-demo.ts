@@ -12,7 +12,7 @@ import {
   type DemoServer,
   type VariantResult,
   variantsOf,
-} from '../../experiments/builtin/server-variants.ts';
+} from '../../experiments/builtin/server-demo-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { runPool } from '../../experiments/run/pool.ts';
@@ -21,7 +21,7 @@ import {
   isPeopleProfileName,
   PEOPLE_PROFILE_NAMES,
 } from '../../traces/synthesize/lab-and-class-traces.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,

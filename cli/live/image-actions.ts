@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { createEngineClient, DEFAULT_IMAGE, type DockerSettings } from '../../live/agent/index.ts';
 import { buildImage, findImage, TORCH_IMAGE } from '../../live/launch/image/build.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import {
   getString,
   isFlagSet,

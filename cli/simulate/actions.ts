@@ -15,7 +15,7 @@ import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/operator-options.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { configTable } from '../../util/config/config.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {

@@ -2,7 +2,7 @@ import { type ErrorCode, NbosError } from '../../core/errors.ts';
 import { runPool } from '../../experiments/run/pool.ts';
 import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
 import { type ConformanceResult, policyCheckNames } from '../../sim/policy-conformance.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import {
   getNumber,
   isFlagSet,

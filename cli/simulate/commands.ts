@@ -125,7 +125,7 @@ function addStep(program: CommandParser): void {
       ...TRACE_SAMPLING_FLAGS,
       ...TRACE_FLAGS,
     },
-    async (given) => (await import('./step.ts')).runStepCommand(given),
+    async (given) => (await import('./step-command.ts')).runStepCommand(given),
   );
 }
 
@@ -148,7 +148,7 @@ async function plan(given: ParsedArguments): Promise<void> {
   }
   if (hasTrace) return (await import('./plan-site.ts')).planCapacityFromSiteLogs(given);
   if (isFlagSet(given, 'users')) return (await import('./plan-users.ts')).planUserCapacity(given);
-  return (await import('./plan.ts')).planCapacity(given);
+  return (await import('./plan-capacity.ts')).planCapacity(given);
 }
 
 function addPlan(program: CommandParser): void {

@@ -7,7 +7,7 @@ import {
   readJournal,
   replayJournalPart,
   whyReplayDiverges,
-} from '../../experiments/fidelity/journal.ts';
+} from '../../experiments/fidelity/read-journal.ts';
 import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
 import { AdminClient, findKernelByName } from '../../live/client/admin-client.ts';
 import { findGatewayAddress } from '../../live/client/running-systems.ts';

@@ -4,13 +4,18 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import {
   type FixedCluster,
   fixedConfig,
   isTraceOversizeError,
   workThatFitsCluster,
 } from '../../experiments/capacity/fixed-hosts.ts';
+import {
+  LOCKOUT_RULE_TEXT,
+  parseTarget,
+  type ServiceLevelTarget,
+} from '../../experiments/capacity/service-level-target.ts';
 import {
   type SiteCapacityReport,
   siteCapacityHtml,
@@ -23,22 +28,17 @@ import {
   type SitePlanRequest,
 } from '../../experiments/capacity/site-plan.ts';
 import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
-import {
-  LOCKOUT_RULE_TEXT,
-  parseTarget,
-  type ServiceLevelTarget,
-} from '../../experiments/capacity/target.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
-import { TraceCopy } from '../../traces/native/copy.ts';
 import { importNoteText, totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
+import { TraceCopy } from '../../traces/native/trace-copy.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts';
 import {
   getNumber,

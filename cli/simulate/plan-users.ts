@@ -1,17 +1,17 @@
 import { formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { planUsers, type UserCapacityPlan } from '../../experiments/capacity/plan-users.ts';
+import { LOCKOUT_RULE_TEXT, parseTarget } from '../../experiments/capacity/service-level-target.ts';
 import {
   NO_NOTEBOOK_OVERLAP_WARNING,
   notebooksNeverOverlap,
   smallWorkloadWarning,
 } from '../../experiments/capacity/small-workload.ts';
-import { LOCKOUT_RULE_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
 import { sessionsByUser } from '../../traces/native/resample-users.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import {
   getNumber,

@@ -9,13 +9,13 @@ import {
   fittedLatencies,
   noTransferTimeOptions,
 } from '../../experiments/fidelity/fitted-latencies.ts';
+import { stepSamplesFromHistory } from '../../experiments/fidelity/metrics-from-history.ts';
 import {
   type JournalPart,
   journalPartHistory,
   parseJournal,
   whyReplayDiverges,
-} from '../../experiments/fidelity/journal.ts';
-import { stepSamplesFromHistory } from '../../experiments/fidelity/metrics-from-history.ts';
+} from '../../experiments/fidelity/read-journal.ts';
 import {
   measuredGpuMemoryOfPart,
   peakClusterOptions,

@@ -17,7 +17,7 @@ import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type RunMetadata, readRun } from '../../traces/runs/run-folder.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import { dropRemovedOptionsAndWarn } from '../../util/config/removed-options.ts';
 import { getString, isFlagSet, type ParsedArguments } from '../arguments.ts';
 import { startProgressBar } from '../text/progress.ts';

@@ -6,9 +6,9 @@ import {
   traceNotesOf,
   unfinishedWorkRemarks,
 } from '../../experiments/report/comparison-tables.ts';
+import { verdictsOf } from '../../experiments/report/comparison-verdicts.ts';
 import type { ResultTable } from '../../experiments/report/findings.ts';
 import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
-import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { isChangedWorkNote } from '../../traces/native/import-notes.ts';
 import { textTable } from '../../util/text/text-table.ts';
 

@@ -1,4 +1,4 @@
-import { formatPercent } from '../../core/text.ts';
+import { formatPercent } from '../../core/number-text.ts';
 import { DESCRIBED_QUANTILES, type TraceDescription } from '../../traces/inspect/describe.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 

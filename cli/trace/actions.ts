@@ -10,7 +10,7 @@ import { peakReservedGpus, sample } from '../../traces/native/trace-transforms.t
 import { type NativeWriteOptions, writeNativeTrace } from '../../traces/native/writer.ts';
 import { PROFILE_NAMES, synthesize } from '../../traces/synthesize/index.ts';
 import { isPeopleProfileName } from '../../traces/synthesize/lab-and-class-traces.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import type { OnProgress } from '../../util/files/input.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';

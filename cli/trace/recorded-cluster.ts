@@ -1,6 +1,6 @@
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
 import { ampleHostTypes } from '../../sim/ample-hosts.ts';
 import { mergeOptions } from '../../sim/run-config.ts';

@@ -1,6 +1,6 @@
 import { isStuckOnDrainingHost } from '../gpus/gpu-affinity.ts';
 import { UNALLOCATABLE_GPU_MB, withMarginMb } from '../gpus/memory-booking.ts';
-import { isLongCellWithoutGpuMemory, newTrackedProcess } from '../gpus/processes.ts';
+import { isLongCellWithoutGpuMemory, newTrackedProcess } from '../gpus/process-tracking.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import {
@@ -13,8 +13,8 @@ import {
 } from '../state/gpu.ts';
 import { ALL_GPU_BITS, allowedGpuBits } from '../state/gpu-type-matching.ts';
 import { type Host, isGpuOpenForSharing, leasedDeviceBits } from '../state/host.ts';
-import { gpuBitsReservedForOthers } from '../state/nominations.ts';
 import type { CellPlan } from '../state/plan.ts';
+import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import { gpuUseOf, isReplicaAvailable, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 

@@ -6,7 +6,7 @@ import {
   recordCudaStarted,
   recordProcessEnded,
   setProcessGpus,
-} from '../gpus/processes.ts';
+} from '../gpus/process-tracking.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
 import { markHostDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';

@@ -1,7 +1,7 @@
 import { processBlockedFromItsGpus, replicaHostHasRoom } from '../gpus/gpu-affinity.ts';
 import { warmGpuMillis } from '../gpus/time-estimates.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
-import { subscriptionRatioWith } from '../hosts/subscription.ts';
+import { subscriptionRatioWith } from '../hosts/subscription-ratio.ts';
 import { askPolicyForExecutor } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';

@@ -1,5 +1,5 @@
 import { occupiedMb } from '../gpus/memory-booking.ts';
-import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
 import { minBy } from '../min-by.ts';
 import {
   activeRunMs,

@@ -4,7 +4,7 @@ import {
   occupiedMb,
   occupiesGpu,
 } from '../gpus/memory-booking.ts';
-import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
 import { contendedSaveMs, moveMs } from '../gpus/time-estimates.ts';
 import type { Execution } from '../state/execution.ts';
 import {

@@ -1,6 +1,6 @@
 import { parkedBudgetMb } from '../gpus/parking-budget.ts';
 import { policyEvictionOrder } from '../gpus/policy-gpu-views.ts';
-import { copyProcessWith, recordProcessEnded } from '../gpus/processes.ts';
+import { copyProcessWith, recordProcessEnded } from '../gpus/process-tracking.ts';
 import { assignHeldGpus, mayHoldStuckGpus } from '../gpus/stuck-gpus.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer, type TrackedProcess } from '../state/gpu.ts';
@@ -8,7 +8,7 @@ import { type Host, releaseOn, setHeldDevices } from '../state/host.ts';
 import { SHARED_GPU_RESOURCES } from '../state/resource-ledger.ts';
 import { copyVector } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { parkedProcessesToEnd } from './evict.ts';
+import { parkedProcessesToEnd } from './eviction-methods.ts';
 import type { HandoverHostView } from './handover.ts';
 
 /** The host as `planHandover` needs it. */

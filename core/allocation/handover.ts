@@ -15,7 +15,7 @@ import {
   isShareable,
   type MemoryClaim,
 } from '../state/gpu.ts';
-import { evictionMethod, parkedProcessesToEnd } from './evict.ts';
+import { evictionMethod, parkedProcessesToEnd } from './eviction-methods.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and

@@ -1,5 +1,5 @@
 import { availableGpuMb } from '../gpus/memory-booking.ts';
-import { recordProcessEnded } from '../gpus/processes.ts';
+import { recordProcessEnded } from '../gpus/process-tracking.ts';
 import { minBy } from '../min-by.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';

@@ -8,8 +8,8 @@ import {
   unavailableProcessGpuBits,
   wholeGpuCount,
 } from '../gpus/gpu-choice.ts';
-import { newTrackedProcess } from '../gpus/processes.ts';
-import { admitsMigration, couldHoldReplica } from '../hosts/admission.ts';
+import { newTrackedProcess } from '../gpus/process-tracking.ts';
+import { admitsMigration, couldHoldReplica } from '../hosts/replica-admission.ts';
 import { canBeginMove } from '../kernels/migrations.ts';
 import type { Execution } from '../state/execution.ts';
 import {
@@ -33,7 +33,7 @@ import { copyVector, fitsIn } from '../state/resources.ts';
 import { isReplicaAvailable } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { mayMigrate, type PlacementCandidate } from './candidates.ts';
-import { computeEvictionCosts, evictionMethod } from './evict.ts';
+import { computeEvictionCosts, evictionMethod } from './eviction-methods.ts';
 import { awaitsPinnedReplica, canReplicaRunCell, chooseExecutor } from './executor-choice.ts';
 import { hostParkedProcessesToEnd } from './handover-host-view.ts';
 

@@ -1,6 +1,6 @@
 import { isSmallGpu } from '../gpus/gpu-choice.ts';
 import { gpuView, sessionGpuLoad } from '../gpus/policy-gpu-views.ts';
-import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
 import type { GpuOffer, GpuRequest } from '../policies/views.ts';
 import { askPolicyForGpu } from '../policy-calls/policy-hooks.ts';
 import type { Execution } from '../state/execution.ts';

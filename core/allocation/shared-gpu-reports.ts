@@ -4,7 +4,7 @@ import type {
   GpuVacated,
   IdleGpuStateReported,
 } from '../events.ts';
-import { recordProcessEnded } from '../gpus/processes.ts';
+import { recordProcessEnded } from '../gpus/process-tracking.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';

@@ -4,13 +4,13 @@ import { countOthersStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minBy } from '../min-by.ts';
 import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
 import { leasedDeviceBits } from '../state/host.ts';
-import { gpuBitsReservedForOthers } from '../state/nominations.ts';
 import {
   CELL_WAIT_PRESETS,
   PREEMPTION_OBJECTIONS,
   type PreemptionObjection,
   type WaitReport,
 } from '../state/plan.ts';
+import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import { mayPreempt, type SchedulerState } from '../state/state.ts';
 import type { PlacementCandidate } from './candidates.ts';
 import { offerForCandidate } from './gpu-start-offers.ts';

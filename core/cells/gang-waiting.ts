@@ -6,13 +6,13 @@ import {
   minimalHostTypesForExecution,
   packGangOntoHosts,
 } from '../hosts/gang-packing.ts';
-import { provisionHostOfType } from '../hosts/provisioning.ts';
 import {
   endExecutionReservations,
   executionsWithReservations,
   maxReservedHosts,
   reserveForExecution,
-} from '../hosts/reservations.ts';
+} from '../hosts/host-reservations.ts';
+import { provisionHostOfType } from '../hosts/provisioning.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import { recordDelayReason } from './reply-or-retry.ts';

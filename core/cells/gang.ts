@@ -7,8 +7,8 @@ import { allocateGangParts } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { rejectBackfill, type StartAttemptResult, type WaitClass } from '../state/wait-queue.ts';
+import { beginRun } from './begin-and-end-run.ts';
 import { recordDelayReason } from './reply-or-retry.ts';
-import { beginRun } from './run.ts';
 
 /**
  * Offset between the attempt numbers of a multi-host job's containers. The simulator derives random

@@ -1,13 +1,13 @@
 import type { DeviceExcluded } from '../events.ts';
 import { gpuBitsNeededToResume } from '../gpus/gpu-choice.ts';
-import { recordProcessEnded } from '../gpus/processes.ts';
+import { recordProcessEnded } from '../gpus/process-tracking.ts';
 import { forgetContainer, stopOtherGangContainers } from '../hosts/containers.ts';
 import { handleHostFailed, recordHostLoss } from '../hosts/lifecycle.ts';
 import { handlePoolContainerLost } from '../hosts/prewarm-pool.ts';
 import { shouldAvoidFailingHost } from '../hosts/start-failures.ts';
-import { activeCell } from '../kernels/kernel.ts';
+import { activeCell } from '../kernels/kernel-and-replica-updates.ts';
 import { handleMigrationFailed, migrationOf } from '../kernels/migrations.ts';
-import { handleReplicaLost, handleStartFailed } from '../kernels/replicas.ts';
+import { handleReplicaLost, handleStartFailed } from '../kernels/replica-events.ts';
 import type { Container } from '../state/container.ts';
 import {
   markFleetDirty,
@@ -20,8 +20,8 @@ import { type DeviceLease, excludeDevice, type Host, restoreDevice } from '../st
 import { holdDevices, releaseExecution, setDeviceMissing } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
+import { abortAndRetryRun } from './begin-and-end-run.ts';
 import { recordDelayReason, retryExecution } from './reply-or-retry.ts';
-import { abortAndRetryRun } from './run.ts';
 
 /** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 

@@ -8,13 +8,13 @@ import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { NEIGHBOUR_CELL_WAIT_MS } from '../gpus/memory-booking.ts';
 import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
-import { remainingVictims, setNomination } from '../state/nominations.ts';
 import type { Nomination } from '../state/plan.ts';
+import { remainingVictims, setNomination } from '../state/preemption-nominations.ts';
 import { emitFact, mayPreempt, type SchedulerState } from '../state/state.ts';
 import { URGENCY } from '../state/user-share.ts';
+import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { requestSuspension } from './suspension.ts';
 import { startAsPlanned } from './try-start.ts';
-import { removeFromGpuQueue } from './waiting.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;

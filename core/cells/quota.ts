@@ -4,8 +4,8 @@ import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.t
 import { canKernelRunCell } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { bySubmission } from '../state/wait-queue.ts';
+import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { recordDelayReason } from './reply-or-retry.ts';
-import { removeFromGpuQueue } from './waiting.ts';
 
 /**
  * Limits the GPUs that one user's cells hold at the same time. A cell over the limit waits outside

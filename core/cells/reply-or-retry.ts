@@ -1,6 +1,6 @@
-import { closeSession } from '../kernels/kernel.ts';
-import { armIdleTimeout } from '../kernels/reclamation.ts';
-import type { DelayReason } from '../reasons.ts';
+import type { DelayReason } from '../delay-reasons.ts';
+import { armIdleTimeout } from '../kernels/idle-timeout.ts';
+import { closeSession } from '../kernels/kernel-and-replica-updates.ts';
 import { markCellDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep, freeExecution } from '../state/execution.ts';
 import type { Session } from '../state/session.ts';

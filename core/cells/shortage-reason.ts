@@ -1,6 +1,6 @@
+import type { DelayReason } from '../delay-reasons.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { idleGpuOffer } from '../hosts/gang-packing.ts';
-import type { DelayReason } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
 import { isOfGpuType } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';

@@ -4,14 +4,14 @@ import { replanGpusAfterMigration } from '../allocation/plan-whole-gpus.ts';
 import { refreshMemoryBookings } from '../allocation/shared-gpu-upkeep.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
-import { couldEverFit } from '../hosts/admission.ts';
 import { minimalHostTypesForExecution } from '../hosts/gang-packing.ts';
-import { executionsWithReservations } from '../hosts/reservations.ts';
+import { executionsWithReservations } from '../hosts/host-reservations.ts';
+import { couldEverFit } from '../hosts/replica-admission.ts';
 import {
   hasTooManyFailedStarts,
   kernelWaitStep,
   requestKernelReplicas,
-} from '../kernels/kernel.ts';
+} from '../kernels/kernel-and-replica-updates.ts';
 import {
   markCellDirty,
   markKernelDirty,
@@ -26,15 +26,10 @@ import { fitsIn } from '../state/resources.ts';
 import { canKernelRunCell, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
+import { beginRun } from './begin-and-end-run.ts';
 import { isWaitClassBlocked } from './blocked-wait-classes.ts';
-import { recordHostRefusals } from './explain-facts.ts';
 import { askForGangHosts } from './gang-waiting.ts';
 import { startNominatedCells } from './preemption.ts';
-import { holdCellForQuota } from './quota.ts';
-import { stillWaitsForMemory } from './replanning.ts';
-import { recordDelayReason, rejectExecution, retryExecution } from './reply-or-retry.ts';
-import { beginRun } from './run.ts';
-import { tryStartExecution } from './try-start.ts';
 import {
   dropUselessReservation,
   enqueueForGpus,
@@ -43,7 +38,12 @@ import {
   removeFromGpuQueue,
   reserveHostsForOldestCell,
   updateStillWaitingCell,
-} from './waiting.ts';
+} from './queue-for-gpus.ts';
+import { holdCellForQuota } from './quota.ts';
+import { recordHostRefusals } from './record-explanation-facts.ts';
+import { stillWaitsForMemory } from './replanning.ts';
+import { recordDelayReason, rejectExecution, retryExecution } from './reply-or-retry.ts';
+import { tryStartExecution } from './try-start.ts';
 
 /**
  * Starts the cells that event handlers flagged in `state.marks` and, if GPUs were freed, the queued

@@ -14,8 +14,8 @@ import { releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import { removeFrom, type SchedulerState } from '../state/state.ts';
 import { newFairShareState } from '../state/user-share.ts';
+import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { answerExecution, recordDelayReason, rejectExecution } from './reply-or-retry.ts';
-import { removeFromGpuQueue } from './waiting.ts';
 
 /** Handles a client's request to run a cell. If the kernel is busy, the cell queues behind it. */
 export function submitCell(state: SchedulerState, event: CellSubmitted): void {

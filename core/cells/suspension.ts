@@ -1,4 +1,5 @@
 import { recordSuspendedCellParked, takeGpus } from '../allocation/commit-plan.ts';
+import type { DelayReason } from '../delay-reasons.ts';
 import type {
   ExecutionParked,
   ExecutionResumed,
@@ -6,8 +7,7 @@ import type {
   ResumptionRefused,
   SuspensionRefused,
 } from '../events.ts';
-import { applyIdleGpuReport } from '../gpus/processes.ts';
-import type { DelayReason } from '../reasons.ts';
+import { applyIdleGpuReport } from '../gpus/process-tracking.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import { type Execution, gotGpusMidRun } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';

@@ -3,16 +3,16 @@ import { commitPlan } from '../allocation/commit-plan.ts';
 import { planFor } from '../allocation/plan.ts';
 import { migrationDueAt } from '../allocation/plan-shared-gpu.ts';
 import { planCellOnNewHost } from '../allocation/plan-whole-gpus.ts';
+import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
+import { addContainerToHost, startContainer } from '../hosts/containers.ts';
+import { obtainContainer } from '../hosts/prewarm-pool.ts';
 import {
   admitsExecution,
   admitsMigration,
   chooseHost,
   isHostBarredForSession,
-} from '../hosts/admission.ts';
-import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
-import { addContainerToHost, startContainer } from '../hosts/containers.ts';
-import { obtainContainer } from '../hosts/prewarm-pool.ts';
-import { maxSubscriptionRatio } from '../hosts/subscription.ts';
+} from '../hosts/replica-admission.ts';
+import { maxSubscriptionRatio } from '../hosts/subscription-ratio.ts';
 import {
   canBeginMove,
   chooseDrainTargetHost,
@@ -29,10 +29,10 @@ import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, canKernelRunCell, type Session } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
 import { rejectBackfill, type StartAttemptResult, type WaitClass } from '../state/wait-queue.ts';
+import { beginRun } from './begin-and-end-run.ts';
 import { tryStartGang } from './gang.ts';
 import { checkDueOrScheduleReplan, recordWait } from './replanning.ts';
 import { recordDelayReason } from './reply-or-retry.ts';
-import { beginRun } from './run.ts';
 import { resumeSuspendedCell } from './suspension.ts';
 
 /**

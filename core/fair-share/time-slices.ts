@@ -1,6 +1,6 @@
 import { wholeGpuCount } from '../gpus/gpu-choice.ts';
 import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking-budget.ts';
-import { isLongCellWithoutGpuMemory } from '../gpus/processes.ts';
+import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
 import { activeRunMs, type Execution } from '../state/execution.ts';
 import { isOnGpu, processInContainer } from '../state/gpu.ts';
 import type { PreemptionObjection } from '../state/plan.ts';

@@ -14,7 +14,7 @@ import {
   unavailableProcessGpuBits,
   wholeGpuCount,
 } from './gpu-choice.ts';
-import { tensorAndCacheMbOf } from './processes.ts';
+import { tensorAndCacheMbOf } from './process-tracking.ts';
 import {
   loadEstimateMs,
   parkAndRestoreMs,

@@ -2,7 +2,7 @@ import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { tensorAndCacheMbOf } from './processes.ts';
+import { tensorAndCacheMbOf } from './process-tracking.ts';
 
 /** The scheduler's estimates of the time that it takes to get a process off its GPU and back. */
 

@@ -14,7 +14,7 @@ import {
   leasedDeviceBits,
 } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { isLongCellWithoutGpuMemory } from './processes.ts';
+import { isLongCellWithoutGpuMemory } from './process-tracking.ts';
 
 /**
  * Who is on the GPUs, who is parked and who waits. The status, the pages, the metrics and gpus.csv

@@ -1,4 +1,4 @@
-import { forgetProcess } from '../gpus/processes.ts';
+import { forgetProcess } from '../gpus/process-tracking.ts';
 import { type Container, newContainer } from '../state/container.ts';
 import { markPoolDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';

@@ -9,7 +9,7 @@ import {
   subtractFrom,
 } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { isHostInStartBackoff } from './admission.ts';
+import { isHostInStartBackoff } from './replica-admission.ts';
 
 /**
  * Where the GPUs of a gang go. A gang is a job with more GPUs than any host has. Each of its parts

@@ -10,10 +10,10 @@ import { type Host, installedGpuMillis } from '../state/host.ts';
 import { equalVectors, ZERO_RESOURCES } from '../state/resources.ts';
 import { emitFact, removeFrom, type SchedulerState } from '../state/state.ts';
 import { recordHostEmpty } from './containers.ts';
+import { endAllReservationsOfHost } from './host-reservations.ts';
 import { applyHostDescription } from './live-site-hosts.ts';
 import { emptyPool, forgetPool } from './prewarm-pool.ts';
 import { backOffProvisioning, releaseBootingHostClaim } from './provisioning.ts';
-import { endAllReservationsOfHost } from './reservations.ts';
 import { hasRepeatedStartFailures } from './start-failures.ts';
 
 /**

@@ -10,8 +10,8 @@ import {
   ZERO_RESOURCES,
 } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { hostTypeFits } from './admission.ts';
 import { cannotProvisionHosts } from './live-site-hosts.ts';
+import { hostTypeFits } from './replica-admission.ts';
 
 /**
  * Provisions hosts for waiting work. Waiting work is matched first-fit, oldest first, to the free

@@ -6,7 +6,7 @@ import type { Host } from '../state/host.ts';
 import { addSubscription, removeSubscription } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { markActiveCellDirty } from './kernel.ts';
+import { markActiveCellDirty } from './kernel-and-replica-updates.ts';
 import {
   chooseDrainTargetHost,
   mustPolicyLeaveReplica,

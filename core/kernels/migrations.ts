@@ -1,8 +1,8 @@
 import type { MoveRequested } from '../events.ts';
-import { admitsReplica, hasPartitionedReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
-import { maxSubscriptionRatio } from '../hosts/subscription.ts';
+import { admitsReplica, hasPartitionedReplica } from '../hosts/replica-admission.ts';
+import { maxSubscriptionRatio } from '../hosts/subscription-ratio.ts';
 import { askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
 import { markHostDirty, markKernelDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
@@ -16,8 +16,8 @@ import {
   type Session,
 } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { activeCell, markActiveCellDirty } from './kernel.ts';
-import { startReplica } from './placing.ts';
+import { activeCell, markActiveCellDirty } from './kernel-and-replica-updates.ts';
+import { startReplica } from './place-replicas.ts';
 
 /**
  * Moving one replica to another host: start a container there, let it join the kernel, then drop

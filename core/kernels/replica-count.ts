@@ -1,20 +1,20 @@
 import type { ReplicaCountChanged } from '../events.ts';
-import { admitsReplica, holdsReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { canPlaceWithoutExtraRental } from '../hosts/live-site-hosts.ts';
+import { admitsReplica, holdsReplica } from '../hosts/replica-admission.ts';
 import { hasRepeatedStartFailures } from '../hosts/start-failures.ts';
 import { markKernelDirty } from '../state/dirty-marks.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
+import { isDueForRelease } from './cluster-scaling.ts';
 import {
   activeCell,
   markActiveCellDirty,
   newMissingReplicaSlots,
   removeFromPlacementQueue,
   removeReplicaFromHost,
-} from './kernel.ts';
+} from './kernel-and-replica-updates.ts';
 import { mustPolicyLeaveReplica, whyReplicaCannotMove } from './migrations.ts';
-import { isDueForRelease } from './scaling.ts';
 
 /** On a live site the number of replicas is a target: a kernel has as many as its hosts allow. */
 

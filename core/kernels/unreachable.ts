@@ -2,7 +2,12 @@ import type { KernelUnreachable } from '../events.ts';
 import { markKernelDirty } from '../state/dirty-marks.ts';
 import { releaseExecution } from '../state/resource-ledger.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { activeCell, markActiveCellDirty, requestKernelReplicas, stopKernel } from './kernel.ts';
+import {
+  activeCell,
+  markActiveCellDirty,
+  requestKernelReplicas,
+  stopKernel,
+} from './kernel-and-replica-updates.ts';
 
 /** Takes a kernel off all hosts while its only copy is out of reach, or lets it be placed again. */
 export function setKernelUnreachable(

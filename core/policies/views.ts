@@ -1,6 +1,6 @@
 import type { Config, HostType } from '../config/options.ts';
+import type { DelayReason } from '../delay-reasons.ts';
 import type { JobMetadata } from '../job-metadata.ts';
-import type { DelayReason } from '../reasons.ts';
 
 /**
  * The cluster as a policy's functions see it. A user's policy gets copies of the cells, hosts and

@@ -98,7 +98,7 @@ export const CELL_COLUMNS: readonly ReportColumn[] = [
   number('gpus', 'GPUs asked for'),
   integer('vram_mb', 'GPU memory asked for'),
   text('status', 'completed, aborted, rejected or unfinished'),
-  text('reason', 'why it started when it did, a code of core/reasons.ts'),
+  text('reason', 'why it started when it did, a code of core/delay-reasons.ts'),
   integer('warmup', '1 when submitted during the warm-up'),
   integer(
     'immediate',

@@ -1,7 +1,7 @@
 import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
+import type { DelayReason } from '../delay-reasons.ts';
 import { assert } from '../errors.ts';
 import type { JobMetadata } from '../job-metadata.ts';
-import type { DelayReason } from '../reasons.ts';
 import type { MemoryClaim, RerunCause } from './gpu.ts';
 import type { DeviceLease } from './host.ts';
 import type { CellWait, Nomination } from './plan.ts';

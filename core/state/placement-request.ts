@@ -1,6 +1,6 @@
 import type { Host } from './host.ts';
 import type { HostIndex, HostQuery } from './host-index.ts';
-import type { HostOrder } from './host-orders.ts';
+import type { HostOrder } from './host-sort-orders.ts';
 
 /** A request for a host for one container: the filter, and the inputs to the choice. */
 export interface PlacementRequest {

@@ -11,7 +11,7 @@ import {
   releaseOn,
   setHeldDevices,
 } from './host.ts';
-import { remainingVictims, rivalNomineesOn } from './nominations.ts';
+import { remainingVictims, rivalNomineesOn } from './preemption-nominations.ts';
 import {
   addInto,
   copyVector,

@@ -1,4 +1,4 @@
-import type { DelayReason } from '../reasons.ts';
+import type { DelayReason } from '../delay-reasons.ts';
 import type { DeviceLease } from './host.ts';
 import type { ResourceVector } from './resources.ts';
 

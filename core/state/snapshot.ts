@@ -1,12 +1,12 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
+import type { ClusterTotals } from './cluster-totals.ts';
 import type { Container } from './container.ts';
 import type { DirtyMarks } from './dirty-marks.ts';
 import { type Execution, hasRunInProgress, newExecution } from './execution.ts';
 import type { Host } from './host.ts';
 import type { Session } from './session.ts';
 import type { AutoscalerState, PrewarmPoolStatistics, SchedulerState } from './state.ts';
-import type { ClusterTotals } from './totals.ts';
 import type { UserShare } from './user-share.ts';
 
 /**

@@ -4,6 +4,7 @@ import type { ReportFactKind, SchedulerEffect } from '../effects.ts';
 import type { LiveSiteInfo } from '../events.ts';
 import { NO_JOB_METADATA } from '../job-metadata.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
+import { type ClusterTotals, newTotals } from './cluster-totals.ts';
 import type { Container } from './container.ts';
 import { ContendingUsers } from './contending-users.ts';
 import { type DirtyMarks, newDirtyMarks } from './dirty-marks.ts';
@@ -16,13 +17,12 @@ import {
 import type { HostCrowding } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
-import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
+import { HOST_ORDERS, type HostOrder } from './host-sort-orders.ts';
 import type { MemoryBookingRules } from './memory-rules.ts';
 import { PlacementQueue } from './placement-queue.ts';
 import type { PlacementStrategy } from './placement-request.ts';
 import { RunningCellsByHost } from './running-cells-by-host.ts';
 import type { Session } from './session.ts';
-import { type ClusterTotals, newTotals } from './totals.ts';
 import type { UserShare } from './user-share.ts';
 import {
   byExpectedTime,

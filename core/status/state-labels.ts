@@ -1,4 +1,4 @@
-import { gpusText } from '../text.ts';
+import { gpusText } from '../number-text.ts';
 import type { NotebookState, StateCounts, WaitingFor } from './notebook-state.ts';
 import type { CellOrJobOutcome, StoppedBy } from './outcome.ts';
 

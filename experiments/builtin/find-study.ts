@@ -4,16 +4,16 @@ import { NbosError } from '../../core/errors.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { readExperiment } from '../matrix/matrix.ts';
 import { type Study, studyOf } from '../report/study.ts';
-import { faultStudy } from './faults.ts';
-import { frontierStudy } from './frontier.ts';
+import { faultStudy } from './fault-study.ts';
+import { frontierStudy } from './frontier-study.ts';
 import { modelSizeStudy } from './model-size-study.ts';
-import { paperStudy } from './paper.ts';
-import { scaleStudy } from './scale.ts';
-import { scenarioStudy } from './scenarios.ts';
-import { sensitivityStudy } from './sensitivity.ts';
-import { sharingStudy } from './sharing.ts';
+import { paperStudy } from './paper-study.ts';
+import { scaleStudy } from './scale-study.ts';
+import { scenarioStudy } from './scenario-study.ts';
+import { sensitivityStudy } from './sensitivity-study.ts';
+import { sharingStudy } from './sharing-study.ts';
+import type { StudyOptions } from './study-workloads.ts';
 import { winnerMapStudy } from './winner-map-study.ts';
-import type { StudyOptions } from './workloads.ts';
 
 /** The experiments that come with the program, by name. */
 export const STUDIES: Readonly<Record<string, (options: StudyOptions) => Study>> = {

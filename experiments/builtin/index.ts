@@ -1,2 +1,2 @@
 export { findStudy, STUDIES } from './find-study.ts';
-export type { StudyOptions } from './workloads.ts';
+export type { StudyOptions } from './study-workloads.ts';

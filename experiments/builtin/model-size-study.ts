@@ -20,7 +20,7 @@ import {
   type StudyOptions,
   seedsUpTo,
   studyCommandOf,
-} from './workloads.ts';
+} from './study-workloads.ts';
 
 const SIZES_GB = [0.5, 5, 30] as const;
 const SEEDS = 5;

@@ -13,7 +13,7 @@ import {
   pairedInterval,
   tInterval,
 } from '../statistics.ts';
-import { seedsUpTo } from './workloads.ts';
+import { seedsUpTo } from './study-workloads.ts';
 
 /** What the studies of people on one server have in common: the site, the rivals and the days. */
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import { minBy } from '../../core/min-by.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -35,7 +35,7 @@ import {
   type DemoServer,
   type ServerVariant,
   type VariantResult,
-} from './server-variants.ts';
+} from './server-demo-variants.ts';
 
 /** The report of `nbos demo --server`: what a group of people loses on one server. */
 

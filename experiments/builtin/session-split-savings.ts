@@ -20,7 +20,7 @@ import {
   seedsUpTo,
   splitRuleLabel,
   tracesBySplitRule,
-} from './workloads.ts';
+} from './study-workloads.ts';
 
 /**
  * Name of the group of runs that tests how savings depend on where a trace's notebook sessions are

@@ -20,7 +20,7 @@ import {
   policyEntries,
   type StudyOptions,
   seedsUpTo,
-} from './workloads.ts';
+} from './study-workloads.ts';
 
 /** A parameter sweep of the sensitivity study: the values to try, and the policies to simulate. */
 export interface Sweep {

@@ -1,6 +1,6 @@
 import { AUTO_POLICY_DESCRIPTION } from '../../core/auto-policy.ts';
 import { minBy } from '../../core/min-by.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { textTable } from '../../util/text/text-table.ts';
 import { barsFigure, type Figure, type WinnerMapCell, winnerMapFigure } from '../figures/index.ts';

@@ -11,8 +11,8 @@ import {
   heldOutSeeds,
   PLAIN_POLICY_NAME,
 } from './one-server-setup.ts';
+import { policyEntries, type StudyOptions, studyCommandOf } from './study-workloads.ts';
 import { analyzeMapStudy, MAP_MATRIX_NAMES } from './winner-map-findings.ts';
-import { policyEntries, type StudyOptions, studyCommandOf } from './workloads.ts';
 
 const SEEDS = 8;
 const { gpus: SERVER_GPUS, users: USUAL_USERS } = DEFAULT_SERVER;

@@ -8,7 +8,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { resample } from '../../traces/native/trace-transforms.ts';
 import { fixedConfig, simulateFixedCluster, workThatFitsCluster } from './fixed-hosts.ts';
 import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
-import { isTargetMet, type ServiceLevelTarget } from './target.ts';
+import { isTargetMet, type ServiceLevelTarget } from './service-level-target.ts';
 
 /** Options of `planHosts`, which finds the smallest cluster that meets a service-level target. */
 export interface PlanOptions extends SearchOptions {

@@ -10,7 +10,7 @@ import {
   workThatFitsCluster,
 } from './fixed-hosts.ts';
 import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
-import { isTargetMet, locksOutUser, type ServiceLevelTarget } from './target.ts';
+import { isTargetMet, locksOutUser, type ServiceLevelTarget } from './service-level-target.ts';
 
 /** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
 export interface PlanUsersOptions extends SearchOptions {

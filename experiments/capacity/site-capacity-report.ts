@@ -1,11 +1,12 @@
 import { formatDuration } from '../../core/config/duration.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { percentText } from '../../traces/native/import-notes.ts';
 import { formatShortNumber, textTable } from '../../util/text/text-table.ts';
 import { escapeMarkup } from '../figures/index.ts';
 import type { ResultTable } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';
+import type { ServiceLevelTarget } from './service-level-target.ts';
 import {
   type ClusterSizing,
   MAX_SITE_GROWTH_FACTOR,
@@ -13,7 +14,6 @@ import {
   type SitePlan,
 } from './site-plan.ts';
 import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload.ts';
-import type { ServiceLevelTarget } from './target.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteCapacityReport extends SitePlan {

@@ -16,8 +16,8 @@ import {
 import { findFewestHosts } from './plan-hosts.ts';
 import { findLargestFittingCount } from './plan-users.ts';
 import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
+import { isTargetMet, parseTarget, type ServiceLevelTarget } from './service-level-target.ts';
 import { notebooksNeverOverlap } from './small-workload.ts';
-import { isTargetMet, parseTarget, type ServiceLevelTarget } from './target.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
 export const MAX_SITE_GROWTH_FACTOR = 5;

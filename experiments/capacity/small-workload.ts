@@ -1,6 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import type { ServiceLevelTarget } from './target.ts';
+import type { ServiceLevelTarget } from './service-level-target.ts';
 
 /**
  * Shortest recorded workload for a reliable capacity plan: a week, because load has a weekly cycle.

@@ -25,6 +25,7 @@ import {
   fittedLatencies,
   noTransferTimeOptions,
 } from './fitted-latencies.ts';
+import { stepSamplesFromHistory, summaryFromHistory } from './metrics-from-history.ts';
 import {
   type JournalPart,
   joinLastRunParts,
@@ -32,8 +33,7 @@ import {
   journalPartPolicy,
   readJournal,
   whyReplayDiverges,
-} from './journal.ts';
-import { stepSamplesFromHistory, summaryFromHistory } from './metrics-from-history.ts';
+} from './read-journal.ts';
 import {
   capReplicasToFittingHosts,
   measuredGpuMemoryOfPart,

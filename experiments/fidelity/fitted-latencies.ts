@@ -1,5 +1,5 @@
 import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { StepDurationSamples } from './step-samples.ts';
 

@@ -2,7 +2,7 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { GpuMemoryCollector, type MeasuredGpuMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { type JournalPart, replayJournalPart } from './journal.ts';
+import { type JournalPart, replayJournalPart } from './read-journal.ts';
 
 /** Reads from a live run's journal which hosts it had, and how much GPU memory was used. */
 

@@ -1,18 +1,20 @@
 import { NbosError } from '../../core/errors.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { fillCellRow } from '../../core/record/cell-row.ts';
 import { GpuUsageSampler } from '../../core/record/gpu-rows.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { JournalHistory } from '../../core/record/journal-history.ts';
 import { notReplayedText } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, type Execution } from '../../core/state/execution.ts';
-import { pluralize } from '../../core/text.ts';
+import { writeHosts, writeSessions, writeSummary } from '../../sim/record/end-of-run-files.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
-import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type RunSummary, summarize } from '../../sim/record/summary.ts';
 import { TimelineWriter } from '../../sim/record/timeline.ts';
 import { mergeRecordings, type RecordedWork } from '../../sim/recorded/merge-recordings.ts';
 import { idealGpuUsageOf } from '../../traces/inspect/ideal-gpu-usage.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
+import { traceWithJournalIndexes } from './journal-indexed-trace.ts';
+import { summaryFromHistory } from './metrics-from-history.ts';
 import {
   type JournalPart,
   joinLastRunParts,
@@ -21,9 +23,7 @@ import {
   parseJournal,
   replayJournalPart,
   whyReplayDiverges,
-} from './journal.ts';
-import { traceWithJournalIndexes } from './journal-indexed-trace.ts';
-import { summaryFromHistory } from './metrics-from-history.ts';
+} from './read-journal.ts';
 
 /** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
 export interface WriteRecordedRunOptions {

@@ -1,8 +1,8 @@
 import * as Plot from '@observablehq/plot';
 import type { ConfidenceInterval } from '../statistics.ts';
-import { drawPanel, gridLines } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
 import { formatThreeDigits, formatTickNumber } from './drawing/numbers.ts';
+import { drawPanel, gridLines } from './drawing/panel-layout.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import { TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';

@@ -1,5 +1,5 @@
 import type { ConfidenceInterval } from '../statistics.ts';
-import { drawLineChart, type Series } from './drawing/lines.ts';
+import { drawLineChart, type Series } from './drawing/line-chart.ts';
 import { formatThreeDigits, spacedTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';

@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { downsampledCdf } from '../statistics.ts';
-import { type RunPlotData, seedIntervalOf } from './data.ts';
-import { drawPanel, gridLines, seriesLine } from './drawing/document.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
+import { drawPanel, gridLines, seriesLine } from './drawing/panel-layout.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
+import { type RunPlotData, seedIntervalOf } from './run-plot-data.ts';
 
 /** Plots the CDF of the delay from a cell's submission until it starts, with one curve per run. */
 export function delayFigure(runs: readonly RunPlotData[]): Figure {

@@ -1,11 +1,11 @@
 import * as Plot from '@observablehq/plot';
-import { drawPanel, gridLines, type Point, seriesLine } from './drawing/document.ts';
 import {
   durationLabel,
   durationTicks,
   formatRoughDuration,
   formatThreeDigits,
 } from './drawing/numbers.ts';
+import { drawPanel, gridLines, type Point, seriesLine } from './drawing/panel-layout.ts';
 import { ORACLE_STYLE, type SeriesStyles } from './drawing/series-styles.ts';
 import { BACKGROUND_COLOR, GRID_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';

@@ -1,16 +1,16 @@
 import * as Plot from '@observablehq/plot';
+import { drawLineChart, type Series } from './drawing/line-chart.ts';
+import { formatThreeDigits, formatTickNumber } from './drawing/numbers.ts';
+import { drawPanel, gridLines } from './drawing/panel-layout.ts';
+import { ORACLE_STYLE, relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
+import type { Figure } from './figure.ts';
 import {
   downsampleIndexes,
   downsampleMeans,
   integrateHours,
   type RunPlotData,
   timeAxis,
-} from './data.ts';
-import { drawPanel, gridLines } from './drawing/document.ts';
-import { drawLineChart, type Series } from './drawing/lines.ts';
-import { formatThreeDigits, formatTickNumber } from './drawing/numbers.ts';
-import { ORACLE_STYLE, relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
-import type { Figure } from './figure.ts';
+} from './run-plot-data.ts';
 
 /** Plots the GPUs of all running hosts and the GPUs that run cells over time, one row per run. */
 export function gpusOverTimeFigure(runs: readonly RunPlotData[]): Figure {

@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot';
-import { drawPanel } from './drawing/document.ts';
+import { drawPanel } from './drawing/panel-layout.ts';
 import { BACKGROUND_COLOR, GRID_COLOR, OPTION_LOWERED_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 

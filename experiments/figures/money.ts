@@ -1,17 +1,17 @@
 import * as Plot from '@observablehq/plot';
+import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
+import { drawLineChart } from './drawing/line-chart.ts';
+import { formatThreeDigits } from './drawing/numbers.ts';
+import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/panel-layout.ts';
+import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
+import type { Figure } from './figure.ts';
 import {
   downsampleIndexes,
   integrateHours,
   type RunPlotData,
   summaryNumberOf,
   timeAxis,
-} from './data.ts';
-import { type Axes, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
-import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
-import { drawLineChart } from './drawing/lines.ts';
-import { formatThreeDigits } from './drawing/numbers.ts';
-import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
-import type { Figure } from './figure.ts';
+} from './run-plot-data.ts';
 
 const TITLE = "Provider's cost, revenue and margin";
 

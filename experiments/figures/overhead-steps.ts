@@ -2,12 +2,12 @@ import * as Plot from '@observablehq/plot';
 import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
 import { summaryValue } from '../../sim/record/measures.ts';
 import { tInterval } from '../statistics.ts';
-import { type RunPlotData, summaryNumberOf } from './data.ts';
-import { drawPanel } from './drawing/document.ts';
 import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
 import { durationLabel } from './drawing/numbers.ts';
+import { drawPanel } from './drawing/panel-layout.ts';
 import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
+import { type RunPlotData, summaryNumberOf } from './run-plot-data.ts';
 
 const STEPS: readonly string[] = [...DELAY_STEPS, ...RUN_STEPS].filter((step) => step !== 'run');
 const ROW = 24;

@@ -1,7 +1,5 @@
 import * as Plot from '@observablehq/plot';
 import { paidGpuHours } from '../../sim/record/measures.ts';
-import { type RunPlotData, seedIntervalOf, summaryNumberOf } from './data.ts';
-import { type Axes, drawPanel, gridLines, PANEL_WIDTH } from './drawing/document.ts';
 import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';
 import {
   durationLabel,
@@ -9,9 +7,11 @@ import {
   formatRoughDuration,
   formatThreeDigits,
 } from './drawing/numbers.ts';
+import { type Axes, drawPanel, gridLines, PANEL_WIDTH } from './drawing/panel-layout.ts';
 import { relabelRuns, type SeriesStyles } from './drawing/series-styles.ts';
 import { BACKGROUND_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
+import { type RunPlotData, seedIntervalOf, summaryNumberOf } from './run-plot-data.ts';
 
 const TOP = 14;
 const BOTTOM = 22;

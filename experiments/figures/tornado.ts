@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
-import { drawPanel, gridLines } from './drawing/document.ts';
 import { formatThreeDigits } from './drawing/numbers.ts';
+import { drawPanel, gridLines } from './drawing/panel-layout.ts';
 import {
   BACKGROUND_COLOR,
   OPTION_LOWERED_COLOR,

@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot';
-import { drawPanel } from './drawing/document.ts';
+import { drawPanel } from './drawing/panel-layout.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import { GRID_COLOR, TEXT_COLOR } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';

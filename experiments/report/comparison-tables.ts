@@ -13,8 +13,8 @@ import {
   type Comparison,
   findComparedMeasure,
 } from './comparison.ts';
+import { comparisonLabel } from './comparison-verdicts.ts';
 import type { ResultTable } from './findings.ts';
-import { comparisonLabel } from './verdict.ts';
 
 /** The tables that present one policy comparison in the terminal and in report.html. */
 export interface ComparisonTables {

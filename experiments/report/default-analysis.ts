@@ -20,9 +20,9 @@ import {
   unfinishedWorkRemarks,
   withoutRevenueMeasures,
 } from './comparison-tables.ts';
+import { comparisonLabel, verdictsOf } from './comparison-verdicts.ts';
 import type { Findings, ResultTable } from './findings.ts';
 import { policyFigures, rowsOfFirstSetting } from './run-figures.ts';
-import { comparisonLabel, verdictsOf } from './verdict.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
 const MAX_GROUPS_IN_BARS = 8;

@@ -1,5 +1,5 @@
 import type { Figure } from '../figures/figure.ts';
-import type { Verdict } from './verdict.ts';
+import type { Verdict } from './comparison-verdicts.ts';
 
 /** A table of an experiment's results, shown in report.html and usually also written as CSV. */
 export interface ResultTable {

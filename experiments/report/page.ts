@@ -11,9 +11,9 @@ import {
   legendLineSample,
 } from '../figures/index.ts';
 import { splitMajorAndMinorRows } from './comparison-tables.ts';
+import type { Verdict } from './comparison-verdicts.ts';
 import type { ResultTable } from './findings.ts';
 import { summarizeVerdicts } from './summary-text.ts';
-import type { Verdict } from './verdict.ts';
 
 /** The content of a report.html. */
 export interface ReportPageContent {

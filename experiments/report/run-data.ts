@@ -4,7 +4,7 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
 import { SUMMARY_COLUMNS, TIMELINE_COLUMNS } from '../../core/record/columns.ts';
 import { type RunMetadata, readReport, readRun } from '../../traces/runs/run-folder.ts';
-import type { RunPlotData, TimelineColumns } from '../figures/data.ts';
+import type { RunPlotData, TimelineColumns } from '../figures/run-plot-data.ts';
 
 /** A run folder, loaded in the form that figures need. */
 export interface LoadedRun extends RunPlotData {

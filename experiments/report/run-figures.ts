@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { lowerBoundApplies, minutesText } from '../../sim/record/measures.ts';
 import { tablePath } from '../../traces/native/header.ts';
 import { MEMORY_CAPTION, type MemoryTimeline, memoryFigure } from '../figures/gpu-memory-figure.ts';

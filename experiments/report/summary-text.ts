@@ -1,6 +1,6 @@
 import { minutesText } from '../../sim/record/measures.ts';
 import { distinctValueFormatter, durationLabel, formatThreeDigits } from '../figures/index.ts';
-import type { ComparedField, Verdict } from './verdict.ts';
+import type { ComparedField, Verdict } from './comparison-verdicts.ts';
 
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.

@@ -6,7 +6,7 @@ import type { InProcessTransport } from '../protocol/wire/in-process-transport.t
 import type { DeferredEndpoint } from '../protocol/wire/link-server.ts';
 import type { HostAddress, HostOptionValues, MemberAddress } from '../protocol/wire/messages.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
-import type { GpuAccessControl } from './gpu/access.ts';
+import type { GpuAccessControl } from './gpu/access-control-types.ts';
 import type { KernelGpuHandle } from './gpu/kernel-gpu-handle.ts';
 import type { HostSetupService } from './grants/host-setup.ts';
 import type {
@@ -28,7 +28,7 @@ import type { GatewayEndpoint } from './links/gateway-link.ts';
 import type { AgentLogReader } from './links/log-reader.ts';
 import type { HostStoreSaver } from './saving/host-saver.ts';
 import type { SpareMemoryBudget } from './supervisor/memory-budget.ts';
-import type { ImportPreloader } from './undo/preloader.ts';
+import type { ImportPreloader } from './undo/import-preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
 export interface HostListAndOptions {

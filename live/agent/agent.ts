@@ -17,18 +17,17 @@ import {
   LOOPBACK_PEER_ADDRESS,
 } from './agent-options.ts';
 import { ReplicatedBlobStore } from './blobs/blobs.ts';
-import { GatewayMessageDispatcher } from './dispatcher.ts';
 import { waitUntilDrained } from './drain-wait.ts';
+import { GatewayMessageDispatcher } from './gateway-message-dispatcher.ts';
 import { GpuAccessGuard } from './gpu/gpu-access-guard.ts';
 import { GpuHealthMonitor } from './gpu/gpu-health.ts';
 import { hostCpusAndMemory } from './gpu/host-ram-limit.ts';
 import { GrantClient } from './grants/grant-client.ts';
 import { AgentHealthMonitor } from './health-monitor.ts';
-import { readAgentState, writeAgentState } from './host-files.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from './interfaces.ts';
 import { removeTree } from './kernel/remove-tree.ts';
 import { AGENT_LIMITS, type AgentLimits } from './limits.ts';
-import { LinkFaultInjector } from './links/faults.ts';
+import { LinkFaultInjector } from './links/fault-injector.ts';
 import { GatewayLink } from './links/gateway-link.ts';
 import { GatewayVoter } from './links/gateway-voter.ts';
 import { PeerLinks, type PeerLinksOptions } from './links/peers.ts';
@@ -38,8 +37,9 @@ import { LevelDbLogStore } from './raft/log-store.ts';
 import { DiskFullRestarter } from './replica/disk-full-restarter.ts';
 import { HostReplicas } from './replica/host-replicas.ts';
 import { HostStoreSaver } from './saving/host-saver.ts';
+import { readAgentState, writeAgentState } from './stored-agent-state.ts';
 import { Ticker } from './ticker.ts';
-import { GpuFeatureTrials } from './trial/trials.ts';
+import { GpuFeatureTrials } from './trial/gpu-feature-trials.ts';
 import { UndoStatePruner } from './undo/undo-state-pruner.ts';
 
 /** Disk space held for the logs. One compaction of LevelDB can need half of it. */

@@ -2,7 +2,7 @@
 
 export { startAgent } from './agent.ts';
 export type { Agent, OfferedResources, PeerListenAddress } from './agent-options.ts';
-export { BrokenDriverGpuAccess, findGpusOrLastKnown } from './broken-driver.ts';
+export { BrokenDriverGpuAccess, findGpusOrLastKnown } from './broken-gpu-driver.ts';
 export { raiseAgentPriority } from './container/agent-priority.ts';
 export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/container-constants.ts';
 export { bindMountOf, containerCreateOptions } from './container/container-create-options.ts';
@@ -19,7 +19,7 @@ export {
 } from './container/engine.ts';
 export { allowsContainerTraffic, ensureIsolatedNetwork } from './container/network.ts';
 export { parseContainerUser, workspaceMountOf } from './container/workspace-mount.ts';
-export type { GpuAccessControl } from './gpu/access.ts';
+export type { GpuAccessControl } from './gpu/access-control-types.ts';
 export { whyNoBpftool } from './gpu/bpftool.ts';
 export { cdiDevices, cdiNames } from './gpu/cdi.ts';
 export {
@@ -34,6 +34,7 @@ export {
   recordGpuOptionResults,
 } from './gpu/doctor-failed-options.ts';
 export { HostGpuAccess } from './gpu/host-access.ts';
+export { listGpuProcesses } from './gpu/nvidia-health.ts';
 export {
   DEFAULT_NVIDIA_QUERY_OPTIONS,
   gpuUuidsByPid,
@@ -43,23 +44,21 @@ export {
   queryNvidiaSmi,
   type UnusableGpu,
   unusableGpuText,
-} from './gpu/nvidia.ts';
-export { listGpuProcesses } from './gpu/nvidia-health.ts';
+} from './gpu/nvidia-smi.ts';
 export { createAccountLauncher, findSetpriv } from './grants/account-launcher.ts';
 export { withFolderCheck } from './grants/folder-check-launcher.ts';
 export { HostAccountChecker } from './grants/host-accounts.ts';
 export { HostSetupService } from './grants/host-setup.ts';
 export { openUserCgroups } from './grants/open-user-cgroups.ts';
-export { readAgentState } from './host-files.ts';
+export { precreateDefaultPackageEnv } from './kernel/environment/build-kernel-launch.ts';
 export {
   inheritedEnvironment,
   isReservedVariable,
   ownerEnvVarNames,
   withheldPasswordVarNames,
-} from './kernel/environment/environment.ts';
+} from './kernel/environment/env-vars.ts';
+export { findPython, probeWorkspaceVenvs } from './kernel/environment/find-python.ts';
 export { findKernelSpecs, type InstalledSpecs } from './kernel/environment/kernelspecs.ts';
-export { precreateDefaultPackageEnv } from './kernel/environment/launch.ts';
-export { findPython, probeWorkspaceVenvs } from './kernel/environment/python.ts';
 export { readHelperModuleSource } from './kernel/helper-injection.ts';
 export { KernelFactory } from './kernel/kernel-factory.ts';
 export { createLocalLauncher } from './kernel/local/local-launcher.ts';
@@ -69,9 +68,10 @@ export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime
 export { AGENT_GPU_DEFAULTS, AGENT_LIMITS, type AgentLimits } from './limits.ts';
 export { AgentLogReader } from './links/log-reader.ts';
 export { createReplicaOpener } from './replica/open.ts';
+export { readAgentState } from './stored-agent-state.ts';
 export {
   forgetVerdicts,
   isFailedVerdict,
   UNFINISHED_TRIAL_REASON,
   verdictsOfSite,
-} from './trial/verdicts.ts';
+} from './trial/stored-verdicts.ts';

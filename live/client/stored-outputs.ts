@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../core/errors.ts';
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import type { CellRecord } from '../protocol/api/admin-types.ts';
 import type { NotebookOutput } from '../protocol/jupyter/output-collector.ts';
 import type { AdminClient } from './admin-client.ts';

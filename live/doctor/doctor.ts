@@ -1,6 +1,12 @@
 import { withTimeout } from '../../util/async/with-timeout.ts';
+import {
+  ACCOUNT_SWITCHING_CHECK,
+  DATASETS_CHECK,
+  DUPLICATE_HOMES_CHECK,
+  ENVIRONMENTS_CHECK,
+  HOME_PERMISSIONS_CHECK,
+} from './checks/accounts-and-folders.ts';
 import { CERTIFICATE_CHECK } from './checks/certificate.ts';
-import { DISK_CHECK, SHARED_MEMORY_CHECK } from './checks/disk.ts';
 import {
   CGROUPS_CHECK,
   CONTAINER_LIMITS_CHECK,
@@ -8,18 +14,12 @@ import {
   NETWORK_ISOLATION_CHECK,
   SECCOMP_CHECK,
   STORAGE_DRIVER_CHECK,
-} from './checks/engine.ts';
+} from './checks/container-engine.ts';
+import { DISK_CHECK, SHARED_MEMORY_CHECK } from './checks/disk.ts';
 import { FREE_PORTS_CHECK } from './checks/free-ports.ts';
 import { GATEWAY_CHECK, HOST_CONSISTENCY_CHECK, SHARED_WORKSPACE_CHECK } from './checks/gateway.ts';
 import { GPU_TRIALS_CHECK } from './checks/gpu-trials.ts';
 import { GPU_FEATURES_CHECK, GPUS_CHECK, QUICK_GPU_FEATURES_CHECK } from './checks/gpus.ts';
-import {
-  ACCOUNT_SWITCHING_CHECK,
-  DATASETS_CHECK,
-  DUPLICATE_HOMES_CHECK,
-  ENVIRONMENTS_CHECK,
-  HOME_PERMISSIONS_CHECK,
-} from './checks/grants.ts';
 import { IMAGE_CHECK } from './checks/image.ts';
 import { INSTALLATION_CHECK } from './checks/installation.ts';
 import { HOST_KEYS_CHECK, JOIN_CHECK } from './checks/join.ts';

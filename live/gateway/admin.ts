@@ -52,8 +52,11 @@ import { driverProblem, hostStatus } from './control/hosts/status.ts';
 import { type GatewayCell, isUnstarted } from './control/kernels/cell.ts';
 import { cellSourceOf } from './control/kernels/execute-request.ts';
 import { type LiveKernel, replicaId } from './control/kernels/kernel.ts';
+import {
+  isWorthRetaining,
+  whyNotHibernate,
+} from './control/kernels/lifecycle/hibernation-checks.ts';
 import { kernelAwaitsHostNotice } from './control/kernels/lifecycle/host-outage.ts';
-import { isWorthRetaining, whyNotHibernate } from './control/kernels/lifecycle/predicates.ts';
 import { targetReplicaCount } from './control/kernels/lifecycle/replica-count.ts';
 import type { ReplicaRecord } from './control/kernels/lifecycle-state.ts';
 import { saveStatusOf } from './control/kernels/save-status.ts';

@@ -27,7 +27,7 @@ import {
 import { interventionsFile } from './control/delivery/admin-interventions.ts';
 import { CellFileStore } from './control/delivery/stored-cells.ts';
 import { CommandProvisioner } from './control/hosts/command-provisioner.ts';
-import { persistDrainedHosts } from './control/hosts/drains.ts';
+import { persistDrainedHosts } from './control/hosts/drained-hosts.ts';
 import { HostEnroller } from './control/hosts/enrolment.ts';
 import type { Provisioner, ProvisionerHostView } from './control/hosts/provisioner.ts';
 import { rentalsFile } from './control/hosts/rental-list.ts';
@@ -46,7 +46,7 @@ import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { unisolatedNetworkError, usersNotIsolatedError } from './isolation-errors.ts';
 import { JobControl } from './jobs/job-control.ts';
 import { jobsFile } from './jobs/store.ts';
-import type { LeaderElection } from './leadership/leadership.ts';
+import type { LeaderElection } from './leadership/leader-election.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { createCellLogger } from './record/cell-log.ts';
 import { DiskSpaceMonitor } from './record/disk-monitor.ts';
@@ -65,7 +65,7 @@ import {
   openUserTokenStore,
   type UserTokenStore,
   type UserTokenStoreDependencies,
-} from './users/users.ts';
+} from './users/user-tokens.ts';
 import { createWorkloadControl, type WorkloadDependencies } from './workloads/open-workloads.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */

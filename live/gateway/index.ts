@@ -18,8 +18,8 @@ export {
   containerSettingsOf,
   environmentKernelSpecs,
   ipykernelArgvOf,
-} from './control/kernels/environments.ts';
-export { parseSchedulingHints } from './control/kernels/hints.ts';
+} from './control/kernels/environment-kernelspecs.ts';
+export { parseSchedulingHints } from './control/kernels/scheduling-hints.ts';
 export type { KernelSpecs } from './control/kernels/service-interface.ts';
 export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
 export { gatewayAccount } from './grants/accounts.ts';
@@ -30,8 +30,8 @@ export { listen, reservePrivilegedPort } from './http/listen.ts';
 export { ONE_TIME_LINK_MINUTES, OneTimeAdminLink } from './http/one-time-link.ts';
 export type { ApiContext, HonoRequestTypes } from './http/responses.ts';
 export { isHostHeaderAllowed, isLoopback } from './http/secret-path.ts';
-export type { JobRequest } from './jobs/record.ts';
-export { LeaderElection } from './leadership/leadership.ts';
+export type { JobRequest } from './jobs/job-record.ts';
+export { LeaderElection } from './leadership/leader-election.ts';
 export { GATEWAY_LIMITS } from './limits.ts';
 export { JournalChunkReader, journalFileName, listJournalFiles } from './record/journal-files.ts';
 export { RestartingGateway } from './restarting-gateway.ts';
@@ -45,5 +45,5 @@ export { parseUserName, userNamesInClassList } from './users/class-list.ts';
 export { AmbiguousColumnError, readClassTable } from './users/class-list-table.ts';
 export { isInsideFolder, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { assertValidUserName, lowerCaseUserName } from './users/names.ts';
-export { pathSecretOfToken, userNamesInTokenFile } from './users/users.ts';
+export { pathSecretOfToken, userNamesInTokenFile } from './users/user-tokens.ts';
 export type { WorkloadDependencies } from './workloads/open-workloads.ts';

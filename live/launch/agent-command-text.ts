@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { shellQuote } from '../../core/config/shell-quote.ts';
 import type { StoredClusterSettings } from '../site/cluster-file.ts';
-import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
+import { SITE_FILE, UNIT_FILE } from './install/installed-paths.ts';
 
 /** The command that starts one of the agents of `nbos up` by itself. */
 export function localAgentCommand(host: string, data: string): string {

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { PeriodicTimer } from '../../util/async/periodic.ts';
 import { type SiteProblem, writeDoctorProblems } from '../../util/files/doctor-problems-file.ts';
 import type { DoctorFinding } from '../doctor/finding.ts';
-import { selfCommandLine } from './children.ts';
+import { selfCommandLine } from './child-processes.ts';
 
 const EVERY_MS = 600_000;
 const LIMIT_MS = 300_000;

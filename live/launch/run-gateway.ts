@@ -15,7 +15,7 @@ import {
   probeWorkspaceVenvs,
 } from '../agent/index.ts';
 import { registerRunningGateway } from '../client/running-systems.ts';
-import { readMeasuredCosts } from '../doctor/gpu/costs.ts';
+import { readMeasuredCosts } from '../doctor/gpu/measured-costs.ts';
 import {
   type ChangeableSettings,
   GATEWAY_LIMITS,
@@ -67,7 +67,7 @@ import { signInSettings } from '../site/sign-in-settings.ts';
 import { ALL_OPTIONS, readSiteFile, type SiteFile } from '../site/site-file.ts';
 import { mergeGatewaySettings, requiredExternalFiles } from '../site/start-settings.ts';
 import { agentRestartCommand } from './agent-command-text.ts';
-import { selfCommandLine } from './children.ts';
+import { selfCommandLine } from './child-processes.ts';
 import { startCertificateWatcher, watchConfigFiles } from './config-file-watcher.ts';
 import { lockDataFolder } from './data-lock.ts';
 import { dropPrivileges, type GatewayFolderPaths, mustDropPrivileges } from './drop-privileges.ts';

@@ -1,4 +1,4 @@
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { findJupyterLab, ONE_TIME_LINK_MINUTES } from '../gateway/index.ts';
 import type { ClusterHostEntry, StoredClusterSettings } from '../site/cluster-file.ts';
 import { jupyterLabSearchPaths } from '../site/jupyterlab-paths.ts';

@@ -1,4 +1,4 @@
-import { interruptController } from '../../util/async/interrupt.ts';
+import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 
 /** Resolves on Ctrl-C, SIGTERM or the close of the terminal. Only a second Ctrl-C exits at once. */
 export function waitForInterrupt(): Promise<void> {

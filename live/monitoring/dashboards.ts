@@ -1,4 +1,4 @@
-import { DELAY_REASONS } from '../../core/reasons.ts';
+import { DELAY_REASONS } from '../../core/delay-reasons.ts';
 import {
   type DashboardDefinition,
   graphPanel,

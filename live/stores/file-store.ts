@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { succeeds } from '../../util/async/succeeds.ts';
 import { syncFolder } from '../../util/files/atomic-write.ts';
 import { appenderWithPeriodicSync } from '../../util/files/large-file-sync.ts';
-import { STORE_CHUNK_BYTES } from './checked-content.ts';
+import { STORE_CHUNK_BYTES } from './checksummed-content.ts';
 import type { ObjectContent, ObjectInfo, ObjectStore, OpenedObject, PutMode } from './store.ts';
 import {
   rootCauseMessage,

@@ -4,7 +4,7 @@ import type { StoreCipher } from '../protocol/keys/store-encryption.ts';
 import { parseInChunks } from '../protocol/log/chunked-json.ts';
 import type { Blob, StateUnit } from '../protocol/log/entries.ts';
 import { type KernelLogState, STATE_FORMAT } from '../protocol/log/log-state.ts';
-import { contentOfFile, RunningChecksum, STORE_CHUNK_BYTES } from './checked-content.ts';
+import { contentOfFile, RunningChecksum, STORE_CHUNK_BYTES } from './checksummed-content.ts';
 import {
   type AcquiredClaim,
   claimsIn,

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../core/errors.ts';
 import { assertSupportedVersion } from '../../util/files/format-version.ts';
 import type { StoreCipher } from '../protocol/keys/store-encryption.ts';
-import { contentOfBytes } from './checked-content.ts';
+import { contentOfBytes } from './checksummed-content.ts';
 import type { RetryingStore } from './retrying-store.ts';
 import { storeCorruptError } from './store-errors.ts';
 

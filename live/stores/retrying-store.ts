@@ -1,7 +1,7 @@
 import { backoffMs } from '../../core/backoff.ts';
 import { NbosError } from '../../core/errors.ts';
 import { ThreadedStreamHasher } from '../../util/files/hash-threads.ts';
-import { checkHash, RunningChecksum, withChecksumGuard } from './checked-content.ts';
+import { checkHash, RunningChecksum, withChecksumGuard } from './checksummed-content.ts';
 import {
   isValidObjectKey,
   type ObjectContent,

@@ -1,6 +1,6 @@
+import type { ClusterTotals } from '../../core/state/cluster-totals.ts';
 import { installedGpuMillis } from '../../core/state/host.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import type { ClusterTotals } from '../../core/state/totals.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;

@@ -1,7 +1,7 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
+import { formatPercent } from '../../core/number-text.ts';
 import { type ColumnUnit, unitOf } from '../../core/record/columns.ts';
-import { formatPercent } from '../../core/text.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';
 import type { RunSummary } from './summary.ts';
 

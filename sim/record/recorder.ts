@@ -8,6 +8,7 @@ import {
   taskCompletionMs,
 } from '../../core/record/cell-row.ts';
 import { CellGpuTracker, type GpuUsageSampler } from '../../core/record/gpu-rows.ts';
+import { advanceTotals, type ClusterTotals } from '../../core/state/cluster-totals.ts';
 import {
   CELL_STEP_INDEX,
   type Execution,
@@ -16,7 +17,6 @@ import {
   totalSuspendedMs,
 } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import { advanceTotals, type ClusterTotals } from '../../core/state/totals.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import type { CsvWriter } from '../../util/files/csv.ts';
 import type { SimulationObserver } from '../engine.ts';

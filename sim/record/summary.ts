@@ -1,15 +1,15 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
+import type { ClusterTotals } from '../../core/state/cluster-totals.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import type { ClusterTotals } from '../../core/state/totals.ts';
 import type { IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
 import { idealGpuMs, idealWholeHostGpuMs } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { knowsFuture } from '../foresight.ts';
+import { knowsFuture } from '../future-reading-policies.ts';
 import { costOf, energyOf, gpuHourColumns } from './gpu-hours.ts';
 import type { Recorder } from './recorder.ts';
-import { waitColumns } from './waits.ts';
+import { waitColumns } from './wait-columns.ts';
 
 /** The row of summary.csv by column name; '' where there is nothing to measure. */
 export type RunSummary = Readonly<Record<string, string | number>>;

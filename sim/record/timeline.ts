@@ -1,6 +1,6 @@
 import { formatDuration } from '../../core/config/duration.ts';
+import { existingGpuMillis, subscriptionRatio } from '../../core/state/cluster-totals.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
 import { gpusRoundedUpToHosts, type IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { CsvWriter } from '../../util/files/csv.ts';
 

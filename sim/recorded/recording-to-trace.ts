@@ -1,6 +1,6 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { type RecordedWork, sessionEndOf } from './merge-recordings.ts';
 
 /** A trace, with the options that describe how it arrives and the cluster on which it ran. */

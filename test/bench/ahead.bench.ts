@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { FRONTIER_CONFIGS_BY_POLICY } from '../../experiments/builtin/frontier.ts';
+import { FRONTIER_CONFIGS_BY_POLICY } from '../../experiments/builtin/frontier-study.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import seedrandom from 'seedrandom';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
-import { cellInputOf } from '../../traces/native/copy.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
+import { cellInputOf } from '../../traces/native/trace-copy.ts';
 import {
   type Answered,
   DAY_MS,

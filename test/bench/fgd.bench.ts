@@ -8,8 +8,8 @@ import fgd from '../../experiments/examples/policies/fgd.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { readOpenbNodes } from '../../traces/formats/openb.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { publishedTrace } from '../support/skip.ts';
 import type { BenchResult } from './bench.ts';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import seedrandom from 'seedrandom';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { Lab } from '../gpu/lab.ts';

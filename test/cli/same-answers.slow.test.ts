@@ -10,8 +10,8 @@ import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { replayedJournalPart } from '../../web/model/journal-part.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from '../../web/model/what-if.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import { readGpuTrialVerdicts } from '../../live/agent/trial/verdicts.ts';
+import { readGpuTrialVerdicts } from '../../live/agent/trial/stored-verdicts.ts';
 import {
   kernelsWithUnwrittenResults,
   withExecJournal,

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import type { writeVerdict } from '../../live/agent/trial/verdicts.ts';
+import type { writeVerdict } from '../../live/agent/trial/stored-verdicts.ts';
 import type { withExecJournal } from '../../live/client/exec/cell-journal.ts';
 import { dataFile } from '../traces/scratch.ts';
 

@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { GatewayVoter } from '../../live/agent/links/gateway-voter.ts';
-import type { recordCosts } from '../../live/doctor/gpu/costs.ts';
+import type { recordCosts } from '../../live/doctor/gpu/measured-costs.ts';
 import type { InvitationList } from '../../live/protocol/keys/invitation-list.ts';
 import { PROJECT_ROOT } from '../support/skip.ts';
 import { NotebookClient } from '../system/e2e/notebook-client.ts';
@@ -138,7 +138,7 @@ async function personalize(token: string): Promise<void> {
 
 /** Has the release store what its doctor measures on a GPU, if it can. */
 async function measureGpu(): Promise<void> {
-  const module = join(checkout, 'dist/live/doctor/gpu/costs.js');
+  const module = join(checkout, 'dist/live/doctor/gpu/measured-costs.js');
   if (!existsSync(module)) return;
   const release: { recordCosts: typeof recordCosts } = await import(pathToFileURL(module).href);
   await release.recordCosts(system.data, GPU_COSTS);

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { journalPartHistory, parseJournal } from '../../experiments/fidelity/journal.ts';
+import { journalPartHistory, parseJournal } from '../../experiments/fidelity/read-journal.ts';
 import { parseEntry } from '../../live/protocol/log/entry-codec.ts';
 import { KernelLogStateMachine } from '../../live/protocol/log/kernel-log.ts';
 import { PROJECT_ROOT } from '../support/skip.ts';

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import type { HostType } from '../../core/config/options.ts';
 import { type Host, newHost } from '../../core/state/host.ts';
 import { HostIndex, type HostQuery } from '../../core/state/host-index.ts';
-import { HOST_ORDERS } from '../../core/state/host-orders.ts';
+import { HOST_ORDERS } from '../../core/state/host-sort-orders.ts';
 import { defaultResourcesForGpus, fitsIn } from '../../core/state/resources.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 

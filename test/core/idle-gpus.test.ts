@@ -6,7 +6,7 @@ import { defaultResourcesForGpus, resourceVector } from '../../core/state/resour
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { type Cell, notebooks, runCells } from '../sim/run-cells.ts';
 
 test('the subscription limit is relaxed for a waiting cell if the cluster cannot grow', () => {

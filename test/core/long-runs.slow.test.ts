@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { hostRefusalOf } from '../../core/hosts/admission.ts';
+import { hostRefusalOf } from '../../core/hosts/replica-admission.ts';
 import { whyCannotMoveToHost } from '../../core/kernels/migrations.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../core/config/options.ts';
+import { DELAY_REASONS, HOST_REFUSALS } from '../../core/delay-reasons.ts';
 import { ERROR_CODES } from '../../core/errors.ts';
-import { DELAY_REASONS, HOST_REFUSALS } from '../../core/reasons.ts';
 import { sources } from '../system/repository/source-files.ts';
 
 const PROGRAM = sources().filter(({ path }) => !path.startsWith('test/'));
@@ -33,13 +33,13 @@ test('every error code is thrown', () => {
 test('every code in DELAY_REASONS is assigned somewhere in the source', () => {
   const given = (code: string): string =>
     `(\\b(recordDelayReason|rejectExecution|giveUp|queueSuspendedCell)\\([^;]*|\\breason(:| =) |: DelayReason \\{((?!\\n\\})[^])*)'${code}'`;
-  assert.equal(unused(DELAY_REASONS, 'core/reasons.ts', given), []);
+  assert.equal(unused(DELAY_REASONS, 'core/delay-reasons.ts', given), []);
 });
 
 test('every code in HOST_REFUSALS is returned somewhere in the source', () => {
   const returned = (code: string): string =>
     `: HostRefusal \\| null \\{((?!\\n\\})[^])*return '${code}'|\\brefusal = '${code}'`;
-  assert.equal(unused(HOST_REFUSALS, 'core/reasons.ts', returned), []);
+  assert.equal(unused(HOST_REFUSALS, 'core/delay-reasons.ts', returned), []);
 });
 
 test.run();

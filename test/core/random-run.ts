@@ -12,10 +12,10 @@ import {
   resourceVector,
 } from '../../core/state/resources.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import { ImportNoteList } from '../../traces/native/import-notes.ts';
-import { fitToHosts } from '../../traces/native/oversize.ts';
+import { fitToHosts } from '../../traces/native/oversized-sessions.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;

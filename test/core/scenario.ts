@@ -1,7 +1,7 @@
 import type { Config } from '../../core/config/options.ts';
 import type { ExecuteCell, ResumeExecution, SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { tensorAndCacheMbOf } from '../../core/gpus/processes.ts';
+import { tensorAndCacheMbOf } from '../../core/gpus/process-tracking.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import { CELL_STEPS, type Execution } from '../../core/state/execution.ts';

@@ -6,8 +6,8 @@ import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { modelSizeOptions, SCENARIOS } from '../../sim/scenarios.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Answer, notebooks, runCells } from '../sim/run-cells.ts';
 

@@ -9,14 +9,14 @@ import {
   subscriptionLimitOf,
   subscriptionRatioWith,
   wouldExceedSubscription,
-} from '../../core/hosts/subscription.ts';
+} from '../../core/hosts/subscription-ratio.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import { advanceTotals, newTotals } from '../../core/state/cluster-totals.ts';
 import { type Host, newHost } from '../../core/state/host.ts';
 import { resourceVector } from '../../core/state/resources.ts';
 import { newSession } from '../../core/state/session.ts';
 import { newState, type SchedulerState } from '../../core/state/state.ts';
-import { advanceTotals, newTotals } from '../../core/state/totals.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 

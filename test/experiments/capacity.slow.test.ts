@@ -3,15 +3,19 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { planHosts } from '../../experiments/capacity/plan-hosts.ts';
 import { planUsers } from '../../experiments/capacity/plan-users.ts';
+import {
+  formatTargetValue,
+  isTargetMet,
+  parseTarget,
+} from '../../experiments/capacity/service-level-target.ts';
 import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
-import { formatTargetValue, isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import {
   resampleUsers,
   sessionsByUser,
   withMoreUsers,
 } from '../../traces/native/resample-users.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { greedy, HOUR_MS, traceOf } from '../sim/fair-share-kit.ts';
 

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { fidelityText, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
-import { parseJournal, replayJournalPart } from '../../experiments/fidelity/journal.ts';
+import { parseJournal, replayJournalPart } from '../../experiments/fidelity/read-journal.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';

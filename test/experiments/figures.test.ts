@@ -2,7 +2,6 @@ import { parseHTML } from 'linkedom';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { downsampleMeans, integrateHours } from '../../experiments/figures/data.ts';
 import { durationLabel, formatThreeDigits } from '../../experiments/figures/drawing/numbers.ts';
 import {
   barsFigure,
@@ -19,6 +18,7 @@ import {
   subscriptionFigure,
   tornadoFigure,
 } from '../../experiments/figures/index.ts';
+import { downsampleMeans, integrateHours } from '../../experiments/figures/run-plot-data.ts';
 
 const POLICIES = ['reservation', 'batch-fcfs', 'notebookos', 'lcp', 'gandiva', 'a<b>&c'];
 

@@ -4,17 +4,17 @@ import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.
 import type { JournalLine } from '../../core/record/journal.ts';
 import { type FidelityReport, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { fittedLatencies } from '../../experiments/fidelity/fitted-latencies.ts';
-import { parseJournal } from '../../experiments/fidelity/journal.ts';
 import { prewarmRenewalSamples } from '../../experiments/fidelity/prewarm-renewal.ts';
+import { parseJournal } from '../../experiments/fidelity/read-journal.ts';
 import {
   collectStepDurations,
   emptyStepDurationSamples,
   type StepDurationSamples,
 } from '../../experiments/fidelity/step-samples.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { inFolder } from '../cli/nbos.ts';
 import { recordedJournal } from './recorded-journal.ts';
 

@@ -10,7 +10,7 @@ import {
   parseJournal,
   replayJournalPart,
   whyReplayDiverges,
-} from '../../experiments/fidelity/journal.ts';
+} from '../../experiments/fidelity/read-journal.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { followed } from '../web/followed.ts';
 import { recordedJournal } from './recorded-journal.ts';

@@ -8,11 +8,11 @@ import {
   joinLastRunParts,
   journalPartPolicy,
   parseJournal,
-} from '../../experiments/fidelity/journal.ts';
+} from '../../experiments/fidelity/read-journal.ts';
 import { peakClusterOptions } from '../../experiments/fidelity/recorded-site.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { JournalRecorder } from '../../live/gateway/record/journal.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { recordedJournal } from './recorded-journal.ts';
 

@@ -1,8 +1,8 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import type { Verdict } from '../../experiments/report/comparison-verdicts.ts';
 import { notesOfSeeds } from '../../experiments/report/seed-notes.ts';
 import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
-import type { Verdict } from '../../experiments/report/verdict.ts';
 
 function verdict(policy: string, savedShare: number, medianDelayMs: number): Verdict {
   const same = { baseline: 'reservation', setting: '', isSameWork: true, remarks: [] };

@@ -5,7 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../core/config/options.ts';
 import { findStudy, STUDIES } from '../../experiments/builtin/index.ts';
-import { sensitivityVariations } from '../../experiments/builtin/variations.ts';
+import { sensitivityVariations } from '../../experiments/builtin/sensitivity-variations.ts';
 import { parseExperiment } from '../../experiments/matrix/matrix.ts';
 import { distinctRunsOf, planMatrices } from '../../experiments/matrix/plan.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';

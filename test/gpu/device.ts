@@ -1,7 +1,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
-import { gpuUuidsByPid, type NvidiaGpu, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid, type NvidiaGpu, nvidiaGpus } from '../../live/agent/gpu/nvidia-smi.ts';
 
 const PROBE_MS = 120_000;
 const PROBE = `

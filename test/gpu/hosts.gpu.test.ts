@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { nvidiaGpus } from '../../live/agent/gpu/nvidia-smi.ts';
 import { findFreePort } from '../../live/protocol/wire/free-port.ts';
 import { skipAloud } from '../support/skip.ts';
 import type { NotebookClient } from '../system/e2e/notebook-client.ts';

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia-smi.ts';
 import { OneHost } from './one-host.ts';
 
 /** A library as CuPy is one: its import starts CUDA, and it unpickles an array by uploading it. */

@@ -1,7 +1,7 @@
 // time-limit: 900 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid } from '../../live/agent/gpu/nvidia-smi.ts';
 import { skipAloud } from '../support/skip.ts';
 import { CAN_PARK, DRIVER_VERSION, GPUS, LAGGING, OneHost, PID } from './one-host.ts';
 

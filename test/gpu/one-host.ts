@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { minParkingDriverVersion, nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
+import { minParkingDriverVersion, nvidiaGpus } from '../../live/agent/gpu/nvidia-smi.ts';
 import { readDriverMajorVersion } from '../../live/doctor/gpu-features.ts';
 import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../live/protocol/wire/gpu-memory.ts';
 import { startEngines } from '../live/agent/container/engines.ts';

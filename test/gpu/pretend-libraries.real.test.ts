@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { GpuMemoryRequestSocket } from '../../live/agent/kernel/memory-requests/channel.ts';
+import { GpuMemoryRequestSocket } from '../../live/agent/kernel/memory-requests/request-socket.ts';
 import { testWithPart } from '../support/skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { LIBRARIES, missingMachine, passOnPretendMachine } from './pretend-machine.ts';

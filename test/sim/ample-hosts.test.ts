@@ -8,8 +8,8 @@ import { simulate } from '../../experiments/run/simulate.ts';
 import { withAmpleHosts } from '../../sim/ample-hosts.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/run-config.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { runCells } from './run-cells.ts';
 
 /** Jobs of a minute, which arrive a second apart. */

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { batchEasyPolicy } from '../../core/policies/batch-easy.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
-import { knowsFuture } from '../../sim/foresight.ts';
+import { knowsFuture } from '../../sim/future-reading-policies.ts';
 import { buildRunConfig } from '../../sim/run-config.ts';
 import { run } from '../core/random-play.ts';
 import { randomGangRun } from '../core/random-run.ts';

@@ -12,7 +12,7 @@ import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig, checkPolicy, validateAndGuardPolicy } from '../../sim/policy-file.ts';
 import { guardPolicy } from '../../sim/policy-guard.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 
 const MINUTE = 60_000;
 type Notebook = readonly [user: string, openMin: number, cells: readonly (readonly number[])[]];

@@ -6,8 +6,8 @@ import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 3_600_000;

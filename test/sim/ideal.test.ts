@@ -6,7 +6,7 @@ import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
 import { inFolder, works } from '../cli/nbos.ts';

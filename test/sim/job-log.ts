@@ -1,6 +1,6 @@
 import seedrandom from 'seedrandom';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 
 export interface Job {
   readonly user: string;

@@ -6,7 +6,7 @@ import { POLICIES } from '../../core/policies/index.ts';
 import { LatencyModel, POOL_SESSION_NUMBER } from '../../sim/chance/latency.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { runCells } from './run-cells.ts';
 
 const always = (ms: number): LatencyQuantiles => [[50, ms]];

@@ -1,8 +1,8 @@
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { resourceVector } from '../../core/state/resources.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { readPaiPhilly } from '../data/pai-philly.ts';
 
 /** 650,000 hundredths of a GPU and 15,093,000 of a CPU, as thousandths; the rest never binds. */

@@ -6,8 +6,8 @@ import { taskCompletionMs } from '../../core/record/cell-row.ts';
 import { CELL_STEPS, type Execution, startDelayMs } from '../../core/state/execution.ts';
 import { defaultResourcesForGpus, type ResourceVector } from '../../core/state/resources.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 
 export interface Answer {
   readonly status: string;

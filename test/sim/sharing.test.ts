@@ -7,7 +7,7 @@ import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { SchedulerCore } from '../../core/scheduler.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
-import { isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
+import { isTargetMet, parseTarget } from '../../experiments/capacity/service-level-target.ts';
 import leastServed from '../../experiments/examples/policies/least-served.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { HostDisk } from '../../sim/host-disk.ts';

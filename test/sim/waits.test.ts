@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { planHosts } from '../../experiments/capacity/plan-hosts.ts';
-import { isTargetMet, parseTarget } from '../../experiments/capacity/target.ts';
+import { isTargetMet, parseTarget } from '../../experiments/capacity/service-level-target.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { type Cell, notebooks } from './run-cells.ts';

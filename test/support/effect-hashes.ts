@@ -15,7 +15,7 @@ import {
   journalPartPolicy,
   parseJournal,
   whyReplayDiverges,
-} from '../../experiments/fidelity/journal.ts';
+} from '../../experiments/fidelity/read-journal.ts';
 import { KINDS, type Watcher } from '../core/random-play.ts';
 import { PROJECT_ROOT } from './skip.ts';
 

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus, resourceVector } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 import { refuses } from './scratch.ts';
 

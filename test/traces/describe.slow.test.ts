@@ -7,8 +7,8 @@ import {
   describeTrace,
   type TraceDescription,
 } from '../../traces/inspect/describe.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { resample } from '../../traces/native/trace-transforms.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { testOnTrace } from '../support/skip.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { CsvWriter } from '../../util/files/csv.ts';
 import { testWithPart } from '../support/skip.ts';

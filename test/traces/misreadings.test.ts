@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { ownerFinder } from '../../traces/formats/dcgm.ts';
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 

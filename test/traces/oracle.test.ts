@@ -9,8 +9,8 @@ import {
   idealPeakGpuMillis,
   idealWholeHostGpuMs,
 } from '../../traces/inspect/ideal-gpu-usage.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { FIRST_SEED } from '../support/seeds.ts';
 
 interface Cell {

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { cellGapsOf } from '../../traces/native/measures.ts';
+import { cellGapsOf } from '../../traces/native/gaps-and-busy-shares.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { PEOPLE_PROFILE_NAMES } from '../../traces/synthesize/lab-and-class-traces.ts';
 import { withoutGpuMemory } from './rows.ts';

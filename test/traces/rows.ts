@@ -1,5 +1,5 @@
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
-import { traceHash } from '../../traces/native/columns.ts';
+import { traceHash } from '../../traces/native/columns-file-format.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { dataFile } from './scratch.ts';
 

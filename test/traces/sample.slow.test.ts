@@ -3,9 +3,9 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../../traces/native/build.ts';
-import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import { cellGapsOf, gpuTimeOf } from '../../traces/native/gaps-and-busy-shares.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import {
   cutTraceWindow,
   extendSessionEnds,

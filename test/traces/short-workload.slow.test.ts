@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../core/errors.ts';
-import { cellGapsOf, gpuTimeOf } from '../../traces/native/measures.ts';
+import { cellGapsOf, gpuTimeOf } from '../../traces/native/gaps-and-busy-shares.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { peakReservedGpus } from '../../traces/native/trace-transforms.ts';

@@ -9,7 +9,7 @@ import {
   longestCellsTimeShare,
   meanCellGapBySessionSize,
   submissionDispersionIndex,
-} from '../../traces/native/measures.ts';
+} from '../../traces/native/gaps-and-busy-shares.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import {

@@ -1,4 +1,4 @@
-import type { RecordedSite } from '../native/site.ts';
+import type { RecordedSite } from '../native/recorded-site.ts';
 
 export type { RecordedSite };
 

@@ -11,12 +11,12 @@ import {
   type LabelLookup,
   type RecordedSite,
 } from './dcgm-hardware.ts';
-import { MS_PER_S, throwInvalidField } from './fields.ts';
+import { MS_PER_S, throwInvalidField } from './gpu-and-time-fields.ts';
 import { migShare, warnOfGpuName } from './gpu-names.ts';
 import { GpusPerResourceUnit, unknownResourceError } from './gpu-resources.ts';
 import type { ImportContext } from './importer.ts';
 import { MemorySamples } from './memory-samples.ts';
-import { MetricSamples, samplingIntervalMs } from './samples.ts';
+import { MetricSamples, samplingIntervalMs } from './sampled-sessions.ts';
 
 /** Reads GPU utilisation from the results of Prometheus range queries for DCGM's metrics. */
 

@@ -1,8 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
 import { hashFourIntegers } from '../../core/hash.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../native/build.ts';
 import { percentText } from '../native/import-notes.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { PROFILES } from '../synthesize/profiles.ts';
 import { quantileFromTable } from '../synthesize/quantile-tables.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
@@ -19,7 +19,7 @@ import type { RecordedSite } from './dcgm-hardware.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { importMetricsOnly } from './metrics-only.ts';
-import { addSampledSession } from './samples.ts';
+import { addSampledSession } from './sampled-sessions.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;
 const EXPECTED_LABEL = 'a label pod="jupyter-NAME" or username="NAME"';

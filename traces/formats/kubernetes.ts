@@ -1,6 +1,6 @@
 import type { Header } from '../tables/header.ts';
 import { type JsonObject, memberAt } from '../tables/json.ts';
-import { MAX_GPUS } from './fields.ts';
+import { MAX_GPUS } from './gpu-and-time-fields.ts';
 import { type GpuNameWarningCode, migShare, warnOfGpuName } from './gpu-names.ts';
 import {
   GpusPerResourceUnit,

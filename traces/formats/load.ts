@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import { refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import { type OnProgress, pathKindOf } from '../../util/files/input.ts';
 import { ImportNoteList } from '../native/import-notes.ts';
-import { fitToHosts } from '../native/oversize.ts';
+import { fitToHosts } from '../native/oversized-sessions.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
 import { scaleArrivals, splitSessions } from '../native/trace-transforms.ts';
 import { type CountedRowError, RowError, RowErrorList } from '../tables/row-errors.ts';

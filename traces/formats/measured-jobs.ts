@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import {
   isUnassigned,
   MAX_GAP_INTERVALS,
@@ -11,7 +11,7 @@ import type { LabelLookup } from './dcgm-hardware.ts';
 import type { TraceFormat } from './import-options.ts';
 import type { ImportContext, ImportResult } from './importer.ts';
 import { importMetricsOnly } from './metrics-only.ts';
-import { addSampledSession, splitAtGaps } from './samples.ts';
+import { addSampledSession, splitAtGaps } from './sampled-sessions.ts';
 
 /** How to read a job's id from the labels of a DCGM time series. */
 interface JobLabels {

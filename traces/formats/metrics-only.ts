@@ -1,9 +1,9 @@
 import { NbosError } from '../../core/errors.ts';
-import { TraceBuilder } from '../native/build.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { isUnassigned, MAX_GAP_INTERVALS, ownerFromLabels, readUtilisation } from './dcgm.ts';
 import { DcgmHardwareCollector, hostnameFromLabels, type LabelLookup } from './dcgm-hardware.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
-import { addSampledSession, splitAtGaps } from './samples.ts';
+import { addSampledSession, splitAtGaps } from './sampled-sessions.ts';
 
 /** Prefix of the stand-in user for a GPU without labels. The space keeps it apart from pod names. */
 const NAMELESS = 'GPU ';

@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { type FieldUnescaper, formulaUnescaperFor } from '../../util/files/csv.ts';
 import { combineFileProgress, type OnProgress, readBytes } from '../../util/files/input.ts';
-import { TraceBuilder } from '../native/build.ts';
 import { readColumnsFile } from '../native/columns-reader.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import {
@@ -25,9 +24,10 @@ import {
 } from '../native/header.ts';
 import type { ImportNoteList } from '../native/import-notes.ts';
 import type { Trace } from '../native/trace.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
-import { addTableWarnings, rowResources } from './fields.ts';
+import { addTableWarnings, rowResources } from './gpu-and-time-fields.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 
 const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;

@@ -1,9 +1,9 @@
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../native/build.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';
 import { RowError } from '../tables/row-errors.ts';
 import { parseInstant } from '../tables/times.ts';
-import { throwInvalidField } from './fields.ts';
+import { throwInvalidField } from './gpu-and-time-fields.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { type FileHead, readFileHead } from './jobs/headers.ts';
 import { jobImporter } from './jobs/importer.ts';

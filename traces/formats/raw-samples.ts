@@ -1,15 +1,15 @@
 import { existsSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 import { combineFileProgress } from '../../util/files/input.ts';
-import { TraceBuilder } from '../native/build.ts';
 import { tablePath } from '../native/header.ts';
 import { NameInterner } from '../native/interning.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';
-import { addTableWarnings, MS_PER_S } from './fields.ts';
+import { addTableWarnings, MS_PER_S } from './gpu-and-time-fields.ts';
 import type { ImportOptions } from './import-options.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
-import { addSampledSession, MetricSamples, samplingIntervalMs } from './samples.ts';
+import { addSampledSession, MetricSamples, samplingIntervalMs } from './sampled-sessions.ts';
 
 const GPU_FILE = 'gpu.csv';
 const CPU_FILE = 'cpu.csv';

@@ -1,10 +1,10 @@
 import { NbosError } from '../../core/errors.ts';
 import { defaultResourcesForGpus } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../native/build.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
 import { DcgmHardwareCollector } from './dcgm-hardware.ts';
-import { MAX_GPUS, MS_PER_S } from './fields.ts';
+import { MAX_GPUS, MS_PER_S } from './gpu-and-time-fields.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { readFileHead } from './jobs/headers.ts';
 

@@ -2,7 +2,6 @@ import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { type FieldUnescaper, formulaUnescaperFor } from '../../util/files/csv.ts';
 import { combineFileProgress, pathKindOf } from '../../util/files/input.ts';
-import { TraceBuilder } from '../native/build.ts';
 import {
   CELLS_FILE,
   JOB_COLUMN,
@@ -10,6 +9,7 @@ import {
   SESSIONS_FILE,
   tablePath,
 } from '../native/header.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { RUN_FILE, readRun } from '../runs/run-folder.ts';
 import { readTable } from '../tables/table.ts';
 import type { TableRow } from '../tables/table-row.ts';

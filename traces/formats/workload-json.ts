@@ -4,10 +4,10 @@ import {
   type ResourceVector,
   resourceVector,
 } from '../../core/state/resources.ts';
-import { type CellInput, TraceBuilder } from '../native/build.ts';
+import { type CellInput, TraceBuilder } from '../native/trace-builder.ts';
 import { streamJsonArray } from '../tables/json-stream.ts';
 import { RowError } from '../tables/row-errors.ts';
-import { gpuMillisOf, throwInvalidField } from './fields.ts';
+import { gpuMillisOf, throwInvalidField } from './gpu-and-time-fields.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 
 const TICK_MS = 60_000;

@@ -1,4 +1,3 @@
-import { sortedSessionGpuMemoryMb } from '../native/gpu-memory.ts';
 import {
   busyShares,
   cellGapsOf,
@@ -10,7 +9,8 @@ import {
   type StepFunction,
   submissionDispersionIndex,
   timeWeightedQuantiles,
-} from '../native/measures.ts';
+} from '../native/gaps-and-busy-shares.ts';
+import { sortedSessionGpuMemoryMb } from '../native/gpu-memory.ts';
 import { mean, quantileSorted, sortedCopy } from '../native/quantiles.ts';
 import type { Trace } from '../native/trace.ts';
 import { idealGpuMs, idealGpuUsageOf, idealWholeHostGpuMs } from './ideal-gpu-usage.ts';

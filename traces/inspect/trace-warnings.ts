@@ -1,4 +1,4 @@
-import { openSessionsOverTime } from '../native/measures.ts';
+import { openSessionsOverTime } from '../native/gaps-and-busy-shares.ts';
 import { jobNames, type Trace } from '../native/trace.ts';
 
 /** A cluster of equal hosts. */

@@ -2,7 +2,12 @@ import { createHash } from 'node:crypto';
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
 import { resourceVector } from '../../core/state/resources.ts';
-import { COLUMNS_MAGIC, COLUMNS_VERSION, type ColumnsHeader, PREFIX_BYTES } from './columns.ts';
+import {
+  COLUMNS_MAGIC,
+  COLUMNS_VERSION,
+  type ColumnsHeader,
+  PREFIX_BYTES,
+} from './columns-file-format.ts';
 import type { Trace } from './trace.ts';
 
 const READ_BYTES = 16 << 20;

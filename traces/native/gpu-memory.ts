@@ -1,6 +1,6 @@
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';
-import { traceHash } from './columns.ts';
+import { traceHash } from './columns-file-format.ts';
 import { type Trace, UNKNOWN_MB } from './trace.ts';
 
 /** Far more than any GPU has. A larger value in a file is probably in bytes. */

@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { parseJson } from '../../util/files/json.ts';
-import { isRecordedSite, type RecordedSite } from './site.ts';
+import { isRecordedSite, type RecordedSite } from './recorded-site.ts';
 import type { ImportNote } from './trace.ts';
 
 export const NATIVE_FORMAT = 'nbos-trace';

@@ -1,7 +1,7 @@
 import { seededGenerator } from '../random.ts';
-import { TraceBuilder } from './build.ts';
-import { TraceCopy } from './copy.ts';
 import type { Trace } from './trace.ts';
+import { TraceBuilder } from './trace-builder.ts';
+import { TraceCopy } from './trace-copy.ts';
 
 const DAY_MS = 86_400_000;
 const MAX_SHIFT_MS = 7_200_000;

@@ -1,10 +1,10 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { seededGenerator, type UniformGenerator } from '../random.ts';
-import { TraceBuilder } from './build.ts';
-import { TraceCopy } from './copy.ts';
-import { openSessionsOverTime } from './measures.ts';
+import { openSessionsOverTime } from './gaps-and-busy-shares.ts';
 import type { Trace } from './trace.ts';
+import { TraceBuilder } from './trace-builder.ts';
+import { TraceCopy } from './trace-copy.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;

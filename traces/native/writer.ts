@@ -10,7 +10,7 @@ import {
   unwritableError,
   writeFileAtomicallySync,
 } from '../../util/files/output.ts';
-import { columnsFileParts } from './columns.ts';
+import { columnsFileParts } from './columns-file-format.ts';
 import {
   CELLS_FILE,
   COLUMNS_FILE,
@@ -27,7 +27,7 @@ import {
   PRIORITY_COLUMN,
   SESSIONS_FILE,
 } from './header.ts';
-import type { RecordedSite } from './site.ts';
+import type { RecordedSite } from './recorded-site.ts';
 import { sortByTime } from './sort-by-time.ts';
 import { type ImportNote, type Trace, UNKNOWN_MB } from './trace.ts';
 

@@ -3,8 +3,8 @@ import {
   type ResourceVector,
   resourceVector,
 } from '../../core/state/resources.ts';
-import { TraceBuilder } from '../native/build.ts';
 import type { Trace } from '../native/trace.ts';
+import { TraceBuilder } from '../native/trace-builder.ts';
 import { normalQuantile, seededGenerator, type UniformGenerator } from '../random.ts';
 import { drawBatchRunTimesMs, drawPauseMs } from './colab-cell-times.ts';
 

@@ -1,6 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
-import { formatPercent } from '../../core/text.ts';
-import { cellGapsOf, gpuTimeOf } from '../native/measures.ts';
+import { formatPercent } from '../../core/number-text.ts';
+import { cellGapsOf, gpuTimeOf } from '../native/gaps-and-busy-shares.ts';
 import { quantileSorted, sortedCopy } from '../native/quantiles.ts';
 import type { Trace } from '../native/trace.ts';
 import {
@@ -11,7 +11,7 @@ import {
   splitSessions,
 } from '../native/trace-transforms.ts';
 import { seededGenerator, shuffle } from '../random.ts';
-import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './population.ts';
+import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './long-trace.ts';
 import type { PercentileTable, Profile } from './profiles.ts';
 import { quantileFromTable } from './quantile-tables.ts';
 

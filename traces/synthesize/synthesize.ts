@@ -6,7 +6,7 @@ import {
   type PeopleProfileName,
   synthesizeLabOrClassTrace,
 } from './lab-and-class-traces.ts';
-import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './population.ts';
+import { PUBLISHED_TRACE_HOURS, synthesizeLongTrace } from './long-trace.ts';
 import { PROFILES, type ProfileName } from './profiles.ts';
 import { synthesizeWindow } from './short-trace.ts';
 

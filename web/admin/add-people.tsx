@@ -2,7 +2,7 @@ import { signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { shellQuote } from '../../core/config/shell-quote.ts';
 import { NbosError } from '../../core/errors.ts';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import type { TokenRecord } from '../../live/protocol/api/admin-types.ts';
 import {
   type ClassRosterResponse,

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import type { HostStatus, SystemStatus } from '../../live/protocol/api/admin-types.ts';
 import { risksOfStoppingHost } from '../../live/protocol/api/host-stop-risks.ts';
 import { CopyButton } from '../copy-button.tsx';

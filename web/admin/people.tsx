@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { pluralize } from '../../core/text.ts';
+import { pluralize } from '../../core/number-text.ts';
 import type {
   QuotaUsage,
   SystemStatus,

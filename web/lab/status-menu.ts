@@ -1,4 +1,4 @@
-import { gpusText } from '../../core/text.ts';
+import { gpusText } from '../../core/number-text.ts';
 import type {
   NotebookControlRequest,
   NotebookStatus,

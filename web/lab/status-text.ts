@@ -1,6 +1,6 @@
+import { gpusText } from '../../core/number-text.ts';
 import { isNotebookStalled, type NotebookState } from '../../core/status/notebook-state.ts';
 import { stateLabel } from '../../core/status/state-labels.ts';
-import { gpusText } from '../../core/text.ts';
 import { INTERVENTION_VERBS } from '../../live/protocol/api/admin-interventions.ts';
 import type { NotebookStatus } from '../../live/protocol/api/notebook-status.ts';
 import { SAVING_LABELS, savingBadge } from '../../live/protocol/api/saving-status.ts';

@@ -1,5 +1,5 @@
-import { hostRefusalOf } from '../../core/hosts/admission.ts';
-import { HOST_REFUSALS, type HostRefusal } from '../../core/reasons.ts';
+import { HOST_REFUSALS, type HostRefusal } from '../../core/delay-reasons.ts';
+import { hostRefusalOf } from '../../core/hosts/replica-admission.ts';
 import {
   CELL_STEP_INDEX,
   CELL_STEPS,

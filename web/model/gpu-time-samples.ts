@@ -1,6 +1,6 @@
 import { clusterUsage, type MemoryTotals, memoryTotals } from '../../core/gpus/usage.ts';
+import { advanceTotals, type ClusterTotals } from '../../core/state/cluster-totals.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import { advanceTotals, type ClusterTotals } from '../../core/state/totals.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */

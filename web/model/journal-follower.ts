@@ -15,11 +15,11 @@ import {
   recordedJournalPart,
   replayedJournalPart,
 } from './journal-part.ts';
+import { longestWaits } from './longest-waits.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
 import { type JournalSource, PastViewBuilder } from './past-views.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { ActivityEvent, DashboardView } from './view-types.ts';
-import { longestWaits } from './waits.ts';
 import { simulateWhatIf, whatIfBasisOfJournal } from './what-if.ts';
 
 /**

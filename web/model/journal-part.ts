@@ -8,7 +8,7 @@ import {
 import { compareReplayWithJournal, REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import type { HistorySegment } from './chart-series.ts';
 import { segmentFromRecord } from './from-record.ts';
-import { knownPolicies } from './policies.ts';
+import { knownPolicies } from './policy-registry.ts';
 import { viewFromRecord } from './record-view.ts';
 import { JournalReplay } from './replay.ts';
 import { type ViewRequest, viewFromReplay } from './replay-view.ts';

@@ -36,7 +36,7 @@ import {
 import type { CellResumption } from './chart-series.ts';
 import { GpuTimeSampler } from './gpu-time-samples.ts';
 import { kernelChangesBetween } from './kernel-changes.ts';
-import { knownPolicies } from './policies.ts';
+import { knownPolicies } from './policy-registry.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { ActivityEvent, ActivityEventKind } from './view-types.ts';
 

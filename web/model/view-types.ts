@@ -1,5 +1,5 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
-import type { HostRefusal } from '../../core/reasons.ts';
+import type { HostRefusal } from '../../core/delay-reasons.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
 import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
 import type { NamedClusterGpuUsage } from '../../live/protocol/api/gpu-usage.ts';

@@ -2,8 +2,8 @@ import { hostCountBoundsOf } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
+import type { FinishedSimulation } from '../../sim/record/end-of-run-files.ts';
 import type { RecorderCsvWriters } from '../../sim/record/recorder.ts';
-import type { FinishedSimulation } from '../../sim/record/reports.ts';
 import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
 import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
 import { recordedWorkToTrace } from '../../sim/recorded/recording-to-trace.ts';
@@ -19,7 +19,7 @@ import { importNoteText } from '../../traces/native/import-notes.ts';
 import { chartSeriesOf, type HistorySegment, segmentStartMs } from './chart-series.ts';
 import type { WhatIfAnswer, WhatIfScenario, WhatIfSimulationResult } from './chart-types.ts';
 import { type GpuTimeSample, GpuTimeSampler } from './gpu-time-samples.ts';
-import { knownPolicies } from './policies.ts';
+import { knownPolicies } from './policy-registry.ts';
 
 /**
  * The basis of a what-if on a running site: the work of its journal from `fromMs` on, and its

@@ -6,7 +6,7 @@ import { JournalFollower } from './journal-follower.ts';
 import type { DashboardJournalLine } from './journal-part.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';
 import type { JournalPartInfo } from './past-views.ts';
-import { knownPolicies, registerPolicy } from './policies.ts';
+import { knownPolicies, registerPolicy } from './policy-registry.ts';
 
 /** The parts of the worker's global scope that this file uses. */
 interface Surroundings {

@@ -20,7 +20,7 @@ import {
   installedHostDataFolder,
   SITE_FILE,
   UNIT_FILE,
-} from '../../../live/launch/install/layout.ts';
+} from '../../../live/launch/install/installed-paths.ts';
 import { missingSystemSettings } from '../../../live/launch/install/system-settings.ts';
 import { dataFolder, gatewayDataFolder, readClusterFile } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';

@@ -13,10 +13,10 @@ import {
   runningGatewaysFolder,
 } from '../../../live/client/running-systems.ts';
 import { nearestExistingPath } from '../../../live/doctor/checks/disk.ts';
-import type { GpuTrialEvidence } from '../../../live/doctor/gpu/evidence.ts';
 import type { DoctorTrialCluster, GpuTrialOptions } from '../../../live/doctor/gpu/trial.ts';
+import type { GpuTrialEvidence } from '../../../live/doctor/gpu/trial-transcript.ts';
 import type { HostUnderCheck } from '../../../live/doctor/host-under-check.ts';
-import { type NbosChildProcess, startChild } from '../../../live/launch/children.ts';
+import { type NbosChildProcess, startChild } from '../../../live/launch/child-processes.ts';
 import { socketFolderPath } from '../../../live/site/runtime-folder.ts';
 import {
   DOCKER_SETTING_DEFINITIONS,
@@ -24,7 +24,7 @@ import {
   type Settings,
 } from '../../../live/site/settings.ts';
 import { readSiteFile } from '../../../live/site/site-file.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { settingsToArguments } from '../setting-flags.ts';
 
 /** The private system of `nbos doctor --gpu`: an `nbos up` with the host's settings. */

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { findOrStartKernel } from '../../../live/client/exec/notebook-kernel.ts';
 import { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';

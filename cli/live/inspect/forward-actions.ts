@@ -7,7 +7,7 @@ import {
   type PortForwardAnswer,
   type PortForwardOperation,
 } from '../../../live/protocol/wire/port-forward.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { type ParsedArguments, printNote, printResult, requireString } from '../../arguments.ts';
 import { connectToKernel } from './inspect-actions.ts';
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { assertDrainCanFinish, waitUntilSafeToStop } from '../../../live/client/drain-wait.ts';
 import type {
@@ -9,7 +9,7 @@ import type {
   SystemStatus,
 } from '../../../live/protocol/api/admin-types.ts';
 import { quorumLossRisk } from '../../../live/protocol/api/host-stop-risks.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import {
   getNumber,
   getString,

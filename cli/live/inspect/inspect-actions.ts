@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { AdminClient, findKernelByName } from '../../../live/client/admin-client.ts';
 import { findGatewayAddress } from '../../../live/client/running-systems.ts';
 import { isCellUnfinished, readOutputs } from '../../../live/client/stored-outputs.ts';
 import type { KernelStatus } from '../../../live/protocol/api/admin-types.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import {
   getNumber,
   isFlagSet,

@@ -1,11 +1,11 @@
 import { formatDuration } from '../../../core/config/duration.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { isNotebookStalled } from '../../../core/status/notebook-state.ts';
 import {
   notebookStateText,
   STATE_LABELS,
   stateTotalsOf,
 } from '../../../core/status/state-labels.ts';
-import { pluralize } from '../../../core/text.ts';
 import type {
   HostStatus,
   KernelStatus,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findGatewayByDataFolder } from '../../../live/client/running-systems.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
@@ -12,7 +12,6 @@ import {
   commandSucceeds,
   InstallActionRunner,
 } from '../../../live/launch/install/install-action-runner.ts';
-import { installJupyterLab } from '../../../live/launch/install/jupyterlab.ts';
 import {
   AGENT_DATA_FOLDER,
   CHECKSUMS_FILE,
@@ -25,7 +24,8 @@ import {
   SITE_FILE,
   systemdUnitText,
   UNIT_FILE,
-} from '../../../live/launch/install/layout.ts';
+} from '../../../live/launch/install/installed-paths.ts';
+import { installJupyterLab } from '../../../live/launch/install/jupyterlab.ts';
 import {
   checkHostnameResolves,
   ensureSelfSignedCert,
@@ -56,7 +56,7 @@ import {
   installAdditionalHost,
   reinstallHostCommandText,
 } from './additional-hosts.ts';
-import { ensureDockerImageAndNetwork } from './docker.ts';
+import { ensureDockerImageAndNetwork } from './prepare-docker.ts';
 import { applyFlagsToSite } from './site-flags.ts';
 
 /** The wanted site file, while the doctor checks it. */

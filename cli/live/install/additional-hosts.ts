@@ -12,7 +12,7 @@ import {
   SERVICE_NAME,
   systemdUnitText,
   UNIT_FILE,
-} from '../../../live/launch/install/layout.ts';
+} from '../../../live/launch/install/installed-paths.ts';
 import { applySystemSettings } from '../../../live/launch/install/system-settings.ts';
 import { decodeInvitation } from '../../../live/protocol/keys/invitation.ts';
 import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
@@ -20,7 +20,7 @@ import { runChecksFromFlags } from '../doctor/actions.ts';
 import { promptForSecret } from '../read-secret.ts';
 import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../serve/joined-host.ts';
 import { resolveHostSettings } from '../setting-flags.ts';
-import { ensureDockerImageAndNetwork } from './docker.ts';
+import { ensureDockerImageAndNetwork } from './prepare-docker.ts';
 
 /** `nbos install --join` adds a machine to a site, and `--hosts` limits the number of hosts. */
 

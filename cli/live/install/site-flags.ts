@@ -1,6 +1,9 @@
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { INSTALLED_PORT, type InstalledSiteFile } from '../../../live/launch/install/layout.ts';
+import {
+  INSTALLED_PORT,
+  type InstalledSiteFile,
+} from '../../../live/launch/install/installed-paths.ts';
 import { DEFAULT_DOCKER_NETWORK } from '../../../live/protocol/grants/docker-network-isolation.ts';
 import { parsePublicUrl, readTlsFiles } from '../../../live/site/resolve-cluster-settings.ts';
 import { getBoolean, getString, type ParsedArguments } from '../../arguments.ts';

@@ -8,7 +8,7 @@ import { type JobRequest, parseSchedulingHints } from '../../../live/gateway/ind
 import { JOB_ID_PATTERN, type JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { withSenderPrefix } from '../../../live/protocol/jupyter/user-notes.ts';
 import { fileIdAt } from '../../../live/protocol/notebook/notebook-identity.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import {
   getNumber,
   getString,
@@ -20,8 +20,8 @@ import {
   requireString,
 } from '../../arguments.ts';
 import { attachToJob, isInBackground, reportJobEnd, terminalSize } from './attach.ts';
-import { chooseJobKernelspec, shellEnvForJob } from './environment.ts';
 import { parseEnvFlags, parseMemoryFlag, parseNotebookParameters } from './flags.ts';
+import { chooseJobKernelspec, shellEnvForJob } from './job-kernelspec-and-env.ts';
 import { jobDetailsText, jobTableText } from './job-text.ts';
 import { RemoteJob } from './remote-job.ts';
 

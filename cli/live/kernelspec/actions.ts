@@ -3,6 +3,7 @@ import { basename, join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
+import { NotebookRenameTracker } from '../../../live/client/relay/notebook-renames.ts';
 import { PlaceholderKernel } from '../../../live/client/relay/placeholder-kernel.ts';
 import {
   KernelRelay,
@@ -10,7 +11,6 @@ import {
   type RelayedKernel,
   readConnectionFile,
 } from '../../../live/client/relay/relay.ts';
-import { NotebookRenameTracker } from '../../../live/client/relay/renames.ts';
 import { VsCodeKernelResolver } from '../../../live/client/relay/vscode-kernel.ts';
 import { isVsCodeConnectionFile } from '../../../live/client/relay/vscode-requests.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';

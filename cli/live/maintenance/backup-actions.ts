@@ -16,7 +16,7 @@ import {
   writeBackup,
 } from '../../../live/gateway/index.ts';
 import { lockDataFolder } from '../../../live/launch/data-lock.ts';
-import { CHECKSUMS_FILE, SITE_FILE } from '../../../live/launch/install/layout.ts';
+import { CHECKSUMS_FILE, SITE_FILE } from '../../../live/launch/install/installed-paths.ts';
 import {
   dataFolder,
   gatewayDataFolder,

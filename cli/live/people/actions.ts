@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { InstallActionRunner } from '../../../live/launch/install/install-action-runner.ts';
-import { CHECKSUMS_FILE } from '../../../live/launch/install/layout.ts';
+import { CHECKSUMS_FILE } from '../../../live/launch/install/installed-paths.ts';
 import {
   isUnexpiredSignInLink,
   linkExpiryDay,

@@ -13,8 +13,8 @@ import {
   planTensorSizes,
 } from '../../../live/client/replay/plan.ts';
 import { ReplayProgress } from '../../../live/client/replay/progress.ts';
+import { ProgressReporter } from '../../../live/client/replay/progress-reporter.ts';
 import type { ReplayResultsWriter } from '../../../live/client/replay/replay-results.ts';
-import { ProgressReporter } from '../../../live/client/replay/reporter.ts';
 import { playSession, type ReplaySession } from '../../../live/client/replay/session-player.ts';
 import { findGatewayAddress, normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import type {
@@ -25,7 +25,7 @@ import type {
 import type { Trace } from '../../../traces/native/trace.ts';
 import { sample } from '../../../traces/native/trace-transforms.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import {
   getNumber,
   getString,

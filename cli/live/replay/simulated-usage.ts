@@ -20,7 +20,7 @@ import {
 import { SimulationEngine } from '../../../sim/engine.ts';
 import { buildRunConfig, resolvePolicy } from '../../../sim/policy-file.ts';
 import type { Trace } from '../../../traces/native/trace.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 
 const SLICE = 20_000;
 /** Timeout for the preview simulation, which delays the start of the workload. */

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { normalizeGatewayUrl } from '../../../live/client/running-systems.ts';
 import { HTTP_LIMITS, isLoopback, SHARED_FOLDER } from '../../../live/gateway/index.ts';
-import { SITE_FILE, UNIT_FILE } from '../../../live/launch/install/layout.ts';
+import { SITE_FILE, UNIT_FILE } from '../../../live/launch/install/installed-paths.ts';
 import { defaultPeerPort } from '../../../live/launch/local-hosts.ts';
 import {
   certificatePinOf,

@@ -19,7 +19,7 @@ import {
   startAgent,
 } from '../../../live/agent/index.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
-import { installedHostDataFolder } from '../../../live/launch/install/layout.ts';
+import { installedHostDataFolder } from '../../../live/launch/install/installed-paths.ts';
 import { openLog, openLogReader } from '../../../live/launch/log.ts';
 import { createProcessFactory } from '../../../live/launch/run-agent.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
@@ -59,7 +59,7 @@ import {
 import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
 import type { Settings } from '../../../live/site/settings.ts';
 import { portableStoreUrl } from '../../../live/stores/open-store.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { unwritableError } from '../../../util/files/output.ts';
 import { type ParsedArguments, printNote, requireString } from '../../arguments.ts';
 

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { exitWithParent } from '../../../live/launch/children.ts';
+import { exitWithParent } from '../../../live/launch/child-processes.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
 import { openLog } from '../../../live/launch/log.ts';
 import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';

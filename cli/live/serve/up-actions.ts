@@ -8,10 +8,10 @@ import {
   exitWithParent,
   type NbosChildProcess,
   startChild,
-} from '../../../live/launch/children.ts';
+} from '../../../live/launch/child-processes.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
 import { mustDropPrivileges } from '../../../live/launch/drop-privileges.ts';
-import { SITE_FILE } from '../../../live/launch/install/layout.ts';
+import { SITE_FILE } from '../../../live/launch/install/installed-paths.ts';
 import { localHosts } from '../../../live/launch/local-hosts.ts';
 import { openLog } from '../../../live/launch/log.ts';
 import { startPeriodicDoctor } from '../../../live/launch/periodic-doctor.ts';
@@ -36,7 +36,7 @@ import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
 import { loadLiveConfig, type PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { gatewayRunsKernels } from '../../../live/site/site-file.ts';
 import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';
-import { interruptController } from '../../../util/async/interrupt.ts';
+import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { getString, isFlagSet, type ParsedArguments, printNote } from '../../arguments.ts';
 import {
   gatewayCommandFromFlags,

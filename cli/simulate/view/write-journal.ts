@@ -17,7 +17,7 @@ import {
   journalPartHistory,
   readJournal,
   whyReplayDiverges,
-} from '../../../experiments/fidelity/journal.ts';
+} from '../../../experiments/fidelity/read-journal.ts';
 import {
   epochOfOrigin,
   readHistoryFromReports,

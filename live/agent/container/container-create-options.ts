@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
 import { MAX_STOP_MS } from '../../protocol/shutdown-timeouts.ts';
-import type { ContainerGpuSetup } from '../gpu/access.ts';
+import type { ContainerGpuSetup } from '../gpu/access-control-types.ts';
 import { STOP_SIGNAL } from './agent-liveness-socket.ts';
 import { CONTAINER_LABELS, type ContainerKind } from './container-constants.ts';
 import { seccompProfile } from './seccomp.ts';

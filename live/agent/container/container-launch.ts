@@ -1,14 +1,14 @@
 import { delimiter, dirname, join, sep } from 'node:path';
 import type { KernelRights } from '../../protocol/grants/grant.ts';
+import { ipythonHistoryArgs } from '../kernel/environment/build-kernel-launch.ts';
 import {
   buildKernelEnvVars,
   datasetVariables,
   filterEnvForContainer,
   jupyterDataFolder,
   pythonUserBase,
-} from '../kernel/environment/environment.ts';
+} from '../kernel/environment/env-vars.ts';
 import { readEtcEnvironment, withEtcEnvironment } from '../kernel/environment/etc-environment.ts';
-import { ipythonHistoryArgs } from '../kernel/environment/launch.ts';
 import type { LaunchCommand, LaunchOptions } from '../kernel/launcher.ts';
 import { userDirectoriesOf } from '../kernel/user-folders.ts';
 import { TMPFS_HOME } from './container-create-options.ts';

@@ -4,10 +4,10 @@ import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import pLimit from 'p-limit';
 import type { HostPrewarmEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
-import type { ContainerGpuSetup, GpuAccessControl } from '../gpu/access.ts';
+import type { ContainerGpuSetup, GpuAccessControl } from '../gpu/access-control-types.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
-import { extraVariableNamesFor } from '../kernel/environment/environment.ts';
+import { extraVariableNamesFor } from '../kernel/environment/env-vars.ts';
 import { kernelDiedError } from '../kernel/jupyter-process.ts';
 import { KernelFactory } from '../kernel/kernel-factory.ts';
 import type {

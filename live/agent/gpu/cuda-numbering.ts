@@ -1,5 +1,5 @@
 import type { VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
-import type { GpuAccessControl } from './access.ts';
+import type { GpuAccessControl } from './access-control-types.ts';
 
 /** Maps device ids to CUDA's numbers, which count only accessible GPUs, in bus order. */
 export function toCudaDeviceNumbers(

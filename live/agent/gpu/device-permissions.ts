@@ -1,6 +1,6 @@
 import { runInBackground } from '../../../util/async/background.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccessControl, GpuConsumer } from './access.ts';
+import type { GpuAccessControl, GpuConsumer } from './access-control-types.ts';
 import type { FreedMemoryWaiter } from './freed-memory-waiter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 

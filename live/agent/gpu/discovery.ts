@@ -6,7 +6,7 @@ import {
   detectNvidiaGpus,
   type NvidiaQueryOptions,
   type UnusableGpu,
-} from './nvidia.ts';
+} from './nvidia-smi.ts';
 
 /** One GPU of a host. Its device id is its index in `GpuInventory.gpus`. */
 export interface DiscoveredGpu {

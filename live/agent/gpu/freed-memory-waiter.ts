@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { finishesWithin } from '../../../util/async/with-timeout.ts';
 import type { AgentLimits } from '../limits.ts';
-import type { GpuAccessControl, GpuConsumer } from './access.ts';
+import type { GpuAccessControl, GpuConsumer } from './access-control-types.ts';
 
 type Limits = Pick<AgentLimits, 'gpuContextMb' | 'gpuFreeMs'>;
 

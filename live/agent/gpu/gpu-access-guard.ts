@@ -5,7 +5,7 @@ import type { HostGpuMemoryReport } from '../../protocol/wire/gpu-memory.ts';
 import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccessControl, GpuConsumer } from './access.ts';
+import type { GpuAccessControl, GpuConsumer } from './access-control-types.ts';
 import { migrationUuidPairs, toCudaDeviceNumbers } from './cuda-numbering.ts';
 import { DevicePermissions } from './device-permissions.ts';
 import { FreedMemoryWaiter } from './freed-memory-waiter.ts';

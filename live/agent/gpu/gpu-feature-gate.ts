@@ -4,7 +4,7 @@ import { finishesWithin } from '../../../util/async/with-timeout.ts';
 import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/gpu-memory.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuConsumer } from './access.ts';
+import type { GpuConsumer } from './access-control-types.ts';
 import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino';
 import type { UnfitGpu } from '../../protocol/wire/unfit-gpu.ts';
-import type { GpuAccessControl, GpuHealthProblem } from './access.ts';
+import type { GpuAccessControl, GpuHealthProblem } from './access-control-types.ts';
 import type { GpuAccessGuard } from './gpu-access-guard.ts';
 
 export interface GpuHealthCheckLimits {

@@ -11,7 +11,7 @@ import type {
   GpuAccessControl,
   GpuConsumer,
   GpuHealthProblem,
-} from './access.ts';
+} from './access-control-types.ts';
 import { cdiNames } from './cdi.ts';
 import type { DeviceNode } from './device-node.ts';
 import {
@@ -26,6 +26,8 @@ import {
 import type { DiscoveredGpu, GpuInventory } from './discovery.ts';
 import { describeExternalProcess } from './ledger/external-processes.ts';
 import type { ForeignGpuProcess, GpuMemoryReading } from './ledger/gpu-meter.ts';
+import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealthChecker } from './nvidia-health.ts';
+import { driverUsesLocalPids } from './nvidia-pids.ts';
 import {
   DEFAULT_NVIDIA_QUERY_OPTIONS,
   gpuUuidsByPid,
@@ -36,9 +38,7 @@ import {
   sampleComputingPids,
   splitSmiFields,
   splitSmiLines,
-} from './nvidia.ts';
-import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealthChecker } from './nvidia-health.ts';
-import { driverUsesLocalPids } from './nvidia-pids.ts';
+} from './nvidia-smi.ts';
 import { findOpenDevices, processTreesOf } from './open-devices.ts';
 
 /** Device files that CUDA opens beside those of its GPUs. */

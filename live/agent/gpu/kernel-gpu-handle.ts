@@ -3,8 +3,12 @@ import type { GpuHandoverReport, IdleGpuState } from '../../../core/state/idle-g
 import type { NeighbourGpuMemory } from '../kernel/memory-requests/request.ts';
 import type { VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
 import type { ForeignGpuProcess } from './ledger/gpu-meter.ts';
+import type {
+  GpuLeaseResult,
+  GpuProcessUpdate,
+  GpuRequirements,
+} from './ledger/lease-and-usage-records.ts';
 import type { FailedAllocation, MakeRoomResult } from './ledger/make-room.ts';
-import type { GpuLeaseResult, GpuProcessUpdate, GpuRequirements } from './ledger/records.ts';
 import type { GpuReleaseAction } from './ledger/release-requests.ts';
 import type { BackgroundGpuUse } from './ledger/shared-gpus.ts';
 

@@ -4,14 +4,14 @@ import { spareMb } from '../../protocol/wire/host-ram-reserve.ts';
 import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
-import type { GpuAccessControl } from './access.ts';
+import type { GpuAccessControl } from './access-control-types.ts';
 import type { DevicePermissions } from './device-permissions.ts';
 import type { GpuFeatureTester } from './gpu-feature-gate.ts';
 import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
 import type { HostGpuLedger } from './ledger/host-gpus.ts';
 import { enforceMemoryReserve } from './ledger/memory-reserve.ts';
 import type { SharedGpuArbiter } from './ledger/shared-gpus.ts';
-import { DRIVER_MESSAGE_PREFIX } from './nvidia.ts';
+import { DRIVER_MESSAGE_PREFIX } from './nvidia-smi.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
 const READ_MS = 400;

@@ -1,11 +1,11 @@
-import type { GpuHealthProblem } from './access.ts';
+import type { GpuHealthProblem } from './access-control-types.ts';
 import {
   type NvidiaQueryOptions,
   nvidiaSmiError,
   queryNvidiaSmi,
   splitSmiFields,
   splitSmiLines,
-} from './nvidia.ts';
+} from './nvidia-smi.ts';
 import { normalizePciAddress, XidLogReader } from './xid-errors.ts';
 
 /**

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { gpuUuidsByPid, type NvidiaQueryOptions } from './nvidia.ts';
+import { gpuUuidsByPid, type NvidiaQueryOptions } from './nvidia-smi.ts';
 
 /** From this version on, the driver always reports pids in the caller's namespace. */
 const OWN_PIDS_SINCE = 595;

@@ -13,11 +13,11 @@ import {
 } from '../container/container-state-folder.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
 import {
-  inheritedEnvironment,
-  type PackageEnvironment,
-} from '../kernel/environment/environment.ts';
+  buildKernelLaunch,
+  type HostLaunchSettings,
+} from '../kernel/environment/build-kernel-launch.ts';
+import { inheritedEnvironment, type PackageEnvironment } from '../kernel/environment/env-vars.ts';
 import { readEtcEnvironment, withEtcEnvironment } from '../kernel/environment/etc-environment.ts';
-import { buildKernelLaunch, type HostLaunchSettings } from '../kernel/environment/launch.ts';
 import type { ensurePackageEnvironment } from '../kernel/environment/package-environment.ts';
 import type { KernelLauncher, StartProcessOptions } from '../kernel/launcher.ts';
 import { createLocalLauncher } from '../kernel/local/local-launcher.ts';

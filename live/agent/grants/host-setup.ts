@@ -4,7 +4,7 @@ import type {
   KernelRightsAndSecrets,
 } from '../../protocol/grants/grant.ts';
 import type { HostSetupReport, PythonSetup } from '../../protocol/grants/host-setup.ts';
-import { inheritedEnvironment } from '../kernel/environment/environment.ts';
+import { inheritedEnvironment } from '../kernel/environment/env-vars.ts';
 import type { HostAccountChecker } from './host-accounts.ts';
 
 const LIST_MS = 10_000;

@@ -15,15 +15,15 @@ import { inboxFullResponse } from '../../protocol/jupyter/inbox-limits.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
-import { mergeDeltas } from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import { mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
 import { type HelperProcessFacts, parseProcessFacts } from '../../protocol/wire/process-facts.ts';
 import { CellStartMarker } from './cell-start-marker.ts';
 import { prepareExecuteRequest, replyRequestsExit } from './connection/cell-request.ts';
-import type { KernelChannel } from './connection/client.ts';
 import { SubshellTracker, withoutSubshellId } from './connection/subshells.ts';
 import { isWidgetQuery } from './connection/widget-queries.ts';
+import type { KernelChannel } from './connection/zmq-kernel-client.ts';
 import { setVisibleGpusSnippet } from './environment/visible-gpus-code.ts';
 import { readHelperModuleSource } from './helper-injection.ts';
 import {
@@ -35,8 +35,8 @@ import {
 import type { KernelLauncher, ProcessLogger, StartedProcess } from './launcher.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { pollLoadedModules } from './loaded-modules.ts';
-import { GpuMemoryRequestSocket } from './memory-requests/channel.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
+import { GpuMemoryRequestSocket } from './memory-requests/request-socket.ts';
 import { HelperGpuClient, type ProcessGpuClient } from './process-gpu-client.ts';
 import { removeTree } from './remove-tree.ts';
 import { runGpuCheckpointer } from './run-gpu-checkpointer.ts';

@@ -10,7 +10,7 @@ import type {
   NotificationBatch,
   OutputFlowMark,
 } from '../../protocol/wire/messages.ts';
-import type { LinkFaultInjector } from './faults.ts';
+import type { LinkFaultInjector } from './fault-injector.ts';
 import { OutputWindow } from './output-window.ts';
 
 /** Settings and callbacks of the agent's connection to its gateway. */

@@ -31,7 +31,7 @@ import { decodeRaftGroups, encodeRaftGroups } from '../../protocol/wire/raft-fra
 import type { BlobMessage } from '../blobs/blobs.ts';
 import { hostUnreachableError } from '../blobs/sender.ts';
 import type { ForwardedEntriesReply, PeerTransport } from '../interfaces.ts';
-import type { LinkFaultInjector } from './faults.ts';
+import type { LinkFaultInjector } from './fault-injector.ts';
 
 /** Settings of the connections to other agents, and the handlers of their messages. */
 export interface PeerLinksOptions {

@@ -1,8 +1,8 @@
 import { NbosError } from '../../../core/errors.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { Blob, KernelMeta, ShutdownStateRef } from '../../protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { LogRestoreParameters, RestoreOrigin } from '../../protocol/wire/messages.ts';
 import type { LatestSnapshot, SavedSnapshot } from '../../stores/kernel-store.ts';
 import type { OwnershipClaims } from '../../stores/ownership-claims.ts';

@@ -1,9 +1,9 @@
 import { basename, format, parse } from 'node:path';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
-import { deterministicKernelId } from '../../protocol/log/derived-id.ts';
+import { deterministicKernelId } from '../../protocol/log/deterministic-kernel-id.ts';
 import type { Blob, KernelMeta } from '../../protocol/log/entries.ts';
 import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { KernelReport } from '../../protocol/wire/messages.ts';
 import type { RaftLogStore } from '../interfaces.ts';
 import { createSingleMemberGroup, replayLocalLog } from './recover-from-local-log.ts';

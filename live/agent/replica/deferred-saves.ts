@@ -1,6 +1,5 @@
 import { runInBackground } from '../../../util/async/background.ts';
 import { LAST_OUTPUT_SEPARATOR } from '../../protocol/exit-diagnosis.ts';
-import { isIPythonResultName } from '../../protocol/log/delta.ts';
 import type { CellTimings, StartEntry } from '../../protocol/log/entries.ts';
 import {
   lossesAndCaveats,
@@ -8,6 +7,7 @@ import {
   pinReason,
   unsavedCellsText,
 } from '../../protocol/log/process-pins.ts';
+import { isIPythonResultName } from '../../protocol/log/state-delta.ts';
 import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
 import type { CellRunRequest } from '../kernel/runtime.ts';
@@ -15,9 +15,9 @@ import type { Logger } from '../raft/options.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { CellGpuParameters } from '../supervisor/supervisor.ts';
 import type { ReplicaLimits } from './options.ts';
+import type { SavedStateVerifier } from './saved-state-verifier.ts';
 import type { CollectChangesOptions, StateCommitter } from './state-committer.ts';
 import type { ReplicaStateTable } from './state-table.ts';
-import type { SavedStateVerifier } from './verifier.ts';
 
 export interface DeferredSavesDependencies {
   readonly kernel: string;

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { Blob } from '../../protocol/log/entries.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';

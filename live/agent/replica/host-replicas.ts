@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type {
   AgentNotification,
   ForkedState,
@@ -33,7 +33,7 @@ import {
 import type { HostStoreSaver } from '../saving/host-saver.ts';
 import { availableHostMemory } from '../supervisor/available-memory.ts';
 import { SpareMemoryBudget } from '../supervisor/memory-budget.ts';
-import { ImportPreloader } from '../undo/preloader.ts';
+import { ImportPreloader } from '../undo/import-preloader.ts';
 import type { UndoStatePruner } from '../undo/undo-state-pruner.ts';
 import { Watchdog } from '../watchdog.ts';
 import { HibernationMarkers } from './hibernation-markers.ts';

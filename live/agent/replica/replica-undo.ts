@@ -1,5 +1,4 @@
 import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import {
   type Delta,
   type EndEntry,
@@ -8,6 +7,7 @@ import {
   UNFINISHED_FORK_SESSION_TYPE,
 } from '../../protocol/log/entries.ts';
 import type { HistoryCommand } from '../../protocol/log/history-command.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import { verifyBlobHashes } from '../blobs/hash-cache.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
@@ -20,8 +20,8 @@ import { saveBeforeCellForUndo, warningAfterKeepCheck } from '../undo/save-befor
 import { type SuccessorDependencies, UndoSuccessorProcess } from '../undo/successor-process.ts';
 import type { DeferredSaves } from './deferred-saves.ts';
 import type { ReplicaOptions } from './options.ts';
+import type { SavedStateVerifier } from './saved-state-verifier.ts';
 import type { ReplicaStateTable } from './state-table.ts';
-import type { SavedStateVerifier } from './verifier.ts';
 
 export interface ReplicaUndoDependencies
   extends Pick<SuccessorDependencies, 'kernel' | 'process' | 'limits' | 'log'> {

@@ -10,7 +10,6 @@ import { readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { PendingInputPrompt } from '../../protocol/jupyter/pending-input-prompt.ts';
 import { buildStreamNote, type NoteKind } from '../../protocol/jupyter/user-notes.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type {
   AbortEntry,
   Delta,
@@ -27,6 +26,7 @@ import {
   unsavedCellsText,
   unsavedStateText,
 } from '../../protocol/log/process-pins.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import {
   allUnsavedStateText,
   unsavedForShortageText,
@@ -55,7 +55,7 @@ import type { KernelEvents, PortBridge } from '../kernel/runtime.ts';
 import { RaftGroupMember } from '../raft/group.ts';
 import type { LoadedGroup } from '../raft/identity.ts';
 import type { GroupStateMachine } from '../raft/options.ts';
-import { isolatedForMs } from '../supervisor/fence.ts';
+import { isolatedForMs } from '../supervisor/isolation-fence.ts';
 import { hasProcessBegunCell, type SupervisedCell } from '../supervisor/state.ts';
 import type {
   ClientChannel,
@@ -64,20 +64,20 @@ import type {
 } from '../supervisor/supervised-process.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/supervisor.ts';
 import { forkedState } from '../undo/fork.ts';
+import { AppliedEntryNotifier } from './applied-entry-notifier.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './evacuate-last-copy.ts';
-import { AppliedEntryNotifier } from './notifier.ts';
 import type { ReplicaOptions } from './options.ts';
 import { CellOutcomeCommitter } from './outcome-committer.ts';
 import { OutputForwarder } from './output-forwarder.ts';
 import { ReplicaUndoController } from './replica-undo.ts';
 import { ReplicaReporter } from './report.ts';
+import { SavedStateVerifier } from './saved-state-verifier.ts';
 import { AGENT_STOP_NOTE, noteAfterAgentStop } from './shutdown-interrupt.ts';
 import { StateCommitter } from './state-committer.ts';
 import { ReplicaStateTable } from './state-table.ts';
 import { StoreSaveScheduler } from './store-save-scheduler.ts';
 import { TickTimers } from './tick-timers.ts';
-import { SavedStateVerifier } from './verifier.ts';
 
 /** Log failures that are reported under their own code. Others become `replica-stopped`. */
 const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-version'];

@@ -1,6 +1,6 @@
-import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/delta.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/state-delta.ts';
 import type {
   KernelReport,
   ReplicaHeartbeat,
@@ -10,10 +10,10 @@ import type { NotifyGateway } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { ReplicaOutputBuffer } from './options.ts';
+import type { SavedStateVerifier } from './saved-state-verifier.ts';
 import type { StateCommitter } from './state-committer.ts';
 import type { ReplicaStateTable } from './state-table.ts';
 import type { StoreSaveScheduler } from './store-save-scheduler.ts';
-import type { SavedStateVerifier } from './verifier.ts';
 
 export interface ReporterDependencies {
   /** The kernel's metadata to report until the log's CREATE entry has been applied. */

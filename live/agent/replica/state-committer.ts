@@ -2,7 +2,6 @@ import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
-import { fileBlobsOf, mergeDeltas } from '../../protocol/log/delta.ts';
 import type { Delta, StateEntry } from '../../protocol/log/entries.ts';
 import {
   isPinned,
@@ -14,6 +13,7 @@ import {
   unsavedCellsText,
   wouldMoveLoseState,
 } from '../../protocol/log/process-pins.ts';
+import { fileBlobsOf, mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';

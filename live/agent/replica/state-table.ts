@@ -2,12 +2,6 @@ import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
-import {
-  fileBlobsOf,
-  inlineBytes,
-  isUserVariableName,
-  moveInlineBlobsToFiles,
-} from '../../protocol/log/delta.ts';
 import type {
   Blob,
   Delta,
@@ -16,6 +10,12 @@ import type {
   StateUnit,
 } from '../../protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import {
+  fileBlobsOf,
+  inlineBytes,
+  isUserVariableName,
+  moveInlineBlobsToFiles,
+} from '../../protocol/log/state-delta.ts';
 import {
   ALL_VARIABLES_LOST_TEXT,
   nameListSentence,

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { runInBackground } from '../../../util/async/background.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { LogEntry, StateUnit } from '../../protocol/log/entries.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { ReplicaHeartbeat, SaveCheckAnswer } from '../../protocol/wire/messages.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';

@@ -2,9 +2,9 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { Blob } from '../../protocol/log/entries.ts';
 import type { KernelLogState } from '../../protocol/log/log-state.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import { currentAndHistoryUnits } from '../../protocol/log/undo-history-format.ts';
 import {
   currentGenerationSnapshots,

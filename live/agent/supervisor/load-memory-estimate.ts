@@ -1,5 +1,5 @@
-import { fileBlobsOf } from '../../protocol/log/delta.ts';
 import type { StateUnit } from '../../protocol/log/entries.ts';
+import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 
 /** Estimates of the memory that loading saved variables takes. */
 

@@ -1,9 +1,9 @@
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import {
   diffStateUnits,
   type StateDifference,
   sortInLoadingOrder,
-} from '../../protocol/log/delta.ts';
-import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+} from '../../protocol/log/state-delta.ts';
 import type { ApplyResult, UnloadableUnit } from '../kernel/runtime.ts';
 import { IMPORTS_UNIT_ID } from './spare-standby.ts';
 

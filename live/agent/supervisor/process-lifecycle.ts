@@ -1,6 +1,6 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
-import { handleProcessLoss } from './cell.ts';
+import { handleProcessLoss } from './cell-start-and-outcome.ts';
 import { addUserNote, type SupervisorContext } from './context.ts';
 import { hasProcessBegunCell } from './state.ts';
 

@@ -1,10 +1,15 @@
 import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
-import { proposeCellEnd } from './cell.ts';
+import { updateGpuLedger } from './between-cells.ts';
+import { proposeCellEnd } from './cell-start-and-outcome.ts';
 import { GPU_RETRY_MS, type SupervisorContext, startSupervisorTask } from './context.ts';
 import type { GpuStateSize, TaskResult } from './events.ts';
-import { updateGpuLedger } from './idle.ts';
-import { bindGpusToProcess, markCellWaitingForGpus, reclaimLease, suspendLease } from './lease.ts';
-import { handleParkOrRestoreResult, startGpuMeasurement, whyNotPark } from './park.ts';
+import {
+  bindGpusToProcess,
+  markCellWaitingForGpus,
+  reclaimLease,
+  suspendLease,
+} from './gpu-lease.ts';
+import { handleParkOrRestoreResult, startGpuMeasurement, whyNotPark } from './gpu-parking.ts';
 import { reconcileProcess } from './process-lifecycle.ts';
 import {
   runsWithoutGpus,

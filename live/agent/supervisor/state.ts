@@ -4,7 +4,7 @@ import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
 import type { HistoryCommand } from '../../protocol/log/history-command.ts';
 import type { SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { CellResult } from '../kernel/runtime.ts';
-import type { IsolationFence } from './fence.ts';
+import type { IsolationFence } from './isolation-fence.ts';
 
 /**
  * The supervisor's state for one kernel on this host. Only `stepSupervisor` writes it. Whether the

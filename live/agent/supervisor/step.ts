@@ -2,22 +2,22 @@ import { pinReason } from '../../protocol/log/process-pins.ts';
 import { SERVER_STOP_REASON_TEXT } from '../../protocol/log/server-stop-error.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
 import {
-  acceptCell,
-  forgetCurrentCell,
-  proposeCellOutcome,
-  refuseSuspensionRequest,
-} from './cell.ts';
-import { type SupervisorContext, startSupervisorTask } from './context.ts';
-import type { SupervisorEvent, TaskResult } from './events.ts';
-import {
   handleIdleTaskResult,
   handleUnleasedGpuUse,
   tickBetweenCells,
   updateGpuLedger,
-} from './idle.ts';
-import { presumeGpusOccupied, releaseFinishedLease } from './lease.ts';
-import { handleParkOrRestoreResult } from './park.ts';
-import { handlePrepareResult, prepareCell } from './prepare.ts';
+} from './between-cells.ts';
+import {
+  acceptCell,
+  forgetCurrentCell,
+  proposeCellOutcome,
+  refuseSuspensionRequest,
+} from './cell-start-and-outcome.ts';
+import { type SupervisorContext, startSupervisorTask } from './context.ts';
+import type { SupervisorEvent, TaskResult } from './events.ts';
+import { presumeGpusOccupied, releaseFinishedLease } from './gpu-lease.ts';
+import { handleParkOrRestoreResult } from './gpu-parking.ts';
+import { handlePrepareResult, prepareCell } from './prepare-cell.ts';
 import {
   ensureProcessStarted,
   reconcileProcess,

@@ -11,6 +11,7 @@ import type { CellRunRequest, KernelEvents, KernelRuntime } from '../kernel/runt
 import { BetweenCellGpuDemand } from './between-cell-gpu-demand.ts';
 import type { SupervisorContext, SupervisorReplicaView } from './context.ts';
 import type { CellRunOutcome, SupervisorEffect, SupervisorEvent } from './events.ts';
+import { performTask, type TaskDependencies, type VariableSaver } from './perform-task.ts';
 import { SharedGpuCellMonitor } from './shared-gpu-cell-monitor.ts';
 import {
   newSupervisorState,
@@ -26,7 +27,6 @@ import {
   SupervisedProcess,
   type SupervisedProcessDependencies,
 } from './supervised-process.ts';
-import { performTask, type TaskDependencies, type VariableSaver } from './tasks.ts';
 
 /** What a Supervisor needs from its replica to create processes, save variables and end cells. */
 export interface SupervisorDependencies extends SupervisedProcessDependencies {

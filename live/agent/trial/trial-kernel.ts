@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import type { GpuAccessControl, GpuConsumer } from '../gpu/access.ts';
+import type { GpuAccessControl, GpuConsumer } from '../gpu/access-control-types.ts';
 import { toCudaDeviceNumbers } from '../gpu/cuda-numbering.ts';
 import { TRIAL_GPU_MEMORY_MB } from '../gpu/gpu-feature-gate.ts';
 import type { ProcessGpuClient, VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';

@@ -8,7 +8,7 @@ import {
   senderOf,
 } from '../../protocol/log/cell-sender.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { findTarget } from './target.ts';
+import { findTarget } from './target-state.ts';
 
 /** Refuses an undo that would probably not take back what its user has in mind. */
 

@@ -7,15 +7,15 @@ import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import { refuseReplayedUndo, refuseUndoOfOtherClient } from './accidental-undo.ts';
 import {
-  incompleteStateRefusal,
-  prepareUndoOrRestore,
-  type StateChangeDependencies,
-} from './change-state.ts';
-import {
   assertVariablesSaved,
   partialRestoreTarget,
   UNIT_SELECTION_SCHEMA,
 } from './partial-restore.ts';
+import {
+  incompleteStateRefusal,
+  prepareUndoOrRestore,
+  type StateChangeDependencies,
+} from './prepare-undo-or-restore.ts';
 import {
   describeStateGaps,
   findTarget,
@@ -23,7 +23,7 @@ import {
   type TargetState,
   targetBeforeCell,
   truncatedListText,
-} from './target.ts';
+} from './target-state.ts';
 import { statesTableText, UNDO_USAGE_TEXT } from './texts.ts';
 
 /** The parts of a replica that the `%undo`, `%restore`, `%keep` and `%states` commands need. */

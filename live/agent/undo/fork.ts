@@ -11,7 +11,7 @@ import {
   stateMetadataAfterLoad,
   truncatedListText,
   writtenFiles,
-} from './target.ts';
+} from './target-state.ts';
 
 const WAIT_FOR_SAVE = 'Variables are saved between cells, so try again when no cell runs';
 

@@ -1,14 +1,19 @@
 import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { isUserVariableName } from '../../protocol/log/delta.ts';
 import type { StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import { isUserVariableName } from '../../protocol/log/state-delta.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
 import { isSameUnit } from './plan.ts';
-import { latestSavedTarget, type TargetState, truncatedListText, unsavedValues } from './target.ts';
+import {
+  latestSavedTarget,
+  type TargetState,
+  truncatedListText,
+  unsavedValues,
+} from './target-state.ts';
 
 /** `%restore` is an undo to a state that mixes the present variables with some of another state. */
 

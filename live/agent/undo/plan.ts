@@ -1,11 +1,11 @@
+import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
+import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../protocol/log/process-pins.ts';
 import {
   IMPORT_FOLDERS_UNIT_ID,
   isIPythonResultName,
   isUserVariableName,
-} from '../../protocol/log/delta.ts';
-import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
-import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/state-delta.ts';
 import { changedNames } from '../../protocol/log/undo-history.ts';
 import { IMPORTS_UNIT_ID } from '../supervisor/spare-standby.ts';
 import {
@@ -13,7 +13,7 @@ import {
   stateMetadataAfterLoad,
   type TargetState,
   unsavedValues,
-} from './target.ts';
+} from './target-state.ts';
 
 /** How to take a kernel back to an earlier state, and what that would cost. */
 export interface UndoPlan {

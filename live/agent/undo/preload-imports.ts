@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { IMPORTS_UNIT_ID, importsMb } from '../supervisor/spare-standby.ts';
-import type { PreloadRequest } from './preloader.ts';
+import type { PreloadRequest } from './import-preloader.ts';
 
 type Table = ReadonlyMap<string, StateUnit>;
 

@@ -2,15 +2,15 @@ import { NbosError } from '../../../core/errors.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
-import { sortInLoadingOrder } from '../../protocol/log/delta.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { sortInLoadingOrder } from '../../protocol/log/state-delta.ts';
 import type { ApplyResult, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import { estimateSecondProcessMb } from '../supervisor/load-memory-estimate.ts';
 import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/memory-budget.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
-import type { SuccessorLoadResult } from './change-state.ts';
+import type { SuccessorLoadResult } from './prepare-undo-or-restore.ts';
 
 export interface SuccessorDependencies {
   readonly kernel: string;

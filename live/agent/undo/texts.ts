@@ -24,7 +24,7 @@ import {
   type TargetState,
   truncatedListText,
   writtenFiles,
-} from './target.ts';
+} from './target-state.ts';
 
 /** The texts that `%undo`, `%restore`, `%keep` and `%states` print under their cell. */
 

@@ -1,4 +1,4 @@
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
 import { SERVER_STOP_ERROR } from '../../protocol/log/server-stop-error.ts';

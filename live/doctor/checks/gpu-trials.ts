@@ -13,11 +13,11 @@ import {
   problemResult,
   warningResult,
 } from '../finding.ts';
-import { recordCosts } from '../gpu/costs.ts';
-import type { StepRecord } from '../gpu/evidence.ts';
 import { idleGpus, waitUntilUserNeedsGpus } from '../gpu/idle-gpus.ts';
+import { recordCosts } from '../gpu/measured-costs.ts';
 import { GPU_TRIAL_STEPS } from '../gpu/steps.ts';
 import { GpuTrialRunner, type GpuTrialStep } from '../gpu/trial.ts';
+import type { StepRecord } from '../gpu/trial-transcript.ts';
 import { readDriverMajorVersion } from '../gpu-features.ts';
 
 /** Counted from the start of the command, which with its clean-up stays under five minutes. */

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { NbosError } from '../../../core/errors.ts';
-import { contentOfBytes } from '../../stores/checked-content.ts';
+import { contentOfBytes } from '../../stores/checksummed-content.ts';
 import { absoluteStoreUrl, openStore } from '../../stores/open-store.ts';
 import { RetryingStore } from '../../stores/retrying-store.ts';
 import {

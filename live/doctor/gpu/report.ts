@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { availableParallelism, release, totalmem } from 'node:os';
 import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../agent/index.ts';
 import type { DoctorFinding } from '../finding.ts';
-import type { GpuTrialEvidence, TrialTranscriptEntry } from './evidence.ts';
+import type { GpuTrialEvidence, TrialTranscriptEntry } from './trial-transcript.ts';
 
 const QUERY_MS = 10_000;
 /** Separate queries, because a driver refuses a whole query for one field that it lacks. */

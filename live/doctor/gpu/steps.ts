@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import {
   type DiscoveredGpu,
   gpuUuidsByPid,

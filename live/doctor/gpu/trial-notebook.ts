@@ -6,7 +6,7 @@ import type { KernelStatus } from '../../protocol/api/admin-types.ts';
 import { newHeader } from '../../protocol/jupyter/headers.ts';
 import { parseHeader, parseObject } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
-import type { TrialTranscriptEntry } from './evidence.ts';
+import type { TrialTranscriptEntry } from './trial-transcript.ts';
 
 const MAX_OUTPUT_CHARS = 30_000;
 

@@ -10,8 +10,8 @@ import {
 } from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
 import { CUDA_SHIM_PENDING_TEXT, type ParkingStatus } from '../../protocol/wire/gpu-memory.ts';
-import type { GpuTrialEvidence, StepRecord, TrialTranscriptEntry } from './evidence.ts';
 import { TrialNotebook } from './trial-notebook.ts';
+import type { GpuTrialEvidence, StepRecord, TrialTranscriptEntry } from './trial-transcript.ts';
 
 /** A step fails if it starts no further cell for this long, because a driver can hang forever. */
 const STEP_MS = 100_000;

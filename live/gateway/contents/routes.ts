@@ -1,8 +1,8 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
 import type { KernelService } from '../control/kernels/service-interface.ts';
-import { readBody, readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { readBody, readJsonBody, validateShape } from '../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { ContentsConverterThread } from './converter-thread.ts';

@@ -14,7 +14,7 @@ import type { PrewarmPools } from './hosts/prewarm-pools.ts';
 import { faultExcludesGpu, reportGpuMemory } from './hosts/shared-gpus.ts';
 import { excludeUnusableGpus } from './hosts/unusable-gpus.ts';
 import type { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
-import type { KernelMessageRouter } from './kernel-actions/router.ts';
+import type { KernelMessageRouter } from './kernel-actions/message-router.ts';
 import type { StartupRecovery } from './kernel-actions/startup-recovery.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
 

@@ -10,8 +10,8 @@ import type {
   AgentNotification,
   HostOptionValues,
 } from '../../protocol/wire/messages.ts';
+import { ConditionWaiters } from '../condition-waiters.ts';
 import type { GatewayLimits } from '../limits.ts';
-import { ConditionWaiters } from '../waiters.ts';
 import type { AgentConnections } from './agent-connections.ts';
 import { AgentMessageDispatcher } from './agent-message-dispatcher.ts';
 import { BetweenCellGpuRequests } from './cells/between-cell-gpus.ts';
@@ -24,10 +24,10 @@ import { LogProposalQueue } from './cells/log-proposal-queue.ts';
 import { CellLogReconciler } from './cells/log-reconciler.ts';
 import { NotebookStateResolver } from './cells/notebook-state.ts';
 import type { TakeGpusMode } from './cells/on-demand-gpus.ts';
-import { RefusedCellResponder } from './cells/refusals.ts';
+import { RefusedCellResponder } from './cells/refused-cell-replies.ts';
 import { SaveBeforeMove } from './cells/save-before-move.ts';
 import { SuspensionNotices } from './cells/suspension-notices.ts';
-import { SuspensionReconciler } from './cells/suspensions.ts';
+import { SuspensionReconciler } from './cells/suspension-reconciler.ts';
 import { UnsavedResultStore } from './cells/unsaved-results.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { AdminInterventions, type InterventionsFile } from './delivery/admin-interventions.ts';
@@ -35,7 +35,7 @@ import { MessageDelivery } from './delivery/delivery.ts';
 import type { CellFileStore } from './delivery/stored-cells.ts';
 import type { GatewayDependencies } from './dependencies.ts';
 import { EffectDispatcher } from './effect-dispatcher.ts';
-import { DrainedHosts, type DrainedHostsListener } from './hosts/drains.ts';
+import { DrainedHosts, type DrainedHostsListener } from './hosts/drained-hosts.ts';
 import { HostDriftChecker } from './hosts/drift-checker.ts';
 import { ExpiringHostReplacer } from './hosts/expiring-hosts.ts';
 import { HostRegistry, type HostRegistryCallbacks } from './hosts/host-registry.ts';
@@ -43,7 +43,7 @@ import { reportKeptGpus } from './hosts/kept-gpus.ts';
 import { PartitionDetector } from './hosts/partition-detector.ts';
 import { PrewarmPools } from './hosts/prewarm-pools.ts';
 import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
-import { ProvisioningController } from './hosts/provisioning.ts';
+import { ProvisioningController } from './hosts/provisioning-controller.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import {
   type GiveUpReplicaCallback,
@@ -57,6 +57,7 @@ import { forkKernel } from './kernel-actions/forks.ts';
 import { KernelControl, type KernelControlOptions } from './kernel-actions/kernel-control.ts';
 import { type KernelHostsFile, LastKnownKernelHosts } from './kernel-actions/last-known-hosts.ts';
 import { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
+import { KernelMessageRouter } from './kernel-actions/message-router.ts';
 import {
   NotebookRequestHandler,
   type NotebookRequestHandlerOptions,
@@ -64,13 +65,12 @@ import {
 import { ProcesslessResponder } from './kernel-actions/processless-responder.ts';
 import { QuorumLossRecovery } from './kernel-actions/quorum-recovery.ts';
 import { offerVariablesForRestore } from './kernel-actions/restore-from-notebook.ts';
-import { KernelMessageRouter } from './kernel-actions/router.ts';
 import { StartupRecovery } from './kernel-actions/startup-recovery.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
+import { KernelTable } from './kernels/kernel-table.ts';
 import type { ReplicaRecord } from './kernels/lifecycle-state.ts';
 import type { NotebookLocator } from './kernels/notebook-locator.ts';
 import type { KernelSpecs } from './kernels/service-interface.ts';
-import { KernelTable } from './kernels/table.ts';
 import { QuotaEnforcer, type QuotaEnforcerOptions } from './quotas.ts';
 import { SchedulerLoop } from './scheduler-loop.ts';
 

@@ -1,11 +1,11 @@
 import type { Logger } from 'pino';
+import type { ConditionWaiters } from '../condition-waiters.ts';
 import type { GatewayLimits } from '../limits.ts';
-import type { ConditionWaiters } from '../waiters.ts';
 import type { AgentConnections } from './agent-connections.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
+import type { KernelTable } from './kernels/kernel-table.ts';
 import type { LifecycleEvent } from './kernels/lifecycle/events.ts';
 import type { KernelSpecs } from './kernels/service-interface.ts';
-import type { KernelTable } from './kernels/table.ts';
 import type { SchedulerLoop } from './scheduler-loop.ts';
 
 /** Dependencies that many of the gateway's components share. */

@@ -6,18 +6,18 @@ import type {
 } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import type { CellEffectRunner } from './cells/cell-effect-runner.ts';
-import type { SuspensionReconciler } from './cells/suspensions.ts';
+import type { SuspensionReconciler } from './cells/suspension-reconciler.ts';
 import type { PickDependencies } from './dependencies.ts';
 import type { HostRegistry } from './hosts/host-registry.ts';
 import { reportKeptGpus } from './hosts/kept-gpus.ts';
 import type { PrewarmPools } from './hosts/prewarm-pools.ts';
-import type { ProvisioningController } from './hosts/provisioning.ts';
+import type { ProvisioningController } from './hosts/provisioning-controller.ts';
 import { askIdleProcessToVacateGpu } from './hosts/shared-gpus.ts';
 import { gpuFailureText } from './hosts/unusable-gpus.ts';
 import type { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
 import { isUnstarted } from './kernels/cell.ts';
 import type { LiveKernel } from './kernels/kernel.ts';
-import { isCellProcessStarting } from './kernels/lifecycle/predicates.ts';
+import { isCellProcessStarting } from './kernels/lifecycle/hibernation-checks.ts';
 import type { PendingReplicaStart } from './kernels/lifecycle-state.ts';
 
 export interface EffectDispatcherOptions

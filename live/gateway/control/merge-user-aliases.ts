@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { UserTokenStore } from '../users/users.ts';
+import type { UserTokenStore } from '../users/user-tokens.ts';
 import { quotasFile } from './quotas.ts';
 import { UsageHistory } from './usage-history.ts';
 

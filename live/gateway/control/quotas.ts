@@ -12,7 +12,7 @@ import type { QuotaChange, QuotaUsage, UserUsage } from '../../protocol/api/admi
 import { mapQuotaKinds, QUOTA_DEFINITIONS, type QuotaKind } from '../../protocol/api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../protocol/log/entries.ts';
 import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-history.ts';
-import type { UserLimits, UserResourceUsage } from '../../protocol/wire/user-load.ts';
+import type { UserLimits, UserResourceUsage } from '../../protocol/wire/user-resource-usage.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 import type { PickDependencies } from './dependencies.ts';
 import { UsageHistory } from './usage-history.ts';

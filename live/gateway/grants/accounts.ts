@@ -9,7 +9,7 @@ import type { SystemUser, UnixUserLookup } from '../../protocol/grants/unix-user
 import type { StateFile } from '../state-file.ts';
 import { isInsideFolder, SHARED_FOLDER } from '../users/folders.ts';
 import { lowerCaseUserName } from '../users/names.ts';
-import { FIRST_ADMIN_NAME } from '../users/users.ts';
+import { FIRST_ADMIN_NAME } from '../users/user-tokens.ts';
 
 /** The uid of `nobody`, and -1 as a 16-bit uid. */
 const NOBODY: readonly number[] = [65_534, 65_535];

@@ -15,9 +15,9 @@ import { UserFileAccess } from '../contents/user-files.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { stateFile } from '../state-file.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
-import type { UserTokenStore } from '../users/users.ts';
+import type { UserTokenStore } from '../users/user-tokens.ts';
 import { CLAIMED_ACCOUNTS_SCHEMA, UnixAccounts } from './accounts.ts';
-import { KernelGrantIssuer } from './grants.ts';
+import { KernelGrantIssuer } from './grant-issuer.ts';
 import { LocalLogin } from './local-login.ts';
 import { UserSecretStore } from './secrets.ts';
 

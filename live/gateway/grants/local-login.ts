@@ -10,7 +10,7 @@ import {
   proofPath,
 } from '../../protocol/grants/login-proof.ts';
 import { TOKEN_LIMITS } from '../users/limits.ts';
-import { type AuthResult, UNIX_LOGIN_LABEL, type UserTokenStore } from '../users/users.ts';
+import { type AuthResult, UNIX_LOGIN_LABEL, type UserTokenStore } from '../users/user-tokens.ts';
 import type { UnixAccounts } from './accounts.ts';
 
 const TOKEN_LABEL = 'nbos login';

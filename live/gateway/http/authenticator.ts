@@ -1,6 +1,10 @@
 import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { type AuthResult, isExternallyAuthenticated, type UserTokenStore } from '../users/users.ts';
+import {
+  type AuthResult,
+  isExternallyAuthenticated,
+  type UserTokenStore,
+} from '../users/user-tokens.ts';
 import { basePathOf } from './base-path.ts';
 import type { JupyterHub } from './jupyterhub.ts';
 import type { HttpLimits } from './limits.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import type { AuthResult, UserTokenStore } from '../users/users.ts';
+import type { AuthResult, UserTokenStore } from '../users/user-tokens.ts';
 import type { HttpLimits } from './limits.ts';
 import { forbiddenError, HttpError, unavailableError } from './responses.ts';
 

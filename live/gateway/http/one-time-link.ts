@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { type AuthResult, FIRST_ADMIN_NAME } from '../users/users.ts';
+import { type AuthResult, FIRST_ADMIN_NAME } from '../users/user-tokens.ts';
 
 export const ONE_TIME_LINK_MINUTES = 15;
 

@@ -5,7 +5,7 @@ import type { Logger } from 'pino';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { HostShortageError } from '../../protocol/api/host-shortage.ts';
 import type { User } from '../users/known-users.ts';
-import type { AuthResult } from '../users/users.ts';
+import type { AuthResult } from '../users/user-tokens.ts';
 import type { InboundByteCounter } from './inbound-limiter.ts';
 
 /** The types of the per-request values that Hono passes to the gateway's handlers. */

@@ -1,13 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
+import { gpusText } from '../../../core/number-text.ts';
 import { combineGpuTypes } from '../../../core/state/gpu-type-matching.ts';
-import { gpusText } from '../../../core/text.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import { resourcesOfGpus } from '../control/kernels/execute-request.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/known-users.ts';
 import { cpuAndMemoryText, hasGpusFor, jobFitsOnMachine, machineSpecOf } from './host-capacity.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
-import type { JobRecord, JobRequest } from './record.ts';
+import type { JobRecord, JobRequest } from './job-record.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { isShareable } from '../../../core/state/gpu.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
-import type { JobRecord, JobRequest } from './record.ts';
+import type { JobRecord, JobRequest } from './job-record.ts';
 
 /**
  * Whether a new job with `gpus` GPUs shares like a cell. A whole number that the user has given

@@ -1,11 +1,11 @@
 import { isBackedOff } from '../../../core/hosts/start-failures.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { hasGpuType } from '../../../core/state/gpu-type-matching.ts';
-import { pluralize } from '../../../core/text.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import type { LiveHost } from '../control/hosts/host-registry.ts';
 import { gpuListOf, type HostGpuSpecs } from '../control/hosts/host-type.ts';
 import { type JobRoleFields, jobRoleRulesOf } from './job-kind-rules.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 import type { JobPlacement, JobState } from './state.ts';
 
 /**

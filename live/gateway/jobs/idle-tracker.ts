@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { ShellCloseReason } from '../../protocol/api/job-types.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 
 /** A prompt counts as in use for this long after its last command or keystroke. */
 const QUIET_MS = 5_000;

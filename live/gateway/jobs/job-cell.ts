@@ -7,7 +7,7 @@ import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { parameterSweepKey } from './gpu-sharing.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 
 /**
  * The code of a job's cell. It runs a Python program from the request's metadata. The program is

@@ -7,7 +7,7 @@ import { cellKey } from '../control/kernels/cell-queue.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { ReplicaRecord } from '../control/kernels/lifecycle-state.ts';
 import { EXIT_REPLY_SCHEMA } from './job-cell.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 import type { JobCellOutcome, JobKernelFacts, SilentJobHost } from './state.ts';
 import { noticeAsLogLine } from './wording.ts';
 

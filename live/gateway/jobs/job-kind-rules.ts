@@ -1,5 +1,5 @@
 import type { JobRole } from '../../protocol/api/job-types.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 
 /** How the site treats the jobs of one role. */
 interface Rules {

@@ -21,11 +21,11 @@ import {
   parseDisplayNote,
   stderrNoteContent,
 } from '../../protocol/jupyter/user-notes.ts';
+import { ConditionWaiters } from '../condition-waiters.ts';
 import { isSuspended } from '../control/cells/scheduler-queries.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { KernelClientHandle } from '../control/kernels/service-interface.ts';
-import { ConditionWaiters } from '../waiters.ts';
 import { jobResourcesOn, machineSpecOf } from './host-capacity.ts';
 import { JobIdleTracker, SHELL_ACTIVITY_SCHEMA } from './idle-tracker.ts';
 import { EXIT_REPLY_SCHEMA, jobExecuteRequest } from './job-cell.ts';
@@ -38,7 +38,8 @@ import {
 } from './job-kernel.ts';
 import { jobRoleRulesOf, roleOf } from './job-kind-rules.ts';
 import type { JobLog } from './job-log.ts';
-import { type JobRecord, newKernelId } from './record.ts';
+import { type JobRecord, newKernelId } from './job-record.ts';
+import { MAX_REASON_CHARS, stepJob } from './job-state-machine.ts';
 import {
   initialJobState,
   isJobHeld,
@@ -47,7 +48,6 @@ import {
   type JobState,
   type JobWaitReason,
 } from './state.ts';
-import { MAX_REASON_CHARS, stepJob } from './step.ts';
 import type { JobStore } from './store.ts';
 import type { JobVariableCipher } from './variable-cipher.ts';
 import { errorText, jobWaitText, noticeAsLogLine } from './wording.ts';

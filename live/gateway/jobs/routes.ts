@@ -1,12 +1,12 @@
 import { z } from 'zod';
 import { machineBootId } from '../../../util/files/machine-id.ts';
 import { type JobLogPage, MAX_JOB_INPUT_BYTES } from '../../protocol/api/job-types.ts';
-import { readJsonBody } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { readJsonBody } from '../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
 import type { JobControl } from './job-control.ts';
+import { JOB_REQUEST_SCHEMA, TERMINAL_SIZE_SCHEMA } from './job-record.ts';
 import type { JobRunner } from './job-runner.ts';
-import { JOB_REQUEST_SCHEMA, TERMINAL_SIZE_SCHEMA } from './record.ts';
 
 /** Longest wait for new output. It is below `closeMs`, so that it does not delay a shutdown. */
 const WAIT_MS = 3_000;

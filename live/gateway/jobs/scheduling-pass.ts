@@ -10,8 +10,8 @@ import {
   reservesCpuOrMemory,
 } from './host-capacity.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
+import type { JobRecord } from './job-record.ts';
 import { type JobRunner, jobKernelStartGpus } from './job-runner.ts';
-import type { JobRecord } from './record.ts';
 import { isJobHeld, type JobWaitReason, mayBeRunning } from './state.ts';
 import { errorText } from './wording.ts';
 

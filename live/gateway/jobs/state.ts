@@ -1,5 +1,5 @@
 import type { JobWaitCause, ShellCloseReason } from '../../protocol/api/job-types.ts';
-import type { JobRecord } from './record.ts';
+import type { JobRecord } from './job-record.ts';
 
 /**
  * How far a job is. Only `stepJob` changes that.

@@ -2,9 +2,9 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
+import { ConditionWaiters } from '../condition-waiters.ts';
 import { stateFile } from '../state-file.ts';
-import { ConditionWaiters } from '../waiters.ts';
-import { type JobRecord, STORED_JOBS_SCHEMA, type StoredJobs } from './record.ts';
+import { type JobRecord, STORED_JOBS_SCHEMA, type StoredJobs } from './job-record.ts';
 
 /** Where the list of all users' jobs is kept. */
 export interface JobsFile {

@@ -1,7 +1,7 @@
 import { createHmac } from 'node:crypto';
 import { inheritableShellVariables } from '../../protocol/grants/shell-variables.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
-import type { JobRecord, JobRequest } from './record.ts';
+import type { JobRecord, JobRequest } from './job-record.ts';
 
 type Values = Record<string, string>;
 type Sealed = Pick<JobRecord, 'envNames' | 'sealedEnv' | 'hasShellEnv' | 'sealedShellEnv'>;

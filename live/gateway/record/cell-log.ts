@@ -3,7 +3,7 @@ import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { CELL_STEPS, startDelayMs } from '../../../core/state/execution.ts';
 import type { HostRegistry } from '../control/hosts/host-registry.ts';
-import type { KernelTable } from '../control/kernels/table.ts';
+import type { KernelTable } from '../control/kernels/kernel-table.ts';
 
 const RUN = CELL_STEPS.indexOf('run');
 const LOST = CELL_STEPS.indexOf('lost');

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ConditionWaiters } from '../waiters.ts';
+import { ConditionWaiters } from '../condition-waiters.ts';
 
 /** A file of a journal. */
 export interface JournalPartFile {

@@ -1,6 +1,6 @@
 import type { Registry } from 'prom-client';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
-import type { KernelTable } from '../control/kernels/table.ts';
+import type { KernelTable } from '../control/kernels/kernel-table.ts';
 import type { SchedulerLoop } from '../control/scheduler-loop.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';
 

@@ -3,7 +3,7 @@ import type { QuotaChange } from '../../protocol/api/admin-types.ts';
 import { mapQuotaKinds } from '../../protocol/api/quotas.ts';
 import type { AdminService } from '../admin.ts';
 import type { User } from './known-users.ts';
-import { noSuchTokenError, type UserTokenStore } from './users.ts';
+import { noSuchTokenError, type UserTokenStore } from './user-tokens.ts';
 
 const DEFAULT_QUOTAS: Required<QuotaChange> = {
   ...mapQuotaKinds(() => null),

@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { ControlPlane } from '../control/control-plane.ts';
 import { NbosCommandRunner } from './command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from './limits.ts';
-import { TraceCatalog } from './traces.ts';
+import { TraceCatalog } from './trace-catalog.ts';
 import { WorkloadControl } from './workloads.ts';
 
 /** What the gateway needs to replay recorded or synthetic usage traces against itself. */

@@ -2,10 +2,10 @@ import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { z } from 'zod';
 import { CHART_COLUMNS, type ReplayProgressReport } from '../../protocol/api/workload-types.ts';
-import { readJsonBody, validateShape } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
+import { readJsonBody, validateShape } from '../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../http/responses.ts';
-import { UploadTooLargeError } from './traces.ts';
+import { UploadTooLargeError } from './trace-catalog.ts';
 import type { WorkloadControl } from './workloads.ts';
 
 const NAME = z.string().regex(/^[A-Za-z0-9][\w.-]{0,63}$/, 'letters, digits, dots and dashes');

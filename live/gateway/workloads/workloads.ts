@@ -14,11 +14,11 @@ import type {
   Workload,
   WorkloadOutcome,
 } from '../../protocol/api/workload-types.ts';
+import { ConditionWaiters } from '../condition-waiters.ts';
 import type { KernelService } from '../control/kernels/service-interface.ts';
-import { ConditionWaiters } from '../waiters.ts';
 import { lastLogLine, type NbosCommandRunner } from './command-runner.ts';
 import type { WorkloadLimits } from './limits.ts';
-import type { TraceCatalog } from './traces.ts';
+import type { TraceCatalog } from './trace-catalog.ts';
 import { type WorkloadEntry, WorkloadStore } from './workload-list.ts';
 
 const POLL_MS = 1_000;

@@ -1,4 +1,4 @@
-// Sends requests to the agent, which answers them in its kernel/memory-requests/channel.ts.
+// Sends requests to the agent, which answers them in kernel/memory-requests/request-socket.ts.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

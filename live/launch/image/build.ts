@@ -10,7 +10,7 @@ import {
   engineErrorStatus,
   inheritedEnvironment,
 } from '../../agent/index.ts';
-import { BOOTSTRAP_BASE_IMAGE, bootstrapBaseImage } from './bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE, bootstrapBaseImage } from './bootstrap-base-image.ts';
 import { followBuildProgress } from './engine-progress.ts';
 
 /** The image label that holds the hash of its Dockerfile and build arguments. */

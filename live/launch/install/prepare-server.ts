@@ -8,7 +8,7 @@ import { findPython } from '../../agent/index.ts';
 import { isCertificateFor } from '../../doctor/checks/certificate.ts';
 import { unbracketIpv6 } from '../../protocol/wire/addresses.ts';
 import { commandSucceeds, type InstallActionRunner } from './install-action-runner.ts';
-import { KERNEL_VENV_FOLDER, SELF_SIGNED_TLS_PATHS, SERVICE_NAME } from './layout.ts';
+import { KERNEL_VENV_FOLDER, SELF_SIGNED_TLS_PATHS, SERVICE_NAME } from './installed-paths.ts';
 
 /** Checks and makes what the service needs: programs that everybody can run, and a certificate. */
 

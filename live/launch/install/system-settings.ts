@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { shellQuote } from '../../../core/config/shell-quote.ts';
 import { SHARED_FOLDER } from '../../gateway/index.ts';
 import { commandSucceeds, type InstallActionRunner } from './install-action-runner.ts';
-import { CGROUP_DELEGATION_LINE, UNIT_FILE } from './layout.ts';
+import { CGROUP_DELEGATION_LINE, UNIT_FILE } from './installed-paths.ts';
 
 /** The changes that `nbos install` makes to the machine outside NotebookOS's own directories. */
 

@@ -1,5 +1,5 @@
-import { fileBlobsOf, inlineBytes } from './delta.ts';
 import type { StateUnit } from './entries.ts';
+import { fileBlobsOf, inlineBytes } from './state-delta.ts';
 
 /** Counts references to blob files, to track the bytes that only the undo history uses. */
 export class BlobRefCounter {

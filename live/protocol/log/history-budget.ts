@@ -1,5 +1,5 @@
-import { fileBlobsOf, inlineBytes } from './delta.ts';
 import type { HistoryLimits, StateUnit } from './entries.ts';
+import { fileBlobsOf, inlineBytes } from './state-delta.ts';
 
 type Table = ReadonlyMap<string, StateUnit>;
 

@@ -14,11 +14,15 @@ import type {
   UnreplicatedVariable,
   YieldEntry,
 } from './entries.ts';
+import type {
+  AppliedEntrySummary,
+  EndedCellSummary,
+  UnfinishedCellSummary,
+} from './entry-and-cell-summaries.ts';
 import { type KernelLogState, STATE_FORMAT, validateSnapshotState } from './log-state.ts';
 import { pickPinFields } from './process-pins.ts';
 import { RecentRequests } from './recent-requests.ts';
 import { abortsQueuedCells, stopsLateArrivingCell } from './stop-on-error.ts';
-import type { AppliedEntrySummary, EndedCellSummary, UnfinishedCellSummary } from './summaries.ts';
 import { UndoHistory } from './undo-history.ts';
 import type { StateMetadata } from './undo-history-format.ts';
 

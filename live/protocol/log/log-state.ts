@@ -7,9 +7,9 @@ import type {
   SubmitEntry,
   UnreplicatedVariable,
 } from './entries.ts';
+import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 import { isDelta, isEntry, isKernelMeta } from './entry-validation.ts';
 import type { PinFields } from './process-pins.ts';
-import type { EndedCellSummary } from './summaries.ts';
 import { isHistory, type StoredHistory } from './undo-history-format.ts';
 import { isArrayOf, isCount, isObject, isText, optional } from './value-checks.ts';
 

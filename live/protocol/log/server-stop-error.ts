@@ -1,6 +1,6 @@
 import { encodeUtf8 } from '../jupyter/headers.ts';
 import { readField } from '../jupyter/json-fields.ts';
-import type { EndedCellSummary } from './summaries.ts';
+import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 
 /** The outcome of a cell that a stopping agent has interrupted. */
 

@@ -1,4 +1,3 @@
-import { isIPythonResultName } from './delta.ts';
 import type { Delta } from './entries.ts';
 import {
   isExcluded,
@@ -13,6 +12,7 @@ import {
   unsavedStateReasons,
   variablesWithAutograd,
 } from './process-pins.ts';
+import { isIPythonResultName } from './state-delta.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */
 

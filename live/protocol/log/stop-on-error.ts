@@ -1,7 +1,7 @@
 import { encodeUtf8 } from '../jupyter/headers.ts';
 import { readField } from '../jupyter/json-fields.ts';
 import type { AbortReason } from './entries.ts';
-import type { EndedCellSummary } from './summaries.ts';
+import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 
 /** ABORT reasons that do not stop the cells queued behind. */
 export const NON_STOPPING_ABORTS: ReadonlySet<AbortReason> = new Set([

@@ -1,6 +1,5 @@
 import { BlobRefCounter } from './blob-ref-counter.ts';
 import { senderOf } from './cell-sender.ts';
-import { fileBlobsOf, isUserVariableName } from './delta.ts';
 import {
   type Delta,
   type HistoryLimits,
@@ -12,6 +11,7 @@ import {
 } from './entries.ts';
 import { HistoryBudget, MAX_HISTORY_SNAPSHOT_BYTES } from './history-budget.ts';
 import { pickPinFields } from './process-pins.ts';
+import { fileBlobsOf, isUserVariableName } from './state-delta.ts';
 import {
   HISTORY_FORMAT,
   type StateLabel,

@@ -14,13 +14,13 @@ import type {
   StateUnit,
   UnreplicatedVariable,
 } from '../log/entries.ts';
-import type { PinFields } from '../log/process-pins.ts';
 import type {
   AppliedEntrySummary,
   EndedCellSummary,
   UndoHistorySizeReport,
   UnfinishedCellSummary,
-} from '../log/summaries.ts';
+} from '../log/entry-and-cell-summaries.ts';
+import type { PinFields } from '../log/process-pins.ts';
 import type { StateMetadata } from '../log/undo-history-format.ts';
 import type { BetweenCellGpuReason } from './between-cell-gpu.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
@@ -33,7 +33,7 @@ import type { HostGpuMemoryReport } from './gpu-memory.ts';
 import type { PortForwardAnswer, PortForwardOperation } from './port-forward.ts';
 import type { HelperProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
-import type { UserLimits, UserResourceUsage } from './user-load.ts';
+import type { UserLimits, UserResourceUsage } from './user-resource-usage.ts';
 
 export type { AppliedEntrySummary, EndedCellSummary, UnfinishedCellSummary };
 

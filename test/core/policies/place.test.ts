@@ -11,7 +11,7 @@ import tiresias from '../../../experiments/examples/policies/tiresias.ts';
 import { simulate } from '../../../experiments/run/simulate.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../../sim/chance/zero-overhead.ts';
 import type { RunSummary } from '../../../sim/record/summary.ts';
-import { TraceBuilder } from '../../../traces/native/build.ts';
+import { TraceBuilder } from '../../../traces/native/trace-builder.ts';
 import { parseConfig } from '../../../util/config/config.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 import { refuses } from '../../traces/scratch.ts';

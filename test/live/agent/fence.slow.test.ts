@@ -14,8 +14,8 @@ import { restoreGroupFromStore } from '../../../live/agent/raft/restore-from-sto
 import { HostStoreSaver } from '../../../live/agent/saving/host-saver.ts';
 import type { SavableReplica } from '../../../live/agent/saving/kernel-saver.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
-import { fileBlobsOf } from '../../../live/protocol/log/delta.ts';
 import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
+import { fileBlobsOf } from '../../../live/protocol/log/state-delta.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { ShakyStore } from '../stores/shaky-store.ts';

@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { UndoCommandResult } from '../../../live/agent/supervisor/events.ts';
-import type { VariableSaver } from '../../../live/agent/supervisor/tasks.ts';
+import type { VariableSaver } from '../../../live/agent/supervisor/perform-task.ts';
 import { runUndoCommand } from '../../../live/agent/undo/commands.ts';
 import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
 

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import type { RaftMessage } from '../../../core/raft/index.ts';
 import { type BlobLimits, ReplicatedBlobStore } from '../../../live/agent/blobs/blobs.ts';
 import type { ForwardedEntriesReply } from '../../../live/agent/interfaces.ts';
-import { LinkFaultInjector } from '../../../live/agent/links/faults.ts';
+import { LinkFaultInjector } from '../../../live/agent/links/fault-injector.ts';
 import { PeerLinks } from '../../../live/agent/links/peers.ts';
 import { AllowList, allowKey, loadOrCreateKeyPair } from '../../../live/protocol/keys/keys.ts';
 import type { LogEntry } from '../../../live/protocol/log/entries.ts';

@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { OutputBufferLimits } from '../../../live/agent/kernel/limits.ts';
 import { KernelOutputBuffer } from '../../../live/agent/kernel/output-buffer.ts';
-import { LinkFaultInjector } from '../../../live/agent/links/faults.ts';
+import { LinkFaultInjector } from '../../../live/agent/links/fault-injector.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { OutputWindow } from '../../../live/agent/links/output-window.ts';
 import { OutputForwarder } from '../../../live/agent/replica/output-forwarder.ts';

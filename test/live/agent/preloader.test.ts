@@ -3,7 +3,7 @@ import pino from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { ImportPreloader } from '../../../live/agent/undo/preloader.ts';
+import { ImportPreloader } from '../../../live/agent/undo/import-preloader.ts';
 import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
 
 const MB = 500;

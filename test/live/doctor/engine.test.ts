@@ -2,7 +2,7 @@ import { chmodSync } from 'node:fs';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
-import { isOlderVersion } from '../../../live/doctor/checks/engine.ts';
+import { isOlderVersion } from '../../../live/doctor/checks/container-engine.ts';
 import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { type Answers, FakeEngine, HEALTHY, logPiece } from './fake-engine.ts';

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { DiscoveredGpu } from '../../../live/agent/gpu/discovery.ts';
-import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../../live/agent/gpu/nvidia.ts';
-import { readMeasuredCosts, recordCosts } from '../../../live/doctor/gpu/costs.ts';
+import { DEFAULT_NVIDIA_QUERY_OPTIONS } from '../../../live/agent/gpu/nvidia-smi.ts';
 import { idleGpus, waitUntilUserNeedsGpus } from '../../../live/doctor/gpu/idle-gpus.ts';
+import { readMeasuredCosts, recordCosts } from '../../../live/doctor/gpu/measured-costs.ts';
 import { createRedactor } from '../../../live/doctor/gpu/report.ts';
 import type { SystemStatus } from '../../../live/protocol/api/admin-types.ts';
 

@@ -9,8 +9,8 @@ import { GatewayVoter } from '../../../live/agent/links/gateway-voter.ts';
 import {
   LeaderElection,
   type LeadershipGrant,
-} from '../../../live/gateway/leadership/leadership.ts';
-import { VoterPromiseTracker } from '../../../live/gateway/leadership/voters.ts';
+} from '../../../live/gateway/leadership/leader-election.ts';
+import { VoterPromiseTracker } from '../../../live/gateway/leadership/voter-promises.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { retryWhilePortTaken } from '../../../live/gateway/restarting-gateway.ts';
 import { keyProof } from '../../../live/protocol/keys/key-proof.ts';

@@ -74,7 +74,7 @@ test('each limit is read by some part of the system', () => {
 test("neither the scheduler nor the live system reads what is called a simulator's option", () => {
   const read = sources()
     // A gateway switches reclamation off.
-    .filter(({ path }) => /^(core|live)\//.test(path) && !path.endsWith('/reclamation.ts'))
+    .filter(({ path }) => /^(core|live)\//.test(path) && !path.endsWith('/idle-timeout.ts'))
     .flatMap(({ text }) => text.match(/\bconfig\.\w+|\{[^{}]*\}(?= =\s+[\w.#]*config;)/g) ?? [])
     .flatMap((use) => use.split(/\W+/));
   assert.ok(read.includes('storeWriteMbPerS'));

@@ -15,7 +15,7 @@ import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosCommandRunner } from '../../../live/gateway/workloads/command-runner.ts';
 import { WORKLOAD_LIMITS, type WorkloadLimits } from '../../../live/gateway/workloads/limits.ts';
-import { TraceCatalog } from '../../../live/gateway/workloads/traces.ts';
+import { TraceCatalog } from '../../../live/gateway/workloads/trace-catalog.ts';
 import { WorkloadControl } from '../../../live/gateway/workloads/workloads.ts';
 import type { ReplayProgressReport } from '../../../live/protocol/api/workload-types.ts';
 import { PROGRAM_WORDS } from '../../cli/live/run-nbos.ts';

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert';
 import { applyHostsFlag } from '../../../cli/live/install/additional-hosts.ts';
 import { resolveHostSettings, settingsToArguments } from '../../../cli/live/setting-flags.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
-import { newSiteFile } from '../../../live/launch/install/layout.ts';
+import { newSiteFile } from '../../../live/launch/install/installed-paths.ts';
 import {
   endpointAfterInvitation,
   runsPlainKernelsLocally,

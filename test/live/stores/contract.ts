@@ -6,7 +6,7 @@ import {
   contentOfBytes,
   STORE_CHUNK_BYTES,
   withChecksumGuard,
-} from '../../../live/stores/checked-content.ts';
+} from '../../../live/stores/checksummed-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { OwnershipClaims } from '../../../live/stores/ownership-claims.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';

@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOfBytes } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checksummed-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../support/skip.ts';

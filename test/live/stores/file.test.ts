@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOfBytes, contentOfFile } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes, contentOfFile } from '../../../live/stores/checksummed-content.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';

@@ -2,7 +2,7 @@ import { Redis } from 'ioredis';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { STORE_CHECK } from '../../../live/doctor/checks/store.ts';
-import { contentOfBytes } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checksummed-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { testWithPart } from '../../support/skip.ts';

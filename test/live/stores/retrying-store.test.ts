@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { contentOfBytes } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checksummed-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore, THREADED_HASH_MIN_BYTES } from '../../../live/stores/retrying-store.ts';
 import { rejects, storeContract } from './contract.ts';

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../core/errors.ts';
-import { contentOfBytes } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checksummed-content.ts';
 import { openStore, portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { S3Store } from '../../../live/stores/s3-store.ts';
 import { errorOf, eventually } from '../protocol/wire/eventually.ts';

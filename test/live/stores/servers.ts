@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
-import { contentOfBytes } from '../../../live/stores/checked-content.ts';
+import { contentOfBytes } from '../../../live/stores/checksummed-content.ts';
 import { openStore } from '../../../live/stores/open-store.ts';
 import { RetryingStore } from '../../../live/stores/retrying-store.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';

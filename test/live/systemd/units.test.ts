@@ -41,7 +41,7 @@ const MAX_HAND_OVER_MS = Number(/"handOverMs":.*"maximum":(\d+)/.exec(SCHEMA)![1
 
 for (const file of [
   'live/systemd/nbos-agent.service',
-  'live/launch/install/layout.ts',
+  'live/launch/install/installed-paths.ts',
   'compose.yaml',
   'live/swarm/stack.yaml',
 ])

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdirSync, realpathSync, symlinkSync, writeFileSync
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap-base-image.ts';
 import { buildDriver, missingMachine } from '../../gpu/pretend-machine.ts';
 import {
   copyImage,

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { shellEnvForJob } from '../../../cli/live/jobs/environment.ts';
+import { shellEnvForJob } from '../../../cli/live/jobs/job-kernelspec-and-env.ts';
 import { hostCpusAndMemory } from '../../../live/agent/gpu/host-ram-limit.ts';
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { testWithPart } from '../../support/skip.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { StartWorkloadRequest, Workload } from '../../../live/protocol/api/workload-types.ts';
-import { TraceBuilder } from '../../../traces/native/build.ts';
+import { TraceBuilder } from '../../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../../traces/native/writer.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingKernel } from './parts.ts';

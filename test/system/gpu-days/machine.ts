@@ -1,5 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccessControl, GpuConsumer } from '../../../live/agent/gpu/access.ts';
+import type {
+  GpuAccessControl,
+  GpuConsumer,
+} from '../../../live/agent/gpu/access-control-types.ts';
 import { BLOCK_MB, type Day, type MemoryStep } from './day.ts';
 
 export const CONTEXT_MB = 414;

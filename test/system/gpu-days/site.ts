@@ -9,7 +9,7 @@ import {
   UNALLOCATABLE_GPU_MB,
   withMarginMb,
 } from '../../../core/gpus/memory-booking.ts';
-import { gpuReportMatchesState } from '../../../core/gpus/processes.ts';
+import { gpuReportMatchesState } from '../../../core/gpus/process-tracking.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { sharedPolicy } from '../../../core/policies/shared.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';

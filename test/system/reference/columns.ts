@@ -1,4 +1,4 @@
-import { DELAY_REASONS, HOST_REFUSALS } from '../../../core/reasons.ts';
+import { DELAY_REASONS, HOST_REFUSALS } from '../../../core/delay-reasons.ts';
 import { REPORTS, type ReportName, unitOf } from '../../../core/record/columns.ts';
 import { code, joinEqualRows, page, table } from './markdown.ts';
 

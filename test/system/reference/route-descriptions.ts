@@ -3,7 +3,7 @@ import * as contents from '../../../live/gateway/contents/routes.ts';
 import { FORK_REQUEST_SCHEMA } from '../../../live/gateway/control/kernel-actions/notebook-requests.ts';
 import { LAB_PAGE_ROUTE_PATHS } from '../../../live/gateway/http/lab-paths.ts';
 import { HTTP_LIMITS } from '../../../live/gateway/http/limits.ts';
-import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/record.ts';
+import { JOB_REQUEST_SCHEMA } from '../../../live/gateway/jobs/job-record.ts';
 import { JOB_INPUT_BODY } from '../../../live/gateway/jobs/routes.ts';
 import * as admin from '../../../live/gateway/server/api/admin-routes.ts';
 import { CLASS_LIST_BODY } from '../../../live/gateway/server/api/class-list-route.ts';

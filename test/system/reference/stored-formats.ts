@@ -10,7 +10,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`trace.json`',
       'header of a [trace](trace-formats.md#the-native-format)',
     ],
-    'traces/native/columns.ts': ['`columns.bin`', 'binary copy of a trace'],
+    'traces/native/columns-file-format.ts': ['`columns.bin`', 'binary copy of a trace'],
     'traces/formats/recorded-cells.ts': [
       '`~/.nbos-cells/*.jsonl`',
       'logs of [the recorder](trace-formats.md#the-recorder)',
@@ -42,11 +42,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   Gateway: {
     'live/site/cluster-file.ts': ['`cluster.json`', 'hosts, ports and options'],
-    'live/doctor/gpu/costs.ts': [
+    'live/doctor/gpu/measured-costs.ts': [
       '`gpu-costs.json`',
       'times and speeds that the doctor has measured',
     ],
-    'live/gateway/users/users.ts': [
+    'live/gateway/users/user-tokens.ts': [
       '`keys/tokens.json`',
       'hashed tokens, provider account ids, removed users',
     ],
@@ -65,7 +65,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/rented-hosts.json`',
       'rented machines, and whether renting has stopped',
     ],
-    'live/gateway/control/hosts/drains.ts': [
+    'live/gateway/control/hosts/drained-hosts.ts': [
       '`gateway/drained-hosts.json`',
       'hosts out of service',
     ],
@@ -87,7 +87,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/secret-names.json`',
       'names of present and former secrets',
     ],
-    'live/gateway/jobs/record.ts': ['`gateway/jobs.json`', 'commands, states and results of jobs'],
+    'live/gateway/jobs/job-record.ts': [
+      '`gateway/jobs.json`',
+      'commands, states and results of jobs',
+    ],
     'live/gateway/contents/notebook-readers.ts': [
       '`gateway/notebook-readers/`',
       'fingerprints of the cells that each client has read',
@@ -111,8 +114,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/client/running-systems.ts': ['`PID.json`', 'how commands find a local system'],
   },
   'Hosts and store': {
-    'live/agent/host-files.ts': ['`agent.json`', 'addresses of this host and its peers'],
-    'live/agent/trial/verdicts.ts': ['`parking-trials.json`', 'whether parking works on this host'],
+    'live/agent/stored-agent-state.ts': ['`agent.json`', 'addresses of this host and its peers'],
+    'live/agent/trial/stored-verdicts.ts': [
+      '`parking-trials.json`',
+      'whether parking works on this host',
+    ],
     'cli/live/serve/joined-host.ts': [
       '`joined/joined.json`',
       'id, gateway and flags of an invited host',

@@ -31,7 +31,8 @@ const BELOW: Record<string, readonly string[]> = {
 };
 
 /** What files of data need of core: words, sizes, options and columns, but no decisions. */
-const CORE_FOR_TRACES = /^core\/(errors|text|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
+const CORE_FOR_TRACES =
+  /^core\/(errors|number-text|state\/resources|hash|config\/.*|record\/.*)\.ts$/;
 
 function folderOf(path: string): string {
   return path.split('/')[0]!;
@@ -187,7 +188,7 @@ const DIRECT: Record<string, RegExp> = {
   // Loaded on demand.
   'live/site/docker-options.ts': /\/containers\.ts$/,
   // Runs in a browser.
-  'web/output.tsx': /\/output-text\.ts$/,
+  'web/cell-output.tsx': /\/output-text\.ts$/,
 };
 
 test('outsiders use the gateway and the agent through their index.ts', () => {
@@ -230,7 +231,7 @@ const LIFECYCLE = 'live/gateway/control/kernels/lifecycle/';
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS = [
   /^core\/(backoff|kernels\/replica-count)\.ts$/,
-  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|silent-host-grace|state-loss-texts|process-pins|summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
+  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|silent-host-grace|state-loss-texts|process-pins|entry-and-cell-summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
   /^core\/state\/(adoption-capacity|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,
 ];
@@ -254,14 +255,14 @@ test('the state machine of a kernel does no I/O, and calls no other part of the 
 });
 
 /** These files fill in a kernel before any other part sees it. */
-const BUILDERS = /^live\/gateway\/control\/kernels\/(recovery-from-reports|table)\.ts$/;
+const BUILDERS = /^live\/gateway\/control\/kernels\/(recovery-from-reports|kernel-table)\.ts$/;
 
 /** Who may write each group of a kernel's fields. The runner passes `mutable` to the state machine. */
 const WRITERS: Record<string, string> = {
   '.mutable,': 'kernel-actions/lifecycle-runner.ts',
   '.mutable.cellQueue': 'cells/',
   '.mutable.clients': 'delivery/',
-  '.mutable.routing': 'kernel-actions/router.ts',
+  '.mutable.routing': 'kernel-actions/message-router.ts',
   '.mutable.activity': 'kernel-actions/',
 };
 

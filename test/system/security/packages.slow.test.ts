@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert';
 import { KernelFactory } from '../../../live/agent/kernel/kernel-factory.ts';
 import type { PrewarmedProcess, PrewarmOptions } from '../../../live/agent/kernel/runtime.ts';
 import { PrewarmedProcessPool } from '../../../live/agent/prewarm-pool.ts';
-import { FIRST_ADMIN_NAME } from '../../../live/gateway/users/users.ts';
+import { FIRST_ADMIN_NAME } from '../../../live/gateway/users/user-tokens.ts';
 import type { KernelMeta } from '../../../live/protocol/log/entries.ts';
 import { PREWARM_PYTHON_HASH_SEED } from '../../../live/protocol/log/entries.ts';
 import {

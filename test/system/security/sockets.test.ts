@@ -5,11 +5,11 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Publisher } from 'zeromq';
-import { ZmqKernelClient } from '../../../live/agent/kernel/connection/client.ts';
 import {
   kernelWritableFolder,
   writeConnectionFile,
 } from '../../../live/agent/kernel/connection/connection-file.ts';
+import { ZmqKernelClient } from '../../../live/agent/kernel/connection/zmq-kernel-client.ts';
 import { KERNEL_LIMITS } from '../../../live/agent/kernel/limits.ts';
 import { buildMessage, newHeader } from '../../../live/protocol/jupyter/headers.ts';
 import { zmqFrames } from '../../../live/protocol/jupyter/zmq-message.ts';

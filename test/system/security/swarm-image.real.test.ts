@@ -8,7 +8,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/container-constants.ts';
 import { readLabInstallation } from '../../../live/gateway/server/lab/installation.ts';
-import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../live/launch/image/bootstrap-base-image.ts';
 import { LAB_PACKAGES } from '../../../live/launch/install/jupyterlab.ts';
 import { JUPYTERLAB_VENV_FOLDER } from '../../../live/site/jupyterlab-paths.ts';
 import { engineOf, MISSING, stopEngine } from '../../live/agent/container/container-kit.ts';

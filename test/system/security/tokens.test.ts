@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { openUserTokenStore, pathSecretOfToken } from '../../../live/gateway/users/users.ts';
+import { openUserTokenStore, pathSecretOfToken } from '../../../live/gateway/users/user-tokens.ts';
 import { fetched, type Served, served } from '../../live/gateway/server/http-server.ts';
 
 /** Somebody who has no token, or has found one where it was left. */

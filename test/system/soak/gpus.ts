@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import seedrandom from 'seedrandom';
-import { nvidiaGpus } from '../../../live/agent/gpu/nvidia.ts';
+import { nvidiaGpus } from '../../../live/agent/gpu/nvidia-smi.ts';
 import type { TokenRecord } from '../../../live/protocol/api/admin-types.ts';
 import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/protocol/exit-diagnosis.ts';
 import { missingMachine, onPretendMachine, setMachine } from '../../gpu/pretend-machine.ts';

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pluralize } from '../../../core/text.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import type { TokenRecord } from '../../../live/protocol/api/admin-types.ts';
 import { percentile } from '../../bench/live-peers.ts';
 import { missingMachine, onPretendMachine, setMachine } from '../../gpu/pretend-machine.ts';

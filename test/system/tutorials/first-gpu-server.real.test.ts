@@ -5,8 +5,8 @@
 import { realpathSync } from 'node:fs';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { pluralize } from '../../../core/text.ts';
-import type { GpuTrialEvidence } from '../../../live/doctor/gpu/evidence.ts';
+import { pluralize } from '../../../core/number-text.ts';
+import type { GpuTrialEvidence } from '../../../live/doctor/gpu/trial-transcript.ts';
 import { CUDA } from '../../gpu/pretend-machine.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingServer, Server } from '../install/server.ts';

@@ -1,7 +1,7 @@
 import { MAX_GPU_MEMORY_MB } from '../../native/gpu-memory.ts';
 import type { NameInterner } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
-import { MAX_GPUS } from '../fields.ts';
+import { MAX_GPUS } from '../gpu-and-time-fields.ts';
 import { type ColumnWithUnit, JOB_FIELDS, type JobField } from './columns.ts';
 import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './time-column-parser.ts';

@@ -4,6 +4,12 @@ import type { TraceFormat } from '../import-options.ts';
 import type { ImportContext, Importer, ImportResult } from '../importer.ts';
 import { type ColumnMapping, checkColumns, findColumns, parseColumns } from './columns.ts';
 import { convertJobTimesToMs } from './convert-times.ts';
+import {
+  buildSessions,
+  isGroupedBySession,
+  SESSION_RULE_DESCRIPTIONS,
+  type SessionGroupingRule,
+} from './group-into-sessions.ts';
 import { guessColumns } from './guess-columns.ts';
 import {
   findHeaderForFormat,
@@ -15,12 +21,6 @@ import {
 import type { JobRows } from './job-rows.ts';
 import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known-formats.ts';
 import { readJobs } from './read.ts';
-import {
-  buildSessions,
-  isGroupedBySession,
-  SESSION_RULE_DESCRIPTIONS,
-  type SessionGroupingRule,
-} from './sessions.ts';
 
 const MINUTE_MS = 60_000;
 

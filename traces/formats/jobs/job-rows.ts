@@ -1,6 +1,6 @@
 import { growableFloat64, growableUint32 } from '../../../util/growable-array.ts';
-import type { DictionaryColumn } from '../../native/build.ts';
 import { NameInterner, ResourceInterner } from '../../native/interning.ts';
+import type { DictionaryColumn } from '../../native/trace-builder.ts';
 
 /**
  * A text column of a job table, such as user names. Stores each distinct name once, and for each

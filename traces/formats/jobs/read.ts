@@ -5,7 +5,7 @@ import { findColumnIndex, type Header } from '../../tables/header.ts';
 import { RowError, RowErrorList } from '../../tables/row-errors.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
 import { ambiguousDateParts, type DateOrder, mayBeRepeatedHour } from '../../tables/times.ts';
-import { gpuMillisOf, MAX_GPUS, MS_PER_S, warnOfGuessedEncoding } from '../fields.ts';
+import { gpuMillisOf, MAX_GPUS, MS_PER_S, warnOfGuessedEncoding } from '../gpu-and-time-fields.ts';
 import { GpusPerResourceUnit } from '../gpu-resources.ts';
 import type { ImportContext } from '../importer.ts';
 import type { FieldColumns, JobField } from './columns.ts';

@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
+import { pluralize } from '../../../core/number-text.ts';
 import { defaultResourcesForGpus } from '../../../core/state/resources.ts';
-import { pluralize } from '../../../core/text.ts';
-import { TraceBuilder } from '../../native/build.ts';
+import { TraceBuilder } from '../../native/trace-builder.ts';
 import { RowError } from '../../tables/row-errors.ts';
 import type { ImportContext, Importer, ImportResult } from '../importer.ts';
 import { findNotebooks } from './folder.ts';

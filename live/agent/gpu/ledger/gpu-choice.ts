@@ -2,7 +2,7 @@ import {
   computeEvictionCosts,
   EVICTION_COST,
   type EvictionMethod,
-} from '../../../../core/allocation/evict.ts';
+} from '../../../../core/allocation/eviction-methods.ts';
 import type { GpuProcess } from '../../../../core/state/gpu.ts';
 import type {
   GpuLeaseRecord,
@@ -10,7 +10,7 @@ import type {
   GpuLedgerSettings,
   GpuProcessRecord,
   GpuRequirements,
-} from './records.ts';
+} from './lease-and-usage-records.ts';
 
 /** The parts of `HostGpuLedger` that are needed to choose a cell's GPUs. */
 export interface GpuChooserLedgerView {

@@ -2,7 +2,7 @@ import {
   type EvictionMethod,
   evictionMethod,
   parkedProcessesToEnd,
-} from '../../../../core/allocation/evict.ts';
+} from '../../../../core/allocation/eviction-methods.ts';
 import {
   type HandoverHostView,
   type HandoverPlan,
@@ -26,7 +26,7 @@ import type {
   GpuProcessUpdate,
   GpuRequirements,
   KernelGpuUsage,
-} from './records.ts';
+} from './lease-and-usage-records.ts';
 import { GpuReleaseRequests } from './release-requests.ts';
 
 /** GPU memory stays reserved for a cell for this long after the cell last asked for its lease. */

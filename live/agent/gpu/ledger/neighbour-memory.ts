@@ -4,7 +4,7 @@ import { isShareable } from '../../../../core/state/gpu.ts';
 import type { NeighbourGpuMemory } from '../../kernel/memory-requests/request.ts';
 import type { GpuMemoryMeter } from './gpu-meter.ts';
 import type { HostGpuLedger } from './host-gpus.ts';
-import type { KernelGpuUsage, NeighbourMemoryView } from './records.ts';
+import type { KernelGpuUsage, NeighbourMemoryView } from './lease-and-usage-records.ts';
 
 const NONE: NeighbourGpuMemory = { idleMb: 0, busyMb: 0 };
 const POLL_MS = 100;

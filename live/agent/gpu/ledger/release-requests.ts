@@ -1,6 +1,6 @@
 import type { HandoverPlan } from '../../../../core/allocation/handover.ts';
 import type { GpuHandoverReport } from '../../../../core/state/idle-gpu-state.ts';
-import type { KernelGpuUsage } from './records.ts';
+import type { KernelGpuUsage } from './lease-and-usage-records.ts';
 
 /** How a process is asked to give way. `trim` empties its cache. */
 export type GpuReleaseAction = 'trim' | 'park' | 'restart';

@@ -1,7 +1,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { homedir, platform } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
-import type { PythonInterpreter, WorkspaceVenvs } from './python.ts';
+import type { PythonInterpreter, WorkspaceVenvs } from './find-python.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 

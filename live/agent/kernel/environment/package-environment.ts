@@ -15,7 +15,7 @@ import { basename, dirname, join, sep } from 'node:path';
 import { shellQuote } from '../../../../core/config/shell-quote.ts';
 import { writeFileAtomically } from '../../../../util/files/atomic-write.ts';
 import type { UserDirectories } from '../user-folders.ts';
-import { inheritedEnvironment, type PackageEnvironment } from './environment.ts';
+import { inheritedEnvironment, type PackageEnvironment } from './env-vars.ts';
 import {
   PIP_LOCK_MODULE,
   PIP_LOCK_PTH_LINE,

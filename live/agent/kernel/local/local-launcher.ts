@@ -1,6 +1,6 @@
 import { NbosError } from '../../../../core/errors.ts';
 import { canRestoreCpuPriority } from '../cpu-priority.ts';
-import { buildKernelLaunch, type HostLaunchSettings } from '../environment/launch.ts';
+import { buildKernelLaunch, type HostLaunchSettings } from '../environment/build-kernel-launch.ts';
 import type { KernelLauncher } from '../launcher.ts';
 import { killOrphanedKernels } from './orphaned-kernels.ts';
 import { LocalKernelProcess } from './os-process.ts';

@@ -1,5 +1,5 @@
 import type { MemoryAvailability } from '../../../protocol/wire/host-ram-reserve.ts';
-import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-load.ts';
+import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-resource-usage.ts';
 import type { ProcessTree } from '../tree/process-tree.ts';
 import { residentMb } from '../tree/resident-memory.ts';
 import type { CgroupControllers, CgroupCounters } from './cgroup-controllers.ts';

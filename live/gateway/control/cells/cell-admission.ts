@@ -31,13 +31,13 @@ import {
   schedulingHintsOf,
   stopsOnError,
 } from '../kernels/execute-request.ts';
-import type { SchedulingHints } from '../kernels/hints.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { SchedulingHints } from '../kernels/scheduling-hints.ts';
 import type { AttachedClient } from '../kernels/service-interface.ts';
 import { withdrawGpuRequest } from './between-cell-gpus.ts';
 import type { CellEffectRunner } from './cell-effect-runner.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
-import type { RefusedCellResponder } from './refusals.ts';
+import type { RefusedCellResponder } from './refused-cell-replies.ts';
 import { answerDuplicateRequest } from './replies.ts';
 import { undoByOtherClientNotes } from './undo-notes.ts';
 

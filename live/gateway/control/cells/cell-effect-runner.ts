@@ -1,5 +1,5 @@
+import { DELAY_REASONS } from '../../../../core/delay-reasons.ts';
 import type { AbortExecution, ExecuteCell, ReplyToCell } from '../../../../core/effects.ts';
-import { DELAY_REASONS } from '../../../../core/reasons.ts';
 import { hasRoomToAdopt } from '../../../../core/state/adoption-capacity.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
 import type { CellOrJobOutcome } from '../../../../core/status/outcome.ts';
@@ -18,7 +18,7 @@ import type { MessageDelivery } from '../delivery/delivery.ts';
 import { recordIfReplyMissed } from '../delivery/reattach.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
-import type { ProvisioningController } from '../hosts/provisioning.ts';
+import type { ProvisioningController } from '../hosts/provisioning-controller.ts';
 import { couldContinueElsewhere } from '../hosts/silent-hosts.ts';
 import {
   currentCellResources,
@@ -31,9 +31,17 @@ import {
 import { cellKey } from '../kernels/cell-queue.ts';
 import { fairShareFieldsOf, notebookToRestoreFrom } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { mustKeepProcess } from '../kernels/lifecycle/verification.ts';
+import { mustKeepProcess } from '../kernels/lifecycle/saved-state-verification.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
+import {
+  abortEntryOf,
+  type CellEffect,
+  type CellEvent,
+  INTERRUPT_QUEUE_EFFECT,
+  stepCell,
+} from './cell-state-machine.ts';
 import type { GpuRequestLimits } from './gpu-request-limits.ts';
+import { GpuSharingTerms } from './gpu-sharing-terms.ts';
 import { CellGpuTypeSelector } from './gpu-type.ts';
 import type { InputPromptTracker } from './input-prompts.ts';
 import type { LogProposalQueue } from './log-proposal-queue.ts';
@@ -43,15 +51,7 @@ import { cacheAnsweredCell, sendReply } from './replies.ts';
 import type { SaveBeforeMove } from './save-before-move.ts';
 import { isSuspended, schedulerExecutionOf, submittedAtOf } from './scheduler-queries.ts';
 import { sharedGpuClaimFor } from './shared-gpu-claim.ts';
-import { GpuSharingTerms } from './sharing-terms.ts';
 import { stateLossesAtStart } from './state-loss.ts';
-import {
-  abortEntryOf,
-  type CellEffect,
-  type CellEvent,
-  INTERRUPT_QUEUE_EFFECT,
-  stepCell,
-} from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { UnsavedResultStore } from './unsaved-results.ts';
 import type { WaitNotices } from './wait-notices.ts';

@@ -1,16 +1,16 @@
 import { NbosError } from '../../../../core/errors.ts';
+import { gpusText } from '../../../../core/number-text.ts';
 import {
   combineGpuTypes,
   gpuBitsMatchingType,
   gpuTypeText,
   hasGpuType,
 } from '../../../../core/state/gpu-type-matching.ts';
-import { gpusText } from '../../../../core/text.ts';
 import { defaultCellResources, type KernelMeta } from '../../../protocol/log/entries.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
 import { gpuListOf, gpuListText, type HostGpuSpecs, isGpuTypeLabel } from '../hosts/host-type.ts';
-import type { ProvisioningController } from '../hosts/provisioning.ts';
+import type { ProvisioningController } from '../hosts/provisioning-controller.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import { cellSourceOf, schedulingHintsOf } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

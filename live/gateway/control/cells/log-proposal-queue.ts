@@ -1,7 +1,7 @@
 import { backoffMs } from '../../../../core/backoff.ts';
 import { NbosError } from '../../../../core/errors.ts';
 import type { LogEntry } from '../../../protocol/log/entries.ts';
-import { ConditionWaiters } from '../../waiters.ts';
+import { ConditionWaiters } from '../../condition-waiters.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';

@@ -10,10 +10,10 @@ import { type GatewayCell, isUnstarted, newCell } from '../kernels/cell.ts';
 import { cellKey } from '../kernels/cell-queue.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { CellEffectRunner } from './cell-effect-runner.ts';
+import { abortEntryOf, EARLIER_CELL_FAILED_EVENT } from './cell-state-machine.ts';
 import type { LogProposalQueue } from './log-proposal-queue.ts';
 import { answerDuplicateRequest, markAnswered, sendReply } from './replies.ts';
 import { startedAtOf } from './scheduler-queries.ts';
-import { abortEntryOf, EARLIER_CELL_FAILED_EVENT } from './step.ts';
 
 export interface ReconcilerOptions extends PickDependencies<'loop' | 'links' | 'log' | 'isHeard'> {
   cells: CellEffectRunner;

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
-import type { UserResourceUsage } from '../../../protocol/wire/user-load.ts';
+import type { UserResourceUsage } from '../../../protocol/wire/user-resource-usage.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { requestHeaderOf } from '../kernels/cell.ts';

@@ -2,7 +2,7 @@ import { mayProvision } from '../../../../core/hosts/provisioning.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import type { DrainedHosts } from './drains.ts';
+import type { DrainedHosts } from './drained-hosts.ts';
 import type { LiveHost } from './host-registry.ts';
 
 export interface ExpiringHostOptions

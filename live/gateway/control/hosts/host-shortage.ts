@@ -1,5 +1,5 @@
+import { pluralize } from '../../../../core/number-text.ts';
 import type { SchedulerState } from '../../../../core/state/state.ts';
-import { pluralize } from '../../../../core/text.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { mayHaveSeveralVoters } from '../kernels/lifecycle/replica-count.ts';
 import type { HostRegistry } from './host-registry.ts';

@@ -1,4 +1,4 @@
-import { gpuReportMatchesState } from '../../../../core/gpus/processes.ts';
+import { gpuReportMatchesState } from '../../../../core/gpus/process-tracking.ts';
 import type { ReplicaHeartbeat } from '../../../protocol/wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { SchedulerLoop } from '../scheduler-loop.ts';

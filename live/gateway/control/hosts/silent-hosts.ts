@@ -1,4 +1,4 @@
-import { pluralize } from '../../../../core/text.ts';
+import { pluralize } from '../../../../core/number-text.ts';
 import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { GatewayCell } from '../kernels/cell.ts';

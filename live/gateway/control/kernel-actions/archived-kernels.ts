@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
-import { pickUndoHistorySizeReport } from '../../../protocol/log/summaries.ts';
+import { pickUndoHistorySizeReport } from '../../../protocol/log/entry-and-cell-summaries.ts';
 import type { KernelReport, StoredKernelSummary } from '../../../protocol/wire/messages.ts';
 import { type StateFile, stateFile } from '../../state-file.ts';
 import type { PickDependencies } from '../dependencies.ts';

@@ -26,9 +26,9 @@ import { statusMessage } from '../delivery/jupyter-replies.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
 import { hostShortageText } from '../hosts/host-shortage.ts';
-import type { ProvisioningController } from '../hosts/provisioning.ts';
+import type { ProvisioningController } from '../hosts/provisioning-controller.ts';
 import { cellsOutliveClient, shutdownLossText } from '../kernels/detached-cells.ts';
-import { specForImage, withUserKernelSpecs } from '../kernels/environments.ts';
+import { specForImage, withUserKernelSpecs } from '../kernels/environment-kernelspecs.ts';
 import { resourcesOfGpus } from '../kernels/execute-request.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
@@ -67,7 +67,7 @@ import { guessedFolderText } from '../kernels/working-directory.ts';
 import type { QuotaEnforcer } from '../quotas.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
-import type { KernelMessageRouter } from './router.ts';
+import type { KernelMessageRouter } from './message-router.ts';
 import {
   gatewayEndedError,
   kernelShutDownError,

@@ -6,9 +6,9 @@ import { isKernelMeta } from '../../../protocol/log/entry-validation.ts';
 import type { KernelReport, StoredKernelSummary } from '../../../protocol/wire/messages.ts';
 import { type StateFile, stateFile } from '../../state-file.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { KernelTable } from '../kernels/kernel-table.ts';
 import { hasStateToKeep } from '../kernels/lifecycle/host-outage.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import type { KernelTable } from '../kernels/table.ts';
 
 const HOME = z.object({
   meta: z.custom<KernelMeta>(isKernelMeta),

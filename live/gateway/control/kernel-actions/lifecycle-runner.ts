@@ -10,7 +10,7 @@ import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
 import type { PrewarmPools } from '../hosts/prewarm-pools.ts';
-import type { ProvisioningController } from '../hosts/provisioning.ts';
+import type { ProvisioningController } from '../hosts/provisioning-controller.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type {
@@ -18,12 +18,12 @@ import type {
   LifecycleEffectResult,
   LifecycleEvent,
 } from '../kernels/lifecycle/events.ts';
-import { whyNotHibernate } from '../kernels/lifecycle/predicates.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
 import { memoryPressureEvents } from './memory-relief.ts';
-import type { KernelMessageRouter } from './router.ts';
+import type { KernelMessageRouter } from './message-router.ts';
 
 const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';
 

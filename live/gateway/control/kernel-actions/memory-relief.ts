@@ -11,11 +11,11 @@ import {
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { LifecycleView } from '../kernels/lifecycle/context.ts';
 import type { LifecycleEvent } from '../kernels/lifecycle/events.ts';
+import { cannotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import {
   hibernatesOnMemoryPressure,
   STANDBYS_ONLY_KEEP_LEVEL,
 } from '../kernels/lifecycle/hibernation-decision.ts';
-import { cannotHibernate } from '../kernels/lifecycle/predicates.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 
 /** How long after a process has ended its host's heartbeats may still show its memory as used. */

@@ -31,7 +31,7 @@ import type { PickDependencies } from '../dependencies.ts';
 import { currentCellResources } from '../kernels/cell.ts';
 import { GPU_TYPE_SCHEMA, resourcesOfGpus } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { whyNotHibernate } from '../kernels/lifecycle/predicates.ts';
+import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { shutdownStateOf } from '../kernels/retained-kernels.ts';
 import type { AttachedClient } from '../kernels/service-interface.ts';
 import type { QuotaEnforcer } from '../quotas.ts';

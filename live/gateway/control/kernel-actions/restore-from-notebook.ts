@@ -3,9 +3,9 @@ import { dirname, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob, StateUnit } from '../../../protocol/log/entries.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { KernelTable } from '../kernels/kernel-table.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import { isSavingAfterShutdown } from '../kernels/retained-kernels.ts';
-import type { KernelTable } from '../kernels/table.ts';
 import { copyVariables, type ForkDependencies } from './forks.ts';
 
 /**

@@ -7,12 +7,12 @@ import type {
   StoredKernelSummary,
   UnfinishedCellSummary,
 } from '../../../protocol/wire/messages.ts';
-import { ConditionWaiters } from '../../waiters.ts';
+import { ConditionWaiters } from '../../condition-waiters.ts';
 import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
+import { EARLIER_CELL_FAILED_EVENT } from '../cells/cell-state-machine.ts';
 import { type CellLogReconciler, finishedCellFromReport } from '../cells/log-reconciler.ts';
 import { markAnswered } from '../cells/replies.ts';
 import { startedAtOf, submittedAtOf } from '../cells/scheduler-queries.ts';
-import { EARLIER_CELL_FAILED_EVENT } from '../cells/step.ts';
 import type { UnsavedResultStore } from '../cells/unsaved-results.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { parseVersionedJson } from '../../../../util/files/format-version.ts';
 import { writeFileAtomicallySync } from '../../../../util/files/output.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './kernel-table.ts';
 
 /** Most ids of deleted kernels that are loaded from the file `removed-kernels` at startup. */
 const MAX_KEPT = 10_000;

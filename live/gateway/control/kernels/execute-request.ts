@@ -14,7 +14,7 @@ import {
   restoreArgumentsOf,
 } from '../../../protocol/log/history-command.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
-import { parseSchedulingHints, type SchedulingHints } from './hints.ts';
+import { parseSchedulingHints, type SchedulingHints } from './scheduling-hints.ts';
 
 /** The fields of an execute_request's content that the gateway reads. */
 

@@ -1,5 +1,5 @@
+import { pickUndoHistorySizeReport } from '../../../protocol/log/entry-and-cell-summaries.ts';
 import { isErrorReply } from '../../../protocol/log/stop-on-error.ts';
-import { pickUndoHistorySizeReport } from '../../../protocol/log/summaries.ts';
 import type {
   EndedCellSummary,
   KernelReport,

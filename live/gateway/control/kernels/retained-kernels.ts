@@ -2,9 +2,9 @@ import { isFromGuestClient } from '../../../protocol/jupyter/guest-client.ts';
 import type { KernelMeta, ShutdownStateRef } from '../../../protocol/log/entries.ts';
 import type { NotebookIdentity } from '../../../protocol/notebook/notebook-identity.ts';
 import type { LiveKernel } from './kernel.ts';
-import { cannotHibernate } from './lifecycle/predicates.ts';
+import type { KernelTable } from './kernel-table.ts';
+import { cannotHibernate } from './lifecycle/hibernation-checks.ts';
 import { isSameNotebook } from './notebook-locator.ts';
-import type { KernelTable } from './table.ts';
 
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts

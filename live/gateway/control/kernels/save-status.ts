@@ -1,6 +1,6 @@
 import type { StoreSaveStatus } from '../../../protocol/api/admin-types.ts';
 import type { LiveKernel } from './kernel.ts';
-import type { KernelTable } from './table.ts';
+import type { KernelTable } from './kernel-table.ts';
 
 /** The kernel's save status in the store, as its Raft leader reports it; {} if there is none. */
 export function saveStatusOf(kernel: LiveKernel): { store?: StoreSaveStatus } {

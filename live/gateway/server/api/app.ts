@@ -33,9 +33,9 @@ import {
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
 import type { JobControl } from '../../jobs/job-control.ts';
 import { jobRoutes } from '../../jobs/routes.ts';
-import type { LeaderElection } from '../../leadership/leadership.ts';
+import type { LeaderElection } from '../../leadership/leader-election.ts';
 import type { WorkspaceSettings } from '../../users/folders.ts';
-import type { UserTokenStore } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/user-tokens.ts';
 import { workloadRoutes } from '../../workloads/routes.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
 import type { AppServer } from '../apps/app-server.ts';

@@ -6,8 +6,8 @@ import {
   type KernelModel,
   type KernelService,
 } from '../../control/kernels/service-interface.ts';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { type ApiContext, HttpError, noSuchKernelError, type Route } from '../../http/responses.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../../users/folders.ts';
 import {

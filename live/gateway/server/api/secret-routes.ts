@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import type { UserSecretStore } from '../../grants/secrets.ts';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { HttpError, type Route } from '../../http/responses.ts';
 
 export const SET_SECRET_BODY = z.strictObject({ value: z.string() });

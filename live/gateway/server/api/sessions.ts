@@ -8,7 +8,7 @@ import {
   type KernelService,
   type SessionFields,
 } from '../../control/kernels/service-interface.ts';
-import { readJsonBody } from '../../http/bodies.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type { User } from '../../users/known-users.ts';
 import { clientDisconnectSignal, createKernelOrAbort } from './client-disconnect.ts';

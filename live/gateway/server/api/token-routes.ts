@@ -2,8 +2,8 @@ import { z } from 'zod';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import type { UnixAccounts } from '../../grants/accounts.ts';
 import type { RequestAuthenticator } from '../../http/authenticator.ts';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import {
   type RemoveUserDependencies,
@@ -11,7 +11,7 @@ import {
   releaseUserName,
   removeUser,
 } from '../../users/remove-user.ts';
-import { isExternallyAuthenticated } from '../../users/users.ts';
+import { isExternallyAuthenticated } from '../../users/user-tokens.ts';
 import { classListRoute } from './class-list-route.ts';
 
 const TOKEN = z.strictObject({

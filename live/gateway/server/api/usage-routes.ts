@@ -2,10 +2,10 @@ import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
 import { mapQuotaKinds } from '../../../protocol/api/quotas.ts';
 import type { AdminService } from '../../admin.ts';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import type { Route } from '../../http/responses.ts';
-import type { UserTokenStore } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/user-tokens.ts';
 
 const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE_QUOTA_BODY = z.strictObject({

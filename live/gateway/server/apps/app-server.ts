@@ -11,7 +11,7 @@ import {
   pageHtml,
 } from '../../http/plain-page.ts';
 import { HttpError, toHttpError, unavailableError } from '../../http/responses.ts';
-import type { AuthResult, UserTokenStore } from '../../users/users.ts';
+import type { AuthResult, UserTokenStore } from '../../users/user-tokens.ts';
 import {
   appAndGatewayUrlsFor,
   appPortOf,

@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import type { AuthResult, UserTokenStore } from '../../users/users.ts';
+import type { AuthResult, UserTokenStore } from '../../users/user-tokens.ts';
 
 export const TICKET_LIFETIME_MS = 60_000;
 /** Beyond this many tickets or visits, a user's oldest ends. */

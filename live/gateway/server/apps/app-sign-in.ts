@@ -5,7 +5,7 @@ import {
   type RequestAuthenticator,
 } from '../../http/authenticator.ts';
 import { HttpError } from '../../http/responses.ts';
-import type { AuthResult } from '../../users/users.ts';
+import type { AuthResult } from '../../users/user-tokens.ts';
 import { type AppSessions, digestOf, newSecret, TICKET_LIFETIME_MS } from './app-sessions.ts';
 import type { ProxyEndpoints } from './headers.ts';
 import { type ProxyTarget, parseProxyTarget } from './proxy-target.ts';

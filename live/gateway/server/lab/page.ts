@@ -4,7 +4,7 @@ import type { UserFileAccess } from '../../contents/user-files.ts';
 import { isBrowserNavigation } from '../../http/authenticator.ts';
 import { LAB_PAGE_PATTERN, LAB_PAGE_ROUTE_PATHS } from '../../http/lab-paths.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import { FIRST_ADMIN_NAME } from '../../users/users.ts';
+import { FIRST_ADMIN_NAME } from '../../users/user-tokens.ts';
 import { errorPage, signOutPage } from '../openid/pages.ts';
 import { EXTENSION_NAME, loadNbosExtension } from './nbos-extension.ts';
 import type { ServedJupyterLab } from './served-jupyterlab.ts';

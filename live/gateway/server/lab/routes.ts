@@ -1,6 +1,6 @@
 import { z } from 'zod';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import { assetRoutes } from './assets.ts';
 import { type LabPageDependencies, labPageRoutes } from './page.ts';

@@ -2,8 +2,8 @@ import type { WebSocket } from 'ws';
 import { z } from 'zod';
 import { MAX_JOB_INPUT_BYTES, type TerminalSize } from '../../../protocol/api/job-types.ts';
 import { withSenderPrefix } from '../../../protocol/jupyter/user-notes.ts';
+import { TERMINAL_SIZE_SCHEMA } from '../../jobs/job-record.ts';
 import type { JobRunner } from '../../jobs/job-runner.ts';
-import { TERMINAL_SIZE_SCHEMA } from '../../jobs/record.ts';
 
 /** How much of the job's log a page gets when it connects. */
 const REPLAY_BYTES = 262_144;

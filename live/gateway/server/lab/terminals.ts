@@ -1,11 +1,11 @@
 import { z } from 'zod';
 import { KeyedQueue } from '../../../../util/async/keyed-queue.ts';
-import { readJsonBody } from '../../http/bodies.ts';
 import type { HttpLimits } from '../../http/limits.ts';
+import { readJsonBody } from '../../http/request-bodies.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import type { JobControl } from '../../jobs/job-control.ts';
+import { JOB_REQUEST_SCHEMA } from '../../jobs/job-record.ts';
 import type { JobRunner } from '../../jobs/job-runner.ts';
-import { JOB_REQUEST_SCHEMA } from '../../jobs/record.ts';
 import type { User } from '../../users/known-users.ts';
 
 export const NEW_TERMINAL_BODY = z.object({

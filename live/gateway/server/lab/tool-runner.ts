@@ -5,8 +5,8 @@ import { FileRequestQueue } from '../../contents/request-queue.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError } from '../../http/responses.ts';
 import type { JobControl } from '../../jobs/job-control.ts';
+import { JOB_REQUEST_SCHEMA } from '../../jobs/job-record.ts';
 import type { JobRunner } from '../../jobs/job-runner.ts';
-import { JOB_REQUEST_SCHEMA } from '../../jobs/record.ts';
 import { errorPage } from '../openid/pages.ts';
 import type { ServedJupyterLab } from './served-jupyterlab.ts';
 

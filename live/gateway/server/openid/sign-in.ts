@@ -17,7 +17,7 @@ import {
   HttpError,
   type Route,
 } from '../../http/responses.ts';
-import type { UserTokenStore } from '../../users/users.ts';
+import type { UserTokenStore } from '../../users/user-tokens.ts';
 import { type LoginAttempt, OpenIdClient, type OpenIdSettings } from './client.ts';
 import { accountPage, openIdSignInPage, tokenPage } from './pages.ts';
 

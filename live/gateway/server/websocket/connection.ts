@@ -13,7 +13,7 @@ import type { InboundByteCounter } from '../../http/inbound-limiter.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import type { HttpMetrics } from '../../http/metrics.ts';
 import type { User } from '../../users/known-users.ts';
-import type { AuthResult } from '../../users/users.ts';
+import type { AuthResult } from '../../users/user-tokens.ts';
 import type { MessageFrameCodec } from './framing.ts';
 import { PingReceiptTracker } from './pings.ts';
 

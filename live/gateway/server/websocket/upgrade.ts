@@ -16,9 +16,9 @@ import {
   wrongHostError,
 } from '../../http/responses.ts';
 import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
-import type { LabNonKernelSockets } from '../lab/sockets.ts';
+import type { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import { ClientWebSocket } from './connection.ts';
-import { ClientWebSocketRegistry } from './connections.ts';
+import { ClientWebSocketRegistry } from './connection-registry.ts';
 import { framingFor } from './framing.ts';
 
 const CHANNELS_PATH = /^\/api\/kernels\/([^/]+)\/channels$/;

@@ -1,6 +1,6 @@
 """`%gpus` and `%%gpus`, as far as they concern the kernel.
 
-The gateway has read them before the cell got here (its `hints.ts`), because they decide
+The gateway has read them before the cell got here (`scheduling-hints.ts`), as they decide
 where and when it runs. What is left to do is to keep IPython from stumbling over them.
 """
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
-import { BOOTSTRAP_BASE_IMAGE } from '../../../../live/launch/image/bootstrap.ts';
+import { BOOTSTRAP_BASE_IMAGE } from '../../../../live/launch/image/bootstrap-base-image.ts';
 import { refuses, works } from '../../../cli/nbos.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { missingEngines, startEngines, type TestEngine, type TestEngines } from './engines.ts';

@@ -17,9 +17,9 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { GpuMemoryRequestSocket } from '../../../../live/agent/kernel/memory-requests/channel.ts';
 import { loadLibcudaStandIn } from '../../../../live/agent/kernel/memory-requests/libcuda-stand-in.ts';
 import type { GpuMemoryService } from '../../../../live/agent/kernel/memory-requests/request.ts';
+import { GpuMemoryRequestSocket } from '../../../../live/agent/kernel/memory-requests/request-socket.ts';
 import {
   MAX_UNTHROTTLED_PER_MINUTE,
   RequestThrottle,

@@ -4,7 +4,10 @@ import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
 import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
-import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import type {
+  GpuAccessControl,
+  GpuConsumer,
+} from '../../../../live/agent/gpu/access-control-types.ts';
 import {
   LINUX_MOUNT_POINTS,
   prepareDeviceDenial,

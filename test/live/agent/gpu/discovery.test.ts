@@ -13,7 +13,7 @@ import {
   gpuUuidsByPid,
   nvidiaGpus,
   queryNumericGpuField,
-} from '../../../../live/agent/gpu/nvidia.ts';
+} from '../../../../live/agent/gpu/nvidia-smi.ts';
 import { refusal } from './refusal.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbg-'));

@@ -12,7 +12,10 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { GpuAccessControl, GpuHealthProblem } from '../../../../live/agent/gpu/access.ts';
+import type {
+  GpuAccessControl,
+  GpuHealthProblem,
+} from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { GpuHealthMonitor } from '../../../../live/agent/gpu/gpu-health.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';

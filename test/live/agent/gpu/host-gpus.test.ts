@@ -2,10 +2,13 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import type {
+  GpuAccessControl,
+  GpuConsumer,
+} from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
-import type { GpuLedgerSettings } from '../../../../live/agent/gpu/ledger/records.ts';
+import type { GpuLedgerSettings } from '../../../../live/agent/gpu/ledger/lease-and-usage-records.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };
 const shareOf = (vramMb: number) => ({ shared: true, vramMb });

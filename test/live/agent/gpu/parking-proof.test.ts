@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { GpuAccessControl } from '../../../../live/agent/gpu/access.ts';
+import type { GpuAccessControl } from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import type {
   GpuFeatureTester,
@@ -14,8 +14,8 @@ import type {
 } from '../../../../live/agent/gpu/gpu-feature-gate.ts';
 import { loadLibcudaStandIn } from '../../../../live/agent/kernel/memory-requests/libcuda-stand-in.ts';
 import type { KernelEvents, KernelRuntime } from '../../../../live/agent/kernel/runtime.ts';
-import { GpuFeatureTrials } from '../../../../live/agent/trial/trials.ts';
-import { UNFINISHED_TRIAL_REASON } from '../../../../live/agent/trial/verdicts.ts';
+import { GpuFeatureTrials } from '../../../../live/agent/trial/gpu-feature-trials.ts';
+import { UNFINISHED_TRIAL_REASON } from '../../../../live/agent/trial/stored-verdicts.ts';
 import { CUDA_SHIM_PENDING_TEXT } from '../../../../live/protocol/wire/gpu-memory.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';

@@ -2,7 +2,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import type { GpuAccessControl } from '../../../../live/agent/gpu/access.ts';
+import type { GpuAccessControl } from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { decisionOf, nextEpoch, notices, sound } from '../replica/driver.ts';
 import { startOf, submitOf, World } from '../replica/world.ts';

@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
 import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
-import { gpuUuidsByPid, type NvidiaQueryOptions } from '../../../../live/agent/gpu/nvidia.ts';
+import { gpuUuidsByPid, type NvidiaQueryOptions } from '../../../../live/agent/gpu/nvidia-smi.ts';
 import { FakeEngine, HEALTHY } from '../../doctor/fake-engine.ts';
 import { findingsOf, subjectWith, withEngine } from '../../doctor/subject-kit.ts';
 import { refusal } from './refusal.ts';

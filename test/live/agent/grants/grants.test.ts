@@ -19,13 +19,13 @@ import { GrantClient } from '../../../../live/agent/grants/grant-client.ts';
 import {
   environmentKernelSpecs,
   specForImage,
-} from '../../../../live/gateway/control/kernels/environments.ts';
+} from '../../../../live/gateway/control/kernels/environment-kernelspecs.ts';
 import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
-import { KernelGrantIssuer } from '../../../../live/gateway/grants/grants.ts';
+import { KernelGrantIssuer } from '../../../../live/gateway/grants/grant-issuer.ts';
 import { LocalLogin } from '../../../../live/gateway/grants/local-login.ts';
 import { UserSecretStore } from '../../../../live/gateway/grants/secrets.ts';
-import { readSharedFiles } from '../../../../live/gateway/leadership/shared-state.ts';
-import { openUserTokenStore } from '../../../../live/gateway/users/users.ts';
+import { readSharedFiles } from '../../../../live/gateway/leadership/replicated-state-files.ts';
+import { openUserTokenStore } from '../../../../live/gateway/users/user-tokens.ts';
 import { assertUnprivilegedAccount } from '../../../../live/protocol/grants/grant.ts';
 import { LOGIN_LINK_MINUTES, proofPath } from '../../../../live/protocol/grants/login-proof.ts';
 import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../../live/protocol/grants/settings.ts';

@@ -7,12 +7,12 @@ import { writeConnectionFile } from '../../../../live/agent/kernel/connection/co
 import {
   buildKernelEnvVars,
   withheldPasswordVarNames,
-} from '../../../../live/agent/kernel/environment/environment.ts';
-import { findKernelSpecs } from '../../../../live/agent/kernel/environment/kernelspecs.ts';
+} from '../../../../live/agent/kernel/environment/env-vars.ts';
 import {
   findPython,
   probeWorkspaceVenvs,
-} from '../../../../live/agent/kernel/environment/python.ts';
+} from '../../../../live/agent/kernel/environment/find-python.ts';
+import { findKernelSpecs } from '../../../../live/agent/kernel/environment/kernelspecs.ts';
 import { ownerKernelEnvNames, parseKernelEnvFlag } from '../../../../live/site/kernel-env.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbe-'));

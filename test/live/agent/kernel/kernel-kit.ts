@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import {
   findPython,
   type PythonInterpreter,
-} from '../../../../live/agent/kernel/environment/python.ts';
+} from '../../../../live/agent/kernel/environment/find-python.ts';
 import { KernelFactory } from '../../../../live/agent/kernel/kernel-factory.ts';
 import { createLocalLauncher } from '../../../../live/agent/kernel/local/local-launcher.ts';
 import type {

@@ -1,5 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { GpuAccessControl, GpuConsumer } from '../../../../live/agent/gpu/access.ts';
+import type {
+  GpuAccessControl,
+  GpuConsumer,
+} from '../../../../live/agent/gpu/access-control-types.ts';
 import {
   CUDA_OFF_STATUS,
   type CudaStatus,

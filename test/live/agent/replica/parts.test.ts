@@ -13,7 +13,12 @@ import {
   parseSnapshotData,
 } from '../../../../live/agent/raft/identity.ts';
 import { ReplicaStateTable } from '../../../../live/agent/replica/state-table.ts';
-import { IsolationFence, isolatedForMs } from '../../../../live/agent/supervisor/fence.ts';
+import {
+  IsolationFence,
+  isolatedForMs,
+} from '../../../../live/agent/supervisor/isolation-fence.ts';
+import type { Delta } from '../../../../live/protocol/log/entries.ts';
+import { fixedGracePeriod } from '../../../../live/protocol/log/silent-host-grace.ts';
 import {
   diffStateUnits,
   fileBlobsOf,
@@ -22,9 +27,7 @@ import {
   moveInlineBlobsToFiles,
   sortInLoadingOrder,
   unreplicatedVariables,
-} from '../../../../live/protocol/log/delta.ts';
-import type { Delta } from '../../../../live/protocol/log/entries.ts';
-import { fixedGracePeriod } from '../../../../live/protocol/log/silent-host-grace.ts';
+} from '../../../../live/protocol/log/state-delta.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
 import { META } from './world.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { FidelityReport } from '../../../../experiments/fidelity/fidelity.ts';
-import { TraceBuilder } from '../../../../traces/native/build.ts';
+import { TraceBuilder } from '../../../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../../../traces/native/writer.ts';
 import { readReport } from '../../../../traces/runs/run-folder.ts';
 import { works } from '../../../cli/live/run-nbos.ts';

@@ -23,7 +23,7 @@ import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/heade
 import { parseHeader, parseObject } from '../../../../live/protocol/jupyter/json-fields.ts';
 import { buildDisplayNote } from '../../../../live/protocol/jupyter/user-notes.ts';
 import { buildRunConfig } from '../../../../sim/policy-file.ts';
-import { TraceBuilder } from '../../../../traces/native/build.ts';
+import { TraceBuilder } from '../../../../traces/native/trace-builder.ts';
 import { refuses, runNbos, works } from '../../../cli/live/run-nbos.ts';
 import { inFolder, TIRESIAS } from '../../../cli/nbos.ts';
 import { FakeGateway } from '../fake-gateway.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { UserFileAccess } from '../../../../live/gateway/contents/user-files.ts';
-import { withUserKernelSpecs } from '../../../../live/gateway/control/kernels/environments.ts';
+import { withUserKernelSpecs } from '../../../../live/gateway/control/kernels/environment-kernelspecs.ts';
 import { put, scratchFolder } from '../../../traces/scratch.ts';
 
 const folder = scratchFolder();

@@ -21,7 +21,7 @@ import type {
   RestoreAnswer,
   SavedStateReport,
 } from '../../../../live/protocol/wire/messages.ts';
-import type { UserResourceUsage } from '../../../../live/protocol/wire/user-load.ts';
+import type { UserResourceUsage } from '../../../../live/protocol/wire/user-resource-usage.ts';
 import type { SavedSnapshot } from '../../../../live/stores/kernel-store.ts';
 import { FakeCommand, type Say } from '../jobs/fake-command.ts';
 import { FakeGpus, type FakeMachine } from './fake-gpus.ts';

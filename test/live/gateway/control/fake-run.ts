@@ -1,5 +1,5 @@
 import { planUndo } from '../../../../live/agent/undo/plan.ts';
-import { findTarget } from '../../../../live/agent/undo/target.ts';
+import { findTarget } from '../../../../live/agent/undo/target-state.ts';
 import { JOB_SESSION_ID } from '../../../../live/protocol/api/job-types.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import {
   parseSchedulingHints,
   type SchedulingHints,
-} from '../../../../live/gateway/control/kernels/hints.ts';
+} from '../../../../live/gateway/control/kernels/scheduling-hints.ts';
 
 const READ: [string, Omit<SchedulingHints, 'notes'>][] = [
   ['x = 1', {}],

@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert';
 import { hostsText } from '../../../../cli/live/inspect/status-text.ts';
 import type { PartialConfig } from '../../../../core/config/options.ts';
 import { hostStatus } from '../../../../live/gateway/control/hosts/status.ts';
-import { JOB_REQUEST_SCHEMA } from '../../../../live/gateway/jobs/record.ts';
+import { JOB_REQUEST_SCHEMA } from '../../../../live/gateway/jobs/job-record.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 import { scratchFolder } from '../../../traces/scratch.ts';
 import { JobsDisk, jobsOver } from '../jobs/jobs-kit.ts';

@@ -13,8 +13,8 @@ import { SpareHostProvisioner } from '../../../../live/gateway/control/hosts/spa
 import { requestHeaderOf } from '../../../../live/gateway/control/kernels/cell.ts';
 import type { HttpLimits } from '../../../../live/gateway/http/limits.ts';
 import type { JobControl } from '../../../../live/gateway/jobs/job-control.ts';
+import { JOB_REQUEST_SCHEMA, type JobRequest } from '../../../../live/gateway/jobs/job-record.ts';
 import type { JobRunner } from '../../../../live/gateway/jobs/job-runner.ts';
-import { JOB_REQUEST_SCHEMA, type JobRequest } from '../../../../live/gateway/jobs/record.ts';
 import { expiredJobs } from '../../../../live/gateway/jobs/retention.ts';
 import { jobRoutes } from '../../../../live/gateway/jobs/routes.ts';
 import { TerminalRelay } from '../../../../live/gateway/server/lab/terminal-relay.ts';

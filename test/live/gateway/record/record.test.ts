@@ -6,16 +6,16 @@ import { pino } from 'pino';
 import { Registry } from 'prom-client';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { DELAY_REASONS } from '../../../../core/delay-reasons.ts';
 import type { SchedulerEvent } from '../../../../core/events.ts';
 import { notebookosPolicy } from '../../../../core/policies/notebookos.ts';
-import { DELAY_REASONS } from '../../../../core/reasons.ts';
 import type { JournalLine } from '../../../../core/record/journal.ts';
 import { SchedulerCore } from '../../../../core/scheduler.ts';
 import {
   journalPartHistory,
   parseJournal,
   replayJournalPart,
-} from '../../../../experiments/fidelity/journal.ts';
+} from '../../../../experiments/fidelity/read-journal.ts';
 import type {
   ControlPlane,
   ControlPlaneObservers,

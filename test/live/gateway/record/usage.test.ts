@@ -11,7 +11,7 @@ import { UsageHistory } from '../../../../live/gateway/control/usage-history.ts'
 import {
   applySharedFiles,
   readSharedFiles,
-} from '../../../../live/gateway/leadership/shared-state.ts';
+} from '../../../../live/gateway/leadership/replicated-state-files.ts';
 import { registerGpuSecondsCounter } from '../../../../live/gateway/record/usage-metrics.ts';
 import { refuses, works } from '../../../cli/live/run-here.ts';
 import { Client, create, startKit, stopKit, until } from '../control/control-plane-kit.ts';

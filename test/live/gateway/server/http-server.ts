@@ -21,7 +21,10 @@ import {
   serveHttp,
 } from '../../../../live/gateway/server/api/serve.ts';
 import type { User } from '../../../../live/gateway/users/known-users.ts';
-import { openUserTokenStore, type UserTokenStore } from '../../../../live/gateway/users/users.ts';
+import {
+  openUserTokenStore,
+  type UserTokenStore,
+} from '../../../../live/gateway/users/user-tokens.ts';
 import type {
   HostStatus,
   QuotaChange,

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { pathSecretOfToken } from '../../../../live/gateway/users/users.ts';
+import { pathSecretOfToken } from '../../../../live/gateway/users/user-tokens.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 import { fetched, type Served, served } from './http-server.ts';
 

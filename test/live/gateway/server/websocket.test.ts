@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
 import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
-import { pathSecretOfToken } from '../../../../live/gateway/users/users.ts';
+import { pathSecretOfToken } from '../../../../live/gateway/users/user-tokens.ts';
 import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../../live/protocol/jupyter/websocket-legacy.ts';

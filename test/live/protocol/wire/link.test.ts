@@ -6,7 +6,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Dealer } from 'zeromq';
-import { LinkFaultInjector } from '../../../../live/agent/links/faults.ts';
+import { LinkFaultInjector } from '../../../../live/agent/links/fault-injector.ts';
 import { GatewayLink } from '../../../../live/agent/links/gateway-link.ts';
 import {
   AllowList,

@@ -1,4 +1,4 @@
-import { pluralize } from '../../../../core/text.ts';
+import { pluralize } from '../../../../core/number-text.ts';
 import type { MergedNotebook } from '../../../../live/protocol/notebook/merge.ts';
 import { type ContentsNotebook, isExecCellId } from '../../../../live/protocol/notebook/model.ts';
 import type { LabModules } from '../../jupyterlab-types.ts';

@@ -15,18 +15,18 @@ import {
 } from './agent-events.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
+import { hasVariablesOnlyInProcess } from './hibernation-checks.ts';
 import { outageGraceMs } from './host-outage.ts';
-import { removeSurplusReplicas } from './membership.ts';
 import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
-import { hasVariablesOnlyInProcess } from './predicates.ts';
+import { removeSurplusReplicas } from './raft-membership.ts';
 import {
   addExistingReplica,
   evictReplicas,
   otherReplicas,
   reportReplicaReadiness,
   syncCountersFromReport,
-} from './replica.ts';
-import { handleStateReport, keepProcessEventOf } from './verification.ts';
+} from './replica-records.ts';
+import { handleStateReport, keepProcessEventOf } from './saved-state-verification.ts';
 
 /** Adoption: rebuilds a kernel's replicas from the hosts' reports. */
 

@@ -3,9 +3,13 @@ import type { KernelReport, ReplicaHeartbeat } from '../../../../protocol/wire/m
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
 import type { LifecycleEventOf, ReplicaNotice } from './events.ts';
+import { hasVariablesOnlyInProcess, isCellProcessStarting } from './hibernation-checks.ts';
 import { hasStateToKeep, isIrreplaceable } from './host-outage.ts';
-import { isMigrationTarget, queueReplicaRemoval, removeSurplusReplicas } from './membership.ts';
-import { hasVariablesOnlyInProcess, isCellProcessStarting } from './predicates.ts';
+import {
+  isMigrationTarget,
+  queueReplicaRemoval,
+  removeSurplusReplicas,
+} from './raft-membership.ts';
 import {
   discardReplica,
   handleHostStartFailure,
@@ -14,10 +18,10 @@ import {
   hibernateReplica,
   releaseContainer,
   reportReplicaReadiness,
-} from './replica.ts';
+} from './replica-records.ts';
 import { startInitialMember } from './replica-starts.ts';
 import { finishRestart } from './restart.ts';
-import { handleStateReport } from './verification.ts';
+import { handleStateReport } from './saved-state-verification.ts';
 
 /** Handles an agent's notice about a known replica. */
 

@@ -1,11 +1,11 @@
 import type { LifecycleContext } from './context.ts';
+import { cannotHibernate } from './hibernation-checks.ts';
 import {
   haveMinutesPassed,
   hibernationCause,
   MINUTE_MS,
   MINUTES_PER_DAY,
 } from './hibernation-decision.ts';
-import { cannotHibernate } from './predicates.ts';
 import { scalesToZero } from './scale-to-zero.ts';
 import { hasMajorityWithout, strandedReplica } from './stranded-replica.ts';
 

@@ -9,7 +9,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { hasLogOnLiveHost } from './predicates.ts';
+import { hasLogOnLiveHost } from './hibernation-checks.ts';
 
 /**
  * A host that is away is not lost. The scheduler forgets a silent host within seconds, but a kernel

@@ -4,7 +4,7 @@ import {
   metaUpdateEntryOf,
 } from '../../../../protocol/log/entries.ts';
 import type { LifecycleContext } from './context.ts';
-import { isListedAsArchived } from './predicates.ts';
+import { isListedAsArchived } from './hibernation-checks.ts';
 
 /** Changes the kernel's metadata. `settle` then proposes the change to the log. */
 export function updateMetadata(

@@ -8,7 +8,7 @@ import type { LiveKernel } from '../kernel.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
 import { updateMetadata } from './metadata.ts';
-import { discardReplica } from './replica.ts';
+import { discardReplica } from './replica-records.ts';
 
 /**
  * Gives a kernel as many replicas as the hosts allow, up to the site's target. `meta.replicas`

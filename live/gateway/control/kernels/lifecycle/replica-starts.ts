@@ -2,8 +2,8 @@ import type { PendingReplicaStart, ReplicaRecord } from '../lifecycle-state.ts';
 import { memberAddresses, replicaStartRequest } from '../replica-start-request.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
-import { isMigrationTarget, queueReplicaAddition, queueReplicaRemoval } from './membership.ts';
-import { hasLogOnLiveHost } from './predicates.ts';
+import { hasLogOnLiveHost } from './hibernation-checks.ts';
+import { isMigrationTarget, queueReplicaAddition, queueReplicaRemoval } from './raft-membership.ts';
 import {
   addNewReplica,
   evictReplicas,
@@ -11,7 +11,7 @@ import {
   hibernateReplica,
   reportReplicaReadiness,
   resumeWaitingWork,
-} from './replica.ts';
+} from './replica-records.ts';
 import { beginRestore } from './restore.ts';
 
 /**

@@ -1,6 +1,6 @@
 import type { ShutdownStateRef } from '../../../../protocol/log/entries.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
-import { isListedAsArchived } from './predicates.ts';
+import { isListedAsArchived } from './hibernation-checks.ts';
 
 /**
  * Restarts the kernel by proposing a RESET entry. The entry cannot be withdrawn, so the restart

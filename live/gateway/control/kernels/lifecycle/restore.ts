@@ -1,5 +1,5 @@
 import { NbosError } from '../../../../../core/errors.ts';
-import { pickUndoHistorySizeReport } from '../../../../protocol/log/summaries.ts';
+import { pickUndoHistorySizeReport } from '../../../../protocol/log/entry-and-cell-summaries.ts';
 import type { RestoreAnswer } from '../../../../protocol/wire/messages.ts';
 import { hasExecutionCount } from '../execute-request.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -7,9 +7,9 @@ import type { PendingReplicaStart, PendingRestore, ReplicaRecord } from '../life
 import type { KernelNotice } from '../pending-notices.ts';
 import { type LifecycleContext, requestFromHost } from './context.ts';
 import type { LifecycleEventOf } from './events.ts';
+import { variablesLostOnMoveNotice } from './hibernation-checks.ts';
 import { hasStateToKeep, isStoreCurrent } from './host-outage.ts';
 import { updateMetadata } from './metadata.ts';
-import { variablesLostOnMoveNotice } from './predicates.ts';
 import {
   addNewReplica,
   evictReplicas,
@@ -18,8 +18,8 @@ import {
   otherReplicas,
   reportReplicaReadiness,
   syncCountersFromReport,
-} from './replica.ts';
-import { handleStateReport } from './verification.ts';
+} from './replica-records.ts';
+import { handleStateReport } from './saved-state-verification.ts';
 
 /**
  * Restore: a kernel begins a new log on one host, from its copy in the store. The old replicas stay

@@ -1,7 +1,7 @@
 import { maxPossibleReplicas } from '../../../../../core/kernels/replica-count.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
-import { queueReplicaRemoval } from './membership.ts';
 import { updateMetadata } from './metadata.ts';
+import { queueReplicaRemoval } from './raft-membership.ts';
 
 /**
  * Shrinks a kernel whose site has lost a host for good, and has no other to take its place. First

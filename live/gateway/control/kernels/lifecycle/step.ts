@@ -18,28 +18,28 @@ import {
 } from './agent-events.ts';
 import { type LifecycleContext, notifyScheduler } from './context.ts';
 import type { LifecycleEffect, LifecycleEvent, LifecycleEventOf } from './events.ts';
+import { hasLogOnLiveHost, isWorthRetaining } from './hibernation-checks.ts';
 import {
   handleStoreCheck,
   readoptReplica,
   updateWaitForLogHost,
   watchAbsentExecutor,
 } from './host-outage.ts';
+import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
 import {
   addMigrationTarget,
   handleMemberChangeResult,
   reportMigrationTargetJoined,
   sendNextMemberChange,
-} from './membership.ts';
-import { reconcileLoggedMetadata, updateMetadata } from './metadata.ts';
-import { hasLogOnLiveHost, isWorthRetaining } from './predicates.ts';
+} from './raft-membership.ts';
 import {
   advanceArchiving,
   handleHibernateResult,
   reconcileKernelProcesses,
   wakeFirstReplica,
-} from './reconcile.ts';
-import { addNewReplica, discardReplica, evictReplicas } from './replica.ts';
+} from './reconcile-processes.ts';
 import { adjustReplicaCount } from './replica-count.ts';
+import { addNewReplica, discardReplica, evictReplicas } from './replica-records.ts';
 import {
   handleInitialMemberStart,
   handleReplicaStarted,
@@ -50,8 +50,8 @@ import {
 import { beginKernelRestart, finishRestart, restartWithoutLog } from './restart.ts';
 import { advanceRestore, handleRestoreRequest, requestRestoreFromStore } from './restore.ts';
 import { shrinkToRemainingHosts } from './retired-hosts.ts';
+import { handleVerificationResult } from './saved-state-verification.ts';
 import { dropStrandedReplica } from './stranded-replica.ts';
-import { handleVerificationResult } from './verification.ts';
 
 const HANDLERS: {
   [Kind in LifecycleEvent['kind']]: (

@@ -1,8 +1,8 @@
 import { strandedReplicaContainer } from '../../../../../core/kernels/replica-count.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import type { LifecycleContext } from './context.ts';
-import { queueReplicaRemoval } from './membership.ts';
-import { releaseContainer } from './replica.ts';
+import { queueReplicaRemoval } from './raft-membership.ts';
+import { releaseContainer } from './replica-records.ts';
 
 /**
  * The kernel's stranded replica: a replica that keeps an idle or draining machine rented, only

@@ -3,7 +3,7 @@ import {
   type CellEffect,
   type CellEvent,
   stepCell,
-} from '../../../../../live/gateway/control/cells/step.ts';
+} from '../../../../../live/gateway/control/cells/cell-state-machine.ts';
 import {
   type CellAbortReason,
   type CellQueueState,

@@ -1,0 +1,74 @@
+import { buildWaitReport } from '../allocation/wait-report.ts';
+import type { HostRefusal } from '../delay-reasons.ts';
+import { processBlockedFromItsGpus } from '../gpus/gpu-affinity.ts';
+import { sharesGpu } from '../gpus/gpu-choice.ts';
+import { backfillProtectedStart, delaysStart } from '../hosts/backfill.ts';
+import { gangResourceShare } from '../hosts/gang-packing.ts';
+import { hostRefusalOf } from '../hosts/replica-admission.ts';
+import type { Execution } from '../state/execution.ts';
+import type { KernelReplicaSlot } from '../state/session.ts';
+import { emitFact, type SchedulerState } from '../state/state.ts';
+import { cellWaitText } from '../wait-text.ts';
+
+/** For the cell named by the option `explain`, records why each host cannot serve it. */
+export function recordHostRefusals(state: SchedulerState, execution: Execution): void {
+  if (!isExplained(state, execution)) return;
+  if (sharesGpu(state, execution)) {
+    const report = buildWaitReport(state, execution);
+    if (report.shortage !== undefined) {
+      const { id, idle } = state.hosts[report.shortage.host]!;
+      const text = cellWaitText(report, (mb) => `${(mb / 1000).toFixed(1)} GB`);
+      const detail = `replica: GPU ${report.shortage.gpu}. ${text}`;
+      emitFact(state, 'refuse', id, execution.session, execution.cell, idle.gpuMillis, detail);
+    }
+    if (report.cause !== 'no-gpus') return;
+  }
+  const session = state.sessions[execution.session]!;
+  const { keepsKernels } = state;
+  const isGang = execution.parts !== undefined;
+  // A gang (a job that spans hosts) can use any host with room for one GPU's share of the job.
+  const asked = isGang ? { ...execution, need: gangResourceShare(execution.need, 1) } : execution;
+  const could = isGang ? 'could serve a part of it' : 'could serve it';
+  const start = backfillProtectedStart(state, execution);
+  for (const host of state.hosts) {
+    if (host.state === 'gone') continue;
+    const replica = session.replicas.find((each) => each.host === host.id);
+    const holds = replica !== undefined;
+    const asMigration = keepsKernels && !holds;
+    if (asMigration && !state.policy.migrates) continue;
+    let refusal =
+      hostRefusalOf(state, host, session, asked, asMigration) ??
+      refusalOfGpus(state, replica, asked);
+    if (
+      refusal === null &&
+      delaysStart(state, start, execution, [{ host: host.id, need: asked.need }])
+    )
+      refusal = 'would-delay';
+    const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
+    emitFact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
+  }
+}
+
+/** For the cell named by the option `explain`, records the time that its neighbours cost it. */
+export function recordSlowdownFact(state: SchedulerState, execution: Execution): void {
+  const { slowedMs, ranOn, session, cell } = execution;
+  if (slowedMs > 0 && isExplained(state, execution))
+    emitFact(state, 'slowed', ranOn, session, cell, 0, String(slowedMs));
+}
+
+function isExplained({ explain }: SchedulerState, { session, cell }: Execution): boolean {
+  return explain !== null && explain.session === session && explain.cell === cell;
+}
+
+function refusalOfGpus(
+  state: SchedulerState,
+  replica: KernelReplicaSlot | undefined,
+  { need }: Execution,
+): HostRefusal | null {
+  if (
+    replica === undefined ||
+    processBlockedFromItsGpus(state, replica, need.gpuMillis) === undefined
+  )
+    return null;
+  return 'own-cards';
+}
