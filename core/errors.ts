@@ -51,7 +51,7 @@ export const ERROR_CODES = {
   quota: 'A user who has reached a quota.',
   'kernel-failed': 'A kernel that did not start or answer.',
   'migrate-refused': 'A replica that cannot move.',
-  'bind-insecure': 'An address that others reach, without TLS.',
+  'bind-insecure': 'An address that others reach, without TLS or without containers.',
   'user-exists': 'A user who has a token already.',
   'users-exposed': 'Several users on hosts that cannot keep them apart.',
   'account-refused': 'A user without a Unix account that kernels may run as.',

@@ -5,7 +5,7 @@ import type { CommandParser, FlagTable } from '../../../cli/arguments.ts';
 import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../../cli/live/setting-flags.ts';
 import { SIMULATION_FLAGS } from '../../../cli/simulation-flags.ts';
 import { TRACE_FLAGS, TRACE_SAMPLING_FLAGS } from '../../../cli/trace/flags.ts';
-import { code, page, table } from './markdown.ts';
+import { code, definitionList, page } from './markdown.ts';
 import { settingRows } from './site-file.ts';
 
 /** Flags that several commands share. The page lists them once. */
@@ -60,7 +60,7 @@ class Declared {
   }
 }
 
-/** Rows that the manual shows in full, and the words with which other tables refer to them. */
+/** Rows that the manual shows in full, and the words with which other lists refer to them. */
 interface Source {
   readonly reference: string;
   readonly rows: readonly Row[];
@@ -78,27 +78,27 @@ export function commandsPage(): string {
   addAllCommands(program as unknown as CommandParser);
   const commands = program.demandCommand().runnable();
   const sources = settingSources();
-  const tableOf = (rows: readonly Row[], head: string, reference: string): string => {
+  const listOf = (rows: readonly Row[], reference: string): string => {
     const { own, references } = withoutRepeats(rows, sources);
     sources.push({ reference, rows: own });
-    return table([head, 'Meaning'], [...own, ...references]);
+    return definitionList([...own, ...references]);
   };
   const groups = Object.entries(SHARED).flatMap(([name, flags]) => [
     `## ${name} flags`,
-    tableOf(Object.entries(flags).map(flagRow), 'Flag', `as in the ${groupLink(name)} flags`),
+    listOf(Object.entries(flags).map(flagRow), `as in the ${groupLink(name)} flags`),
   ]);
   // Of the commands that share an argument, the one with the most flags explains it.
-  const tables = new Map(
+  const lists = new Map(
     commands
       .toSorted((a, b) => Object.keys(b.flags).length - Object.keys(a.flags).length)
-      .map((each) => [each, tableOf(rowsOf(each), 'Argument', `as for ${commandLink(each)}`)]),
+      .map((each) => [each, listOf(rowsOf(each), `as for ${commandLink(each)}`)]),
   );
   return page('Commands', [
     'Every command takes `--help` and the flags below. `nbos completion` prints a completion ' +
       'script for bash or zsh. A kernel is named by its id or a prefix of it, or by its ' +
       "notebook's path or a suffix of it.",
-    table(['Flag', 'Meaning'], Object.entries(GLOBAL_FLAGS).map(flagRow)),
-    ...commands.flatMap((each) => [`## ${code(each.usage)}`, summaryOf(each), tables.get(each)!]),
+    definitionList(Object.entries(GLOBAL_FLAGS).map(flagRow)),
+    ...commands.flatMap((each) => [`## ${code(each.usage)}`, summaryOf(each), lists.get(each)!]),
     ...groups,
   ]);
 }

@@ -40,27 +40,37 @@ export function testedModule(cases: readonly LibraryCase[]): string {
   ].join('\n');
 }
 
-const SET_UP_CALLS = '[set-up calls](saving-rules.md#set-up-calls)';
+/** Titles of cases that many libraries have. The page names each once, with its libraries. */
+const SET_UP_CALLS = /^repeated calls /;
+const CLOSED_OBJECTS = /^objects that a `with` block has closed$/;
 
 export function librariesPage(cases: readonly LibraryCase[]): string {
   const title = (each: LibraryCase): string => each.name.slice(each.name.indexOf('/') + 1);
-  const rows = testedLibraries(cases).map((library) => {
+  const libraries = testedLibraries(cases).map((library) => {
     const own = cases.filter((each) => each.libraries.includes(library));
     const moving = own.filter((each) => !each.pins);
     const classes = moving
       .flatMap((each) => each.classes)
       .filter((name) => name.startsWith(`${library}.`))
       .map((name) => code(name.slice(name.lastIndexOf('.') + 1)));
-    const withoutClass = moving
-      .filter((each) => each.classes.length === 0)
-      .map((each) => title(each).replace(/^repeated calls .*/, SET_UP_CALLS));
-    const pinning = own.filter((each) => each.pins).map(title);
-    const saved = [...new Set(classes)].sort().join(', ');
-    const states =
-      [...new Set(withoutClass)].join('; ') ||
-      (saved || moving.length === 0 ? '' : 'its use by other libraries in this table');
-    return [code(library), saved, states, pinning.join('; ')];
+    const states = [...new Set(moving.filter((each) => each.classes.length === 0).map(title))];
+    const cells = [
+      [...new Set(classes)].sort().join(', '),
+      states.filter((each) => !SET_UP_CALLS.test(each) && !CLOSED_OBJECTS.test(each)).join('; '),
+      own
+        .filter((each) => each.pins)
+        .map(title)
+        .join('; '),
+    ];
+    const isIndirect = moving.length > 0 && classes.length + states.length === 0;
+    return { name: code(library), states, cells, isIndirect };
   });
+  const rows = libraries
+    .filter(({ cells }) => cells.some((cell) => cell !== ''))
+    .map(({ name, cells }) => [name, ...cells]);
+  const namesOf = (some: typeof libraries): string => some.map(({ name }) => name).join(', ');
+  const withCase = (pattern: RegExp): string =>
+    namesOf(libraries.filter(({ states }) => states.some((each) => pattern.test(each))));
   const failures = cases
     .filter((each) => each.known_failure)
     .map((each) => [each.libraries.map(code).join(', '), title(each), each.known_failure]);
@@ -78,11 +88,16 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       ],
       rows,
     ),
+    'The cases also cover:',
+    [
+      `* the [set-up calls](saving-rules.md#set-up-calls) of ${withCase(SET_UP_CALLS)};`,
+      `* objects that a \`with\` block has closed, in ${withCase(CLOSED_OBJECTS)};`,
+      `* how those libraries use ${namesOf(libraries.filter((each) => each.isIndirect))}.`,
+    ].join('\n'),
     '## Other libraries',
-    'Objects of other libraries move too. If the library pickles an object with its own code, the ' +
-      'kernel [keeps its process where it can](../guarantees.md#a-library-is-not-tested), and a ' +
-      'new process names the variable. State that such a library keeps outside its objects may be ' +
-      'reset without a note.',
+    'Objects of other libraries are saved too. If the library pickles an object with its own code, ' +
+      'or has state outside its objects, the kernel ' +
+      '[keeps its process](../guarantees.md#a-library-is-not-tested).',
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +
       'and the dependencies that a library loads do not count.',

@@ -11,6 +11,13 @@ export function table(heads: readonly string[], rows: readonly (readonly string[
   return [line(heads), heads.map(() => '---').join('|'), ...rows.map(line)].join('\n');
 }
 
+/** A list of names with their meanings; nothing when there are none. */
+export function definitionList(
+  rows: readonly (readonly [name: string, meaning: string])[],
+): string {
+  return rows.map(([name, meaning]) => `* ${name}: ${escaped(meaning)}`).join('\n');
+}
+
 /** Joins neighbouring rows of a name and a meaning that have the same meaning. */
 export function joinEqualRows(rows: readonly (readonly string[])[]): string[][] {
   const joined: string[][] = [];

@@ -87,6 +87,11 @@ function shown(value: unknown): string {
 }
 
 function meaningOf(option: OptionDefinition): string {
+  const isListed =
+    option.type === 'choice' &&
+    option.choices.every((choice) => option.meaning.includes(`${choice}: `));
   const hasOwnForm = ['choice', 'host-types', 'faults'].includes(option.type);
-  return hasOwnForm ? `${option.meaning} (${legalValuesText(option)})` : option.meaning;
+  return hasOwnForm && !isListed
+    ? `${option.meaning} (${legalValuesText(option)})`
+    : option.meaning;
 }
