@@ -92,11 +92,11 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     [
       `* the [set-up calls](saving-rules.md#set-up-calls) of ${withCase(SET_UP_CALLS)};`,
       `* objects that a \`with\` block has closed, in ${withCase(CLOSED_OBJECTS)};`,
-      `* how those libraries use ${namesOf(libraries.filter((each) => each.isIndirect))}.`,
+      `* ${namesOf(libraries.filter((each) => each.isIndirect))}, as the table's libraries use them.`,
     ].join('\n'),
     '## Other libraries',
     'Objects of other libraries are saved too. If the library pickles an object with its own code, ' +
-      'or has state outside its objects, the kernel ' +
+      'or has [state of its own](saving-rules.md#caveats), the kernel ' +
       '[keeps its process](../guarantees.md#a-library-is-not-tested).',
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +
       'top level, or a variable holds one of its objects. The standard library, your own modules ' +
