@@ -63,8 +63,8 @@ export interface ActivityLine {
   readonly key: string;
   readonly at: number;
   readonly kind: ActivityFilter;
-  /** id of the notebook concerned; '' for a host event */
-  readonly notebook: string;
+  /** id of the notebook concerned; undefined for a host event */
+  readonly notebook: string | undefined;
   /** the notebook's owner, if known */
   readonly user?: string;
   readonly name: string;
@@ -139,7 +139,18 @@ function lineOf(happening: ActivityEvent): ActivityLine[] {
   const isBad = isLost || (outcome !== undefined && isFailureOutcome(outcome));
   const name =
     path === undefined ? `Host ${host.replace(/^host /, '')}` : titleOf(path, notebook, user);
-  return [{ notebook, user, name, key: `${at} ${number}`, at, kind: KIND_OF[what], text, isBad }];
+  return [
+    {
+      notebook: notebook || undefined,
+      user,
+      name,
+      key: `${at} ${number}`,
+      at,
+      kind: KIND_OF[what],
+      text,
+      isBad,
+    },
+  ];
 }
 
 /** Beside its owner's name, a job is better known by its program than by its id. */

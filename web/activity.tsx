@@ -79,13 +79,13 @@ export function ActivityLog({
               {line.user && line.user !== viewer && !line.name.startsWith(`${line.user}/`) && (
                 <b>{line.user}: </b>
               )}
-              {!open.has(line.notebook) ? (
+              {line.notebook === undefined || !open.has(line.notebook) ? (
                 <b>{line.name}</b>
               ) : (
                 <button
                   type="button"
                   class="plain"
-                  onClick={() => toggleNotebookSelection(line.notebook)}
+                  onClick={() => toggleNotebookSelection(line.notebook!)}
                 >
                   {line.name}
                 </button>

@@ -5,10 +5,10 @@ const LIMIT_MS = 130_000;
 
 /** The gateway has answered with an error. */
 export class GatewayResponseError extends NbosError {
-  /** the gateway's error code, or '' */
-  readonly refusal: string;
+  /** the gateway's error code */
+  readonly refusal: string | undefined;
 
-  constructor(message: string, refusal: string) {
+  constructor(message: string, refusal: string | undefined) {
     super('request-refused', message);
     this.refusal = refusal;
   }
@@ -38,7 +38,7 @@ export async function requestGateway<T>(path: string, method = 'GET', body?: unk
     message = `error ${response.status}`,
     reason,
     hint = reason ?? '',
-    code = '',
+    code,
   } = Object(answer) as RefusalBody;
   throw new GatewayResponseError(
     [message, hint].filter(Boolean).join(message.includes('\n') ? '\n' : '. '),

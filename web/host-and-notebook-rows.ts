@@ -43,8 +43,8 @@ export interface NotebookRow {
   readonly name: string;
   readonly user: string;
   readonly state: NotebookState;
-  /** why the notebook is held up, or its state is unknown; otherwise '' */
-  readonly why: string;
+  /** why the notebook is held up, or its state is unknown */
+  readonly why?: string | undefined;
   /** host of the notebook's running or latest cell */
   readonly host: string;
   readonly hosts: readonly string[];
@@ -200,7 +200,7 @@ function inOrder(replicas: readonly { host: string }[]): string[] {
 
 /** The row of a kernel as it is now. The scheduler's view adds only what the gateway does not say. */
 function liveRow(kernel: KernelStatus, scheduled: DashboardNotebook | undefined): BareRow {
-  const { id, user, replicas, executor, stateBytes, idleMs = 0, why = '' } = kernel;
+  const { id, user, replicas, executor, stateBytes, idleMs = 0, why } = kernel;
   const { notebookState: state = { is: 'unknown' } } = kernel;
   const hosts = inOrder(replicas);
   // After a move, no replica has run a cell yet.
@@ -253,7 +253,6 @@ export function closedNotebookRow(notebook: NonNullable<DashboardView['closed']>
     gpuNote: '',
     hosts: [],
     host: '',
-    why: '',
     bytes: 0,
     idleMs: 0,
     held: [],
@@ -283,12 +282,15 @@ function pastRow(notebook: DashboardNotebook, view: DashboardView): BareRow {
   };
 }
 
-function whyInRecord({ id, state }: DashboardNotebook, { waiting }: DashboardView): string {
+function whyInRecord(
+  { id, state }: DashboardNotebook,
+  { waiting }: DashboardView,
+): string | undefined {
   if (state.is === 'unknown') return 'the record does not say if it was hibernated or shut down';
   const place = isNotebookStalled(state)
     ? waiting.findIndex(({ notebook }) => notebook === id)
     : -1;
-  return place === -1 ? '' : `number ${place + 1} in line`;
+  return place === -1 ? undefined : `number ${place + 1} in line`;
 }
 
 /** A problem to show in the dashboard's health summary, with advice on how to fix it. */

@@ -74,7 +74,7 @@ export function jobCommandText({
 export function jobStateText({ state, cause, exitCode, endedAt }: JobStatus): string {
   return endedAt === null
     ? state
-    : outcomeText(cellOrJobOutcomeOf({ of: 'job', state, cause, exitCode }));
+    : outcomeText(cellOrJobOutcomeOf({ kind: 'job', state, cause, exitCode }));
 }
 
 /** One job, with its buttons and its log. */

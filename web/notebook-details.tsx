@@ -48,7 +48,7 @@ export function NotebookDetails({ row, cells }: { row: NotebookRow; cells: reado
       <p>
         <NotebookStateBadge state={row.state} /> {doingText(row, newest)}
       </p>
-      {row.why !== '' && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
+      {row.why && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
       {isLive && <KernelActionButtons row={row} />}
       <LastActionResult id={id} />
       {row.state.is !== 'closed' && <Facts row={row} />}

@@ -113,7 +113,7 @@ function Row(row: NotebookRow) {
       <td class="in-user">{user}</td>
       <td class="in-state">
         <NotebookStateBadge state={state} />
-        {why !== '' && <small>{why}</small>}
+        {why && <small>{why}</small>}
       </td>
       <td class="in-host">{host || (state.is === 'hibernated' && kernel && 'in the store')}</td>
       <td class="in-gpuMb">

@@ -12,18 +12,18 @@ export type StoppedBy = 'restart' | 'shutdown' | 'server' | 'time-limit' | 'memo
 /** What is known of the end of a cell or job. */
 export type CellOrJobEndFacts =
   /** the kernel has answered the cell; `error` is the name of its exception */
-  | { readonly of: 'reply'; readonly error: string | undefined }
+  | { readonly kind: 'reply'; readonly error: string | undefined }
   /** the cell has ended without an answer; `reason` is that of the ABORT entry in the kernel's log */
-  | { readonly of: 'abort'; readonly reason: string; readonly hasBegun: boolean }
+  | { readonly kind: 'abort'; readonly reason: string; readonly hasBegun: boolean }
   | {
-      readonly of: 'job';
+      readonly kind: 'job';
       readonly state: string;
       readonly cause: string | null;
       readonly exitCode: number | null;
     }
   /** only the scheduler's decision is known, which does not say how the cell's code has ended */
   | {
-      readonly of: 'decision';
+      readonly kind: 'decision';
       readonly status: 'completed' | 'aborted' | 'rejected';
       readonly reason: string;
       readonly isSimulated: boolean;
@@ -53,7 +53,7 @@ const BY_CAUSE: Readonly<Record<string, CellOrJobOutcome>> = {
 };
 
 export function cellOrJobOutcomeOf(ending: CellOrJobEndFacts): CellOrJobOutcome {
-  switch (ending.of) {
+  switch (ending.kind) {
     case 'reply': {
       const { error } = ending;
       if (error === undefined) return { is: 'succeeded' };

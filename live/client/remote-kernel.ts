@@ -40,12 +40,12 @@ export interface KernelListener {
 
 /** Options for creating a kernel on a gateway with `RemoteKernel.create`. */
 export interface RemoteKernelOptions extends Partial<KernelListener> {
-  /** name of the Jupyter kernelspec to start; '' lets the gateway choose */
-  spec: string;
+  /** name of the Jupyter kernelspec to start; by default the gateway chooses */
+  spec?: string | undefined;
   /** environment variables for the new kernel, with names that begin with KERNEL_ */
   env: Record<string, string>;
-  /** notebook that the kernel belongs to; '' for none */
-  path: string;
+  /** notebook that the kernel belongs to */
+  path?: string | undefined;
   /** how long to keep reconnecting before the kernel is given up; a minute by default */
   awayMs?: number;
   /**
@@ -128,7 +128,7 @@ export class RemoteKernel {
     id: string,
     listener: KernelListener,
   ): Promise<RemoteKernel> {
-    const kernel = new RemoteKernel(client, id, '', { ...listener, spec: '', env: {}, path: '' });
+    const kernel = new RemoteKernel(client, id, '', { ...listener, env: {} });
     await kernel.#connect().catch((error: unknown) => {
       kernel.disconnect();
       throw error;
@@ -138,7 +138,7 @@ export class RemoteKernel {
 
   /** Like `close(true)`, for a kernel that another process has created. */
   static discard(client: AdminClient, id: string, successor: string): Promise<void> {
-    return new RemoteKernel(client, id, '', { spec: '', env: {}, path: '', successor }).close(true);
+    return new RemoteKernel(client, id, '', { env: {}, successor }).close(true);
   }
 
   send(channel: Channel, given: JupyterMessage): void {
@@ -345,9 +345,9 @@ async function made(
   { spec, env, path, successor, notebook, temporary }: RemoteKernelOptions,
 ): Promise<{ id: string; jupyterSession: string }> {
   const post = { method: 'POST', timeoutMs: KERNEL_CREATE_TIMEOUT_MS };
-  const body = { ...(spec === '' ? {} : { name: spec }), env, successor, notebook, temporary };
+  const body = { name: spec, env, successor, notebook, temporary };
   const { id } = await client.json<{ id: string }>('/api/kernels', { ...post, body });
-  if (path === '') return { id, jupyterSession: '' };
+  if (path === undefined) return { id, jupyterSession: '' };
   const named = { path, name: path.split('/').at(-1)!, type: 'notebook', kernel: { id } };
   const session = await client.json<{ id: string }>('/api/sessions', { ...post, body: named });
   return { id, jupyterSession: session.id };

@@ -79,9 +79,7 @@ async function slowdown(): Promise<BenchResult> {
 async function printerOn(system: System) {
   let bytes = 0;
   const kernel = await RemoteKernel.create(new AdminClient(system), {
-    spec: '',
     env: { KERNEL_GPUS: '0' },
-    path: '',
     onMessage: (_channel, { content }) => (bytes += content.length),
   });
   const header = newHeader('execute_request', kernel.session);

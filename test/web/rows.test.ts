@@ -151,7 +151,7 @@ test('a notebook row shows the state, unsaved variables and hosts of its kernel'
   const notebooks = [opened('a', { state: { is: 'running' } }), opened('b'), opened('closed')];
   const rows = notebookRows(view({ notebooks }), status([], kernels));
   assert.equal(
-    rows.map(({ state, why }) => `${notebookStateText(state)} ${why}`.trim()),
+    rows.map(({ state, why = '' }) => `${notebookStateText(state)} ${why}`.trim()),
     ['waiting for GPU quota over quota.', 'idle', 'unknown', 'hibernated'],
   );
   assert.equal(rows[1]!.held, ['s: an open socket', 'a thread']);

@@ -182,8 +182,8 @@ export function AddedPeopleResult({ tokens }: Pick<AddProps, 'tokens'>) {
   );
 }
 
-function codeOf({ error }: Failure): string {
-  return error instanceof GatewayResponseError ? error.refusal : '';
+function codeOf({ error }: Failure): string | undefined {
+  return error instanceof GatewayResponseError ? error.refusal : undefined;
 }
 
 function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {

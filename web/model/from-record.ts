@@ -96,7 +96,7 @@ export function outcomeOfRecord(
   { isSimulated = false }: Pick<RecordedRunHistory, 'isSimulated'>,
 ): CellOrJobOutcome {
   if (status === 'unfinished' || status === 'unknown') return { is: 'unknown' };
-  return outcome ?? cellOrJobOutcomeOf({ of: 'decision', status, reason, isSimulated });
+  return outcome ?? cellOrJobOutcomeOf({ kind: 'decision', status, reason, isSimulated });
 }
 
 const WAITS = [

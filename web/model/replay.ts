@@ -321,7 +321,7 @@ export class JournalReplay {
     const recorded = this.#outcomes.get(key);
     const outcome =
       recorded ??
-      cellOrJobOutcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
+      cellOrJobOutcomeOf({ kind: 'decision', status, reason, isSimulated: this.isSimulated });
     row.outcome = outcome;
     const about = { host, session, cell, gpuMillis: need.gpuMillis };
     const happening = this.#notify({ at, kind: 'reply', ...about, detail: '', outcome });

@@ -158,7 +158,12 @@ export async function runKernelspecRelay(given: ParsedArguments): Promise<void> 
     resolveEnd('kernel-lost');
   };
   const onGone = (): void => resolveEnd('client-gone');
-  const wanted = { spec, env: kernelVariables(), path: '', awayMs: GATEWAY_RECONNECT_MS, onLost };
+  const wanted = {
+    spec: spec || undefined,
+    env: kernelVariables(),
+    awayMs: GATEWAY_RECONNECT_MS,
+    onLost,
+  };
   const serve = async (
     kernel: RelayedKernel,
     close: (ending: RelayExitReason) => Promise<void>,

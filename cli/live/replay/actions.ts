@@ -281,7 +281,7 @@ async function play(given: ParsedArguments, played: Played): Promise<CellOutcome
         JPY_SESSION_NAME: path,
       };
       try {
-        const kernel = await RemoteKernel.create(client, { spec: '', env, path, ...listener });
+        const kernel = await RemoteKernel.create(client, { env, path, ...listener });
         progress.opened(session, kernel.id);
         return kernel;
       } finally {

@@ -16,7 +16,7 @@ const SUPERSEDED_POLL_MS = 1_000;
 export interface VsCodeKernelOptions {
   relay: Pick<KernelRelay, 'answer'>;
   client: AdminClient;
-  wanted: Pick<RemoteKernelOptions, 'spec' | 'env' | 'path' | 'awayMs' | 'onLost'>;
+  wanted: Pick<RemoteKernelOptions, 'spec' | 'env' | 'awayMs' | 'onLost'>;
   language(): Promise<string>;
   onNote(text: string): void;
   onFailure(error: NbosError): void;
@@ -116,7 +116,7 @@ export class VsCodeKernelResolver implements RelayedKernel {
   /** Connects to the notebook's kernel, and empties it if it is the one with the id `restarted`. */
   async #open(notebook: string, session: string, restarted = ''): Promise<void> {
     const { client, wanted, onSuperseded } = this.#parts;
-    const { spec, env } = wanted;
+    const { spec = '', env } = wanted;
     const records = this.#records!;
     await Promise.all([this.#kernel?.close(), records.supersede(notebook, spec)]);
     const kernel = await this.#create({

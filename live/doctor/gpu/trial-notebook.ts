@@ -32,8 +32,6 @@ export class TrialNotebook {
     this.#gpus = gpus;
     this.#record = record;
     this.#kernel = RemoteKernel.create(client, {
-      spec: '',
-      path: '',
       env: { KERNEL_GPUS: String(gpus) },
       onMessage: (_channel, message, header) => this.#receive(header.msg_type, message),
       onLost: ({ message }) => this.#fail(message),

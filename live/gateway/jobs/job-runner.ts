@@ -276,7 +276,7 @@ export class JobRunner {
     const { end, user } = this.record;
     if (end === undefined || this.#session === undefined) return;
     const { cause = null, exitCode } = end;
-    const outcome = outcomeOfEnding({ of: 'job', state: this.#finalState, cause, exitCode });
+    const outcome = outcomeOfEnding({ kind: 'job', state: this.#finalState, cause, exitCode });
     this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB_CELL_NUMBER, outcome, user.id);
   }
 

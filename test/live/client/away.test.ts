@@ -17,7 +17,7 @@ test('a kernel of an open notebook is not given up after an hour without its gat
   const gateway = await FakeGateway.start();
   const { url } = gateway;
   const client = new AdminClient({ url, token: TOKEN });
-  const wanted = { spec: '', env: {}, path: '' };
+  const wanted = { env: {} };
   const lost: string[] = [];
   const notebook = await RemoteKernel.create(client, {
     ...wanted,
@@ -52,9 +52,7 @@ test('a cell that a gateway did not answer before it ended is sent again, others
   const client = new AdminClient({ url: gateway.url, token: TOKEN });
   const replies: string[] = [];
   const kernel = await RemoteKernel.create(client, {
-    spec: '',
     env: {},
-    path: '',
     onMessage: (channel, message) => {
       if (channel === 'shell') replies.push(parseHeader(message.parent)!.msg_id);
     },
@@ -91,7 +89,7 @@ test('a cell that a gateway did not answer before it ended is sent again, others
 test('a cell that is sent again names the cell behind which it was queued', async () => {
   const gateway = await FakeGateway.start();
   const client = new AdminClient({ url: gateway.url, token: TOKEN });
-  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  const kernel = await RemoteKernel.create(client, { env: {} });
   const headers = [1, 2].map(() => newHeader('execute_request', 'me'));
   const seen: unknown[] = [];
   gateway.respond = (_channel, { metadata }) => void seen.push(parseObject(metadata)!['nbos']);
@@ -113,9 +111,7 @@ test('messages that a gateway repeats after a reconnect are passed on once', asy
   const client = new AdminClient({ url: gateway.url, token: TOKEN });
   const types: string[] = [];
   const kernel = await RemoteKernel.create(client, {
-    spec: '',
     env: {},
-    path: '',
     onMessage: (_channel, _message, header) => types.push(header.msg_type),
   });
   const request = buildMessage({ header: newHeader('execute_request', 'me') });
@@ -149,7 +145,7 @@ test('messages that a gateway repeats after a reconnect are passed on once', asy
 test('an interrupt during an outage is sent after the reconnect', async () => {
   const gateway = await FakeGateway.start();
   const client = new AdminClient({ url: gateway.url, token: TOKEN });
-  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  const kernel = await RemoteKernel.create(client, { env: {} });
   gateway.respond = () => undefined;
   // The kernel calls this as soon as it has lost its connection.
   const disconnected = new Promise<void>((resolve) => {

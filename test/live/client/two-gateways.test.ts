@@ -35,7 +35,7 @@ test('commands find the one of two gateways that serves', async () => {
 test('a kernel of an open notebook goes on at the other gateway', async () => {
   const [first, second] = [await FakeGateway.start(), await FakeGateway.start()];
   const client = new AdminClient({ url: `${first.url},${second.url}`, token: TOKEN });
-  const kernel = await RemoteKernel.create(client, { spec: '', env: {}, path: '' });
+  const kernel = await RemoteKernel.create(client, { env: {} });
   try {
     assert.is(first.sockets.size, 1);
     await first.stop();

@@ -231,9 +231,7 @@ for (const deleted of [false, true]) {
 live('a relayed cell prompts and ends without a gateway: every message arrives once', async () => {
   const seen: string[] = [];
   const kernel = await RemoteKernel.create(new AdminClient(system), {
-    spec: '',
     env: { KERNEL_GPUS: '0' },
-    path: '',
     onMessage(_channel, message, { msg_type: type }) {
       if (type === 'stream') seen.push(String(parseObject(message.content)!['text']));
       if (['input_request', 'error', 'execute_reply'].includes(type)) seen.push(type);

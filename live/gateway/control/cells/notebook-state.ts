@@ -96,9 +96,9 @@ export function cellOutcome({ decision }: GatewayCell): CellOrJobOutcome | undef
   if (decision === undefined) return undefined;
   if (decision.type === 'abort') {
     const { reason, attempt } = decision.entry;
-    return cellOrJobOutcomeOf({ of: 'abort', reason, hasBegun: attempt > 0 });
+    return cellOrJobOutcomeOf({ kind: 'abort', reason, hasBegun: attempt > 0 });
   }
   const { content } = decision.reply;
   const name = isErrorReply(content) ? (readField(encodeUtf8(content), 'ename') ?? '') : undefined;
-  return cellOrJobOutcomeOf({ of: 'reply', error: name?.slice(0, MAX_ERROR_NAME_CHARS) });
+  return cellOrJobOutcomeOf({ kind: 'reply', error: name?.slice(0, MAX_ERROR_NAME_CHARS) });
 }
