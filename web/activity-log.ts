@@ -1,6 +1,6 @@
 import { reasonText } from '../core/delay-reasons.ts';
 import { gpusText } from '../core/number-text.ts';
-import { isFailureOutcome } from '../core/status/outcome.ts';
+import { isFailureOutcome } from '../core/status/cell-or-job-outcome.ts';
 import {
   notebookStateText,
   outcomeVerbPhrase,

@@ -1,7 +1,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { HOST_REFUSALS } from '../core/delay-reasons.ts';
-import { isFailureOutcome } from '../core/status/outcome.ts';
+import { isFailureOutcome } from '../core/status/cell-or-job-outcome.ts';
 import { outcomeLabel, STATE_LABELS } from '../core/status/state-labels.ts';
 import type { CellRecord } from '../live/protocol/api/admin-types.ts';
 import { CellOutputView } from './cell-output.tsx';

@@ -1,7 +1,7 @@
 import type { Signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
 import { gpusText } from '../core/number-text.ts';
-import { cellOrJobOutcomeOf } from '../core/status/outcome.ts';
+import { cellOrJobOutcomeOf } from '../core/status/cell-or-job-outcome.ts';
 import { outcomeText } from '../core/status/state-labels.ts';
 import type { JobLogPage, JobStatus } from '../live/protocol/api/job-types.ts';
 import { requestGateway } from './gateway-request.ts';

@@ -15,8 +15,8 @@ import {
 } from '../../experiments/builtin/server-demo-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
-import { runPool } from '../../experiments/run/pool.ts';
 import type { SerializedError } from '../../experiments/run/worker-loop.ts';
+import { runPool } from '../../experiments/run/worker-pool.ts';
 import {
   isPeopleProfileName,
   PEOPLE_PROFILE_NAMES,

@@ -139,7 +139,7 @@ function addServing(program: CommandParser, load: PolicyLoader): void {
         'in a pod: the Kubernetes secret to make of shared keys and a first token',
       ),
     },
-    async (given) => (await import('./serve/keys-actions.ts')).writeHostKeyFiles(given),
+    async (given) => (await import('./serve/host-key-files.ts')).writeHostKeyFiles(given),
   );
   addCommand(
     program,

@@ -9,7 +9,7 @@ import { DURATION_FORMAT_HINT } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import type { RunReproductionInfo } from '../../experiments/run/execute.ts';
+import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
 import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/operator-options.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';

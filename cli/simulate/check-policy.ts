@@ -1,6 +1,6 @@
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
-import { runPool } from '../../experiments/run/pool.ts';
 import { causeOf, type SerializedError } from '../../experiments/run/worker-loop.ts';
+import { runPool } from '../../experiments/run/worker-pool.ts';
 import { type ConformanceResult, policyCheckNames } from '../../sim/policy-conformance.ts';
 import { interruptController } from '../../util/async/ctrl-c-controller.ts';
 import {

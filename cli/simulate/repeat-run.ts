@@ -10,7 +10,7 @@ import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import { startDelayMs } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import type { HistoryFromReports } from '../../experiments/fidelity/run-history.ts';
-import type { RunReproductionInfo } from '../../experiments/run/execute.ts';
+import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { SimulationEngine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';

@@ -4,7 +4,7 @@ import type { SchedulerEvent } from '../events.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
-import type { CellOrJobOutcome } from '../status/outcome.ts';
+import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
 import {
   type JournalDecision,
   type JournalKernelFactsLine,

@@ -3,8 +3,8 @@ import type { ReplyToCell, SchedulerEffect } from '../effects.ts';
 import type { SchedulerEvent } from '../events.ts';
 import { CELL_STEPS } from '../state/execution.ts';
 import type { SchedulerSnapshot } from '../state/snapshot.ts';
+import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
 import type { GatewayKernelFacts } from '../status/notebook-state.ts';
-import type { CellOrJobOutcome } from '../status/outcome.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';

@@ -1,6 +1,6 @@
 import { gpusText } from '../number-text.ts';
+import type { CellOrJobOutcome, StoppedBy } from './cell-or-job-outcome.ts';
 import type { NotebookState, StateCounts, WaitingFor } from './notebook-state.ts';
-import type { CellOrJobOutcome, StoppedBy } from './outcome.ts';
 
 /** The words for states and outcomes, in notes, the toolbar, the pages and the terminal. */
 

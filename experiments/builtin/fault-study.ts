@@ -12,7 +12,7 @@ import { verdictsOf } from '../report/comparison-verdicts.ts';
 import { intervalTable, measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   PAPER_CLUSTER,
   paperLengthTraceEntry,

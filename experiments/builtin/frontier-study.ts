@@ -8,7 +8,7 @@ import { unfinishedWorkRemarks } from '../report/comparison-tables.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
 import { tInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   PAPER_CLUSTER,
   paperLengthTraceEntry,

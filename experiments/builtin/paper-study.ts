@@ -23,7 +23,7 @@ import type { Findings, ResultTable } from '../report/findings.ts';
 import { loadRun } from '../report/run-data.ts';
 import { policyFigures } from '../report/run-figures.ts';
 import type { Study } from '../report/study.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   savingsFigure,
   savingsRange,

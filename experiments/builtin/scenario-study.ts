@@ -15,7 +15,7 @@ import {
   pairedInterval,
   tInterval,
 } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   PAPER_CLUSTER,
   PAPER_HOST_COUNT,

@@ -14,7 +14,7 @@ import { measureDisplayFormat } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
 import { type ConfidenceInterval, tInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   type OptionVariation,
   optionLabel,

@@ -14,7 +14,7 @@ import type { ResultTable } from '../report/findings.ts';
 import { readMemoryTimeline } from '../report/memory-timeline.ts';
 import { figureHtml, htmlDocument, tableHtml } from '../report/page.ts';
 import { userLossText } from '../report/run-figures.ts';
-import type { RunReproductionInfo } from '../run/execute.ts';
+import type { RunReproductionInfo } from '../run/perform-run.ts';
 import { simulate } from '../run/simulate.ts';
 import {
   ASSUMPTIONS_TEXT,

@@ -10,7 +10,7 @@ import {
 } from '../report/comparison.ts';
 import { measureDisplayFormat } from '../report/default-analysis.ts';
 import type { ResultTable } from '../report/findings.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   allSessionSplitRules,
   PAPER_CLUSTER,

@@ -9,7 +9,7 @@ import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
 import type { ConfidenceInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   ASSUMPTIONS_TEXT,
   CLASS_PROFILE_NAME,

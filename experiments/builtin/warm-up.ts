@@ -1,7 +1,7 @@
 import { summaryValue } from '../../sim/record/measures.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import type { Matrix } from '../matrix/matrix.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 
 /**
  * Warm-up period, excluded from all measures. A workload opens all its notebooks at once on a cold

@@ -7,7 +7,7 @@ import { barsFigure, type Figure, type WinnerMapCell, winnerMapFigure } from '..
 import { groupAcrossSeeds, type SeedGroup } from '../report/comparison.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import { type ConfidenceInterval, tInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   ASSUMPTIONS_TEXT,
   CULLING_POLICY_NAME,

@@ -1,5 +1,5 @@
-import { MAX_TIMEOUT_MS, runPool, workerScript } from '../run/pool.ts';
 import { deserializeError } from '../run/worker-loop.ts';
+import { MAX_TIMEOUT_MS, runPool, workerScript } from '../run/worker-pool.ts';
 
 /** How the searches of a plan are carried out. Their results do not depend on it. */
 export interface SearchOptions {

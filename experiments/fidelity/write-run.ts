@@ -13,7 +13,6 @@ import { TimelineWriter } from '../../sim/record/timeline.ts';
 import { mergeRecordings, type RecordedWork } from '../../sim/recorded/merge-recordings.ts';
 import { idealGpuUsageOf } from '../../traces/inspect/ideal-gpu-usage.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
-import { traceWithJournalIndexes } from './journal-indexed-trace.ts';
 import { summaryFromHistory } from './metrics-from-history.ts';
 import {
   type JournalPart,
@@ -24,6 +23,7 @@ import {
   replayJournalPart,
   whyReplayDiverges,
 } from './read-journal.ts';
+import { traceWithJournalIndexes } from './recorded-work-to-trace.ts';
 
 /** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
 export interface WriteRecordedRunOptions {

@@ -1,7 +1,7 @@
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type CurvePanelData, curvesFigure, type Figure } from '../figures/index.ts';
 import { labelWithoutRate } from '../matrix/matrix.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   createBaselineLookup,
   groupAcrossSeeds,

@@ -6,7 +6,7 @@ import {
   measureNamed,
 } from '../../sim/record/measures.ts';
 import type { ConfidenceInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import {
   type ComparedMeasure,
   type ComparedPolicy,

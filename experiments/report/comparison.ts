@@ -15,7 +15,7 @@ import {
   pairedInterval,
   tInterval,
 } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import { notesOfSeeds } from './seed-notes.ts';
 
 /** The results of runs that differ only in their seed. */

@@ -3,7 +3,7 @@ import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type BarPanelData, barsFigure, type Figure } from '../figures/index.ts';
 import type { ConfidenceInterval } from '../statistics.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import { arrivalRateFigures } from './arrival-rate-figure.ts';
 import {
   type Comparison,

@@ -1,6 +1,6 @@
 import { hostCountBoundsOf } from '../../core/config/config.ts';
 import type { Config } from '../../core/config/options.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 
 /**
  * Warn if a cluster's minimum number of hosts accounts for at least this share of a run's

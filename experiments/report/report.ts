@@ -7,7 +7,7 @@ import { RUN_FILE, readRun, removeRunFigures } from '../../traces/runs/run-folde
 import type { Figure } from '../figures/index.ts';
 import { clusterLabel } from '../matrix/matrix.ts';
 import { firstRunFolderIn } from '../store/manifest.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import { type ComparisonIndex, readComparisonIndex } from './comparison-index.ts';
 import { sameWorkNote } from './comparison-tables.ts';
 import { analyzePolicyComparison } from './default-analysis.ts';

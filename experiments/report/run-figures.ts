@@ -17,7 +17,7 @@ import {
   subscriptionFigure,
   withFootnote,
 } from '../figures/index.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import { groupAcrossSeeds, type SeedGroup } from './comparison.ts';
 import { readMemoryTimeline } from './memory-timeline.ts';
 import { loadRun } from './run-data.ts';

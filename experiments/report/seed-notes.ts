@@ -1,5 +1,5 @@
 import { percentText } from '../../traces/native/import-notes.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 
 type NotedRun = Pick<ResultRow, 'seed' | 'notes' | 'noteFacts'>;
 

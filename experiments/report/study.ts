@@ -1,6 +1,6 @@
 import { quote } from 'shlex';
 import type { Matrix } from '../matrix/matrix.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import type { Findings } from './findings.ts';
 
 /** An experiment for `runExperiment`: the simulations to run, and how to analyse their results. */

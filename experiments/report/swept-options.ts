@@ -1,5 +1,5 @@
 import type { Config, PartialConfig } from '../../core/config/options.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import type { ResultTable } from './findings.ts';
 
 /** A column with the value that one option had in each run. */

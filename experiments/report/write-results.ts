@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { isRevenueMeasure } from '../../sim/record/measures.ts';
 import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
-import { PARAMETER_COLUMNS, parameterValuesOf, type ResultRow } from '../store/result.ts';
+import { PARAMETER_COLUMNS, parameterValuesOf, type ResultRow } from '../store/result-row.ts';
 import { writeCsv } from './csv.ts';
 import type { Findings, ResultTable } from './findings.ts';
 import type { ReportPageContent } from './page.ts';

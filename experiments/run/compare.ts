@@ -24,7 +24,7 @@ import { analyzePolicyComparison } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
 import { minimumHostsWarning } from '../report/minimum-hosts-warning.ts';
 import { REPORT_INDEX_FILE } from '../report/report-index.ts';
-import type { ResultRow } from '../store/result.ts';
+import type { ResultRow } from '../store/result-row.ts';
 import { runExperiment } from './runner.ts';
 
 /** Options of `compare`: the workload, the policies to simulate, and where to write results. */

@@ -12,13 +12,13 @@ import { readReportIndex } from '../report/report-index.ts';
 import type { Study } from '../report/study.ts';
 import { writeExperimentResults } from '../report/write-results.ts';
 import { checkExperimentManifest, writeExperimentManifest } from '../store/manifest.ts';
-import type { ResultRow, RunOutcome } from '../store/result.ts';
-import { FolderStore, MemoryStore, type ResultStore } from '../store/store.ts';
-import { runInProcess } from './execute.ts';
+import type { ResultRow, RunOutcome } from '../store/result-row.ts';
+import { FolderStore, MemoryStore, type ResultStore } from '../store/result-store.ts';
 import { longestFirst } from './longest-first.ts';
-import { MAX_TIMEOUT_MS, type PoolOptions, runPool, workerScript } from './pool.ts';
+import { runInProcess } from './perform-run.ts';
 import { runsOfShard, type Shard } from './shard.ts';
 import { causeOf, deserializeError, type SerializedError } from './worker-loop.ts';
+import { MAX_TIMEOUT_MS, type PoolOptions, runPool, workerScript } from './worker-pool.ts';
 
 /**
  * Options of `runExperiment`: where to store results, and which runs to do in how many processes.

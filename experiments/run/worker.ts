@@ -1,4 +1,4 @@
-import { performRun } from './execute.ts';
+import { performRun } from './perform-run.ts';
 import { serveWorkerRequests } from './worker-loop.ts';
 
 serveWorkerRequests(performRun);

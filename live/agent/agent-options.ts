@@ -8,7 +8,7 @@ import type { HostAddress, HostOptionValues, MemberAddress } from '../protocol/w
 import type { KernelStore } from '../stores/kernel-store.ts';
 import type { GpuAccessControl } from './gpu/access-control-types.ts';
 import type { KernelGpuHandle } from './gpu/kernel-gpu-handle.ts';
-import type { HostSetupService } from './grants/host-setup.ts';
+import type { HostSetupService } from './grants/report-accounts-and-pythons.ts';
 import type {
   HostBlobStore,
   NotifyGateway,

@@ -22,7 +22,8 @@ import { GatewayMessageDispatcher } from './gateway-message-dispatcher.ts';
 import { GpuAccessGuard } from './gpu/gpu-access-guard.ts';
 import { GpuHealthMonitor } from './gpu/gpu-health.ts';
 import { hostCpusAndMemory } from './gpu/host-ram-limit.ts';
-import { GrantClient } from './grants/grant-client.ts';
+import { GpuFeatureTrials } from './gpu-trials/gpu-feature-trials.ts';
+import { GrantClient } from './grants/kernel-rights-client.ts';
 import { AgentHealthMonitor } from './health-monitor.ts';
 import type { ForwardedEntriesReply, ReplicaHandle } from './interfaces.ts';
 import { removeTree } from './kernel/remove-tree.ts';
@@ -39,7 +40,6 @@ import { HostReplicas } from './replica/host-replicas.ts';
 import { HostStoreSaver } from './saving/host-saver.ts';
 import { readAgentState, writeAgentState } from './stored-agent-state.ts';
 import { Ticker } from './ticker.ts';
-import { GpuFeatureTrials } from './trial/gpu-feature-trials.ts';
 import { UndoStatePruner } from './undo/undo-state-pruner.ts';
 
 /** Disk space held for the logs. One compaction of LevelDB can need half of it. */

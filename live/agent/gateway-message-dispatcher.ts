@@ -12,8 +12,8 @@ import type {
 } from '../protocol/wire/messages.ts';
 import { answerError, answerOk, type WireAnswer } from '../protocol/wire/request-tracker.ts';
 import type { HostListAndOptions } from './agent-options.ts';
-import type { GrantClient } from './grants/grant-client.ts';
-import type { HostSetupService } from './grants/host-setup.ts';
+import type { GrantClient } from './grants/kernel-rights-client.ts';
+import type { HostSetupService } from './grants/report-accounts-and-pythons.ts';
 import type { UserCgroups } from './kernel/users/user-cgroups.ts';
 import type { LinkFaultInjector } from './links/fault-injector.ts';
 import type { GatewayVoter } from './links/gateway-voter.ts';

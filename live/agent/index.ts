@@ -8,7 +8,6 @@ export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/container-constants.ts';
 export { bindMountOf, containerCreateOptions } from './container/container-create-options.ts';
 export { containerLogTail, demuxDockerLog } from './container/container-exit.ts';
 export { chownToContainerUser } from './container/container-state-folder.ts';
-export { createContainerKernelFactory } from './container/containers.ts';
 export { datasetMountsOf } from './container/dataset-mounts.ts';
 export { DEFAULT_DOCKER_SETTINGS, type DockerSettings } from './container/docker-settings.ts';
 export {
@@ -16,7 +15,8 @@ export {
   type ContainerEngineClient,
   createEngineClient,
   engineErrorStatus,
-} from './container/engine.ts';
+} from './container/engine-client.ts';
+export { createContainerKernelFactory } from './container/kernel-factory.ts';
 export { allowsContainerTraffic, ensureIsolatedNetwork } from './container/network.ts';
 export { parseContainerUser, workspaceMountOf } from './container/workspace-mount.ts';
 export type { GpuAccessControl } from './gpu/access-control-types.ts';
@@ -45,11 +45,17 @@ export {
   type UnusableGpu,
   unusableGpuText,
 } from './gpu/nvidia-smi.ts';
+export {
+  forgetVerdicts,
+  isFailedVerdict,
+  UNFINISHED_TRIAL_REASON,
+  verdictsOfSite,
+} from './gpu-trials/stored-verdicts.ts';
 export { createAccountLauncher, findSetpriv } from './grants/account-launcher.ts';
 export { withFolderCheck } from './grants/folder-check-launcher.ts';
 export { HostAccountChecker } from './grants/host-accounts.ts';
-export { HostSetupService } from './grants/host-setup.ts';
 export { openUserCgroups } from './grants/open-user-cgroups.ts';
+export { HostSetupService } from './grants/report-accounts-and-pythons.ts';
 export { precreateDefaultPackageEnv } from './kernel/environment/build-kernel-launch.ts';
 export {
   inheritedEnvironment,
@@ -69,9 +75,3 @@ export { AGENT_GPU_DEFAULTS, AGENT_LIMITS, type AgentLimits } from './limits.ts'
 export { AgentLogReader } from './links/log-reader.ts';
 export { createReplicaOpener } from './replica/open.ts';
 export { readAgentState } from './stored-agent-state.ts';
-export {
-  forgetVerdicts,
-  isFailedVerdict,
-  UNFINISHED_TRIAL_REASON,
-  verdictsOfSite,
-} from './trial/stored-verdicts.ts';

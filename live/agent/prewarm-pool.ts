@@ -3,11 +3,11 @@ import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { runInBackground } from '../../util/async/background.ts';
 import { PeriodicTimer } from '../../util/async/periodic.ts';
-import type { HostPrewarmEnvironment } from '../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment } from '../protocol/grants/kernel-rights-and-secrets.ts';
 import { PREWARM_PYTHON_HASH_SEED } from '../protocol/log/entries.ts';
 import type { AgentNotification } from '../protocol/wire/messages.ts';
-import { EnvironmentPrewarmPools } from './grants/environment-pools.ts';
-import type { GrantClient } from './grants/grant-client.ts';
+import { EnvironmentPrewarmPools } from './grants/environment-prewarm-pools.ts';
+import type { GrantClient } from './grants/kernel-rights-client.ts';
 import type {
   KernelRuntime,
   PrewarmedProcess,

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setStallAwareTimeout } from '../../util/async/stall-aware-timeout.ts';
-import { descendantsOf } from './kernel/tree/descendants.ts';
-import type { KernelProcessLocator } from './kernel/tree/process-tree.ts';
-import { signalPauseControls } from './kernel/tree/reaper.ts';
+import { descendantsOf } from './kernel/process-tree/descendants.ts';
+import type { KernelProcessLocator } from './kernel/process-tree/process-tree.ts';
+import { signalPauseControls } from './kernel/process-tree/reaper.ts';
 
 /** Pause these processes and answer with `id`, unless another order comes within `ms`. 0: never. */
 export interface WatchdogCommand {
@@ -25,7 +25,7 @@ async function askEngine(
   { engine, container }: Extract<KernelProcessLocator, { container: string }>,
   action: 'pause' | 'kill',
 ): Promise<void> {
-  const { createEngineClient } = await import('./container/engine.ts');
+  const { createEngineClient } = await import('./container/engine-client.ts');
   await createEngineClient(engine, process.env).docker.getContainer(container)[action]();
 }
 

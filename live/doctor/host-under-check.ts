@@ -1,6 +1,6 @@
 import type { ContainerEngineClient, DockerSettings, NvidiaQueryOptions } from '../agent/index.ts';
 import type { GatewayAddress } from '../client/running-systems.ts';
-import type { GrantSettings } from '../protocol/grants/settings.ts';
+import type { GrantSettings } from '../protocol/grants/account-and-dataset-settings.ts';
 import type { GpuTrialOptions } from './gpu/trial.ts';
 
 /**

@@ -2,7 +2,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import type { CellResult, KernelRuntime, RuntimeFactory } from '../agent/index.ts';
-import type { KernelRights } from '../protocol/grants/grant.ts';
+import type { KernelRights } from '../protocol/grants/kernel-rights-and-secrets.ts';
 import { newHeader } from '../protocol/jupyter/headers.ts';
 import { parseObject } from '../protocol/jupyter/json-fields.ts';
 import type { KernelMeta } from '../protocol/log/entries.ts';

@@ -22,9 +22,9 @@ export {
 export { parseSchedulingHints } from './control/kernels/scheduling-hints.ts';
 export type { KernelSpecs } from './control/kernels/service-interface.ts';
 export { type ChangeableSettings, type GatewayOptions, toLiveSchedulerConfig } from './gateway.ts';
-export { gatewayAccount } from './grants/accounts.ts';
-export type { GrantOptions } from './grants/create-services.ts';
+export type { GrantOptions } from './grants/create-user-services.ts';
 export { SECRET_NAMES_SCHEMA } from './grants/secret-names.ts';
+export { gatewayAccount } from './grants/unix-accounts.ts';
 export { HTTP_LIMITS } from './http/limits.ts';
 export { listen, reservePrivilegedPort } from './http/listen.ts';
 export { ONE_TIME_LINK_MINUTES, OneTimeAdminLink } from './http/one-time-link.ts';

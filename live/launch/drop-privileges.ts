@@ -3,7 +3,7 @@ import { type FileHandle, mkdir, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { supportsFolderHandles } from '../../util/files/open-folder.ts';
 import { type DockerSettings, parseContainerUser } from '../agent/index.ts';
-import type { GrantSettings } from '../protocol/grants/settings.ts';
+import type { GrantSettings } from '../protocol/grants/account-and-dataset-settings.ts';
 import type { StoredClusterSettings } from '../site/cluster-file.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;

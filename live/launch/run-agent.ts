@@ -26,7 +26,7 @@ import { detectHostGpus } from '../site/gpu-options.ts';
 import { logMissingKernelEnv, ownerKernelEnvNames } from '../site/kernel-env.ts';
 import { privateFolders } from '../site/private-folders.ts';
 import { openSystemKernelStore } from '../site/resolve-cluster-settings.ts';
-import { createSocketFolder } from '../site/runtime-folder.ts';
+import { createSocketFolder } from '../site/socket-folder.ts';
 import { statWorkspaceFolder } from '../site/workspace-folder.ts';
 
 /** The inputs for starting the agent of a host that shares the gateway's data directory. */

@@ -32,7 +32,7 @@ import {
 } from '../gateway/index.ts';
 import { type LimitOverrides, limitsOfHosts } from '../options.ts';
 import type { EffectiveSettings } from '../protocol/api/admin-types.ts';
-import { prepareLocalLogin } from '../protocol/grants/login-proof.ts';
+import { prepareLocalLogin } from '../protocol/grants/unix-login-proof.ts';
 import { installGatewayKeys } from '../protocol/keys/gateway-keys.ts';
 import { loadEncryptionKey } from '../protocol/keys/store-encryption.ts';
 import { endpointOf } from '../protocol/wire/addresses.ts';

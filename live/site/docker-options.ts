@@ -136,7 +136,7 @@ export async function createContainerFactory(
   const { docker, workspace, host, gateway, gpus, folder, hidden, limits: waits, log } = place;
   const { engine, image, network, user, mount, cpus, memoryMb, pids, shmMb } = docker;
   // Imported lazily, so that systems without containers do not load the Docker client.
-  const { createContainerKernelFactory } = await import('../agent/container/containers.ts');
+  const { createContainerKernelFactory } = await import('../agent/container/kernel-factory.ts');
   raiseAgentPriority();
   return createContainerKernelFactory({
     engine,

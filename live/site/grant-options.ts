@@ -13,7 +13,7 @@ import {
   ACCOUNTS_SCHEMA,
   GRANT_SECTION_SCHEMAS,
   type GrantSettings,
-} from '../protocol/grants/settings.ts';
+} from '../protocol/grants/account-and-dataset-settings.ts';
 import type { Settings } from './settings.ts';
 import { readSiteFile } from './site-file.ts';
 

@@ -6,7 +6,7 @@ import { runningGatewaysFolder } from '../client/running-systems.ts';
 import { isInsideFolder } from '../gateway/index.ts';
 import { absoluteStoreUrl } from '../stores/open-store.ts';
 import { dataFolder } from './cluster-file.ts';
-import { socketFolderPath } from './runtime-folder.ts';
+import { socketFolderPath } from './socket-folder.ts';
 
 interface Places {
   workspace: string;

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
-import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/settings.ts';
+import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/account-and-dataset-settings.ts';
 import {
   AGENT_SETTINGS,
   DOCKER_SETTING_DEFINITIONS,

@@ -6,7 +6,7 @@ import { parseConfig, readJsonFile } from '../../util/config/config.ts';
 import { withoutRemovedOptions } from '../../util/config/removed-options.ts';
 import { didYouMeanHint } from '../../util/text/suggest.ts';
 import { LIVE_OPTIONS } from '../options.ts';
-import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/settings.ts';
+import { GRANT_SECTION_SCHEMAS } from '../protocol/grants/account-and-dataset-settings.ts';
 import { bracketIpv6, isWildcard, parseAddress } from '../protocol/wire/addresses.ts';
 import {
   AGENT_SETTINGS,

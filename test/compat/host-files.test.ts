@@ -2,8 +2,8 @@ import { cpSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { readGpuTrialVerdicts } from '../../live/agent/gpu-trials/stored-verdicts.ts';
 import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import { readGpuTrialVerdicts } from '../../live/agent/trial/stored-verdicts.ts';
 import {
   kernelsWithUnwrittenResults,
   withExecJournal,

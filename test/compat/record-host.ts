@@ -4,8 +4,8 @@ import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import type { writeVerdict } from '../../live/agent/gpu-trials/stored-verdicts.ts';
 import type { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import type { writeVerdict } from '../../live/agent/trial/stored-verdicts.ts';
 import type { withExecJournal } from '../../live/client/exec/cell-journal.ts';
 import { dataFile } from '../traces/scratch.ts';
 

@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
 import { sourceCodeHash } from '../../experiments/matrix/source-code-hash.ts';
-import { FolderStore } from '../../experiments/store/store.ts';
+import { FolderStore } from '../../experiments/store/result-store.ts';
 import { NATIVE_VERSION } from '../../traces/native/header.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { isRemovedOption } from '../../util/config/removed-options.ts';

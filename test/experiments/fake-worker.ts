@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import type { WorkerRunRequest } from '../../experiments/run/execute.ts';
+import type { WorkerRunRequest } from '../../experiments/run/perform-run.ts';
 import { serveWorkerRequests } from '../../experiments/run/worker-loop.ts';
 import { CRASHES, FAILS, HANGS } from './fakes.ts';
 

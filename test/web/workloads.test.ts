@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { traceNameFromFileName, workloadNameOf } from '../../web/workloads/names.ts';
+import { traceNameFromFileName, workloadNameOf } from '../../web/workloads/derive-names.ts';
 import { timelinePathOf } from '../../web/workloads/timeline-path.ts';
 
 test('timelinePathOf draws one SVG segment for each run of a state', () => {

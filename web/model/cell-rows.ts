@@ -9,13 +9,13 @@ import {
   totalSuspendedMs,
 } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
+import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import {
   cellState,
   type GatewayKernelFacts,
   type NotebookState,
   schedulerCellStatusOf,
 } from '../../core/status/notebook-state.ts';
-import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
 import type { CellView } from './view-types.ts';
 
 /** The dashboard's data on one cell execution. Times are in ms on the scheduler's clock. */

@@ -5,8 +5,11 @@ import {
   type RecordedRunHistory,
 } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
+import {
+  type CellOrJobOutcome,
+  cellOrJobOutcomeOf,
+} from '../../core/status/cell-or-job-outcome.ts';
 import { cellState, type SchedulerCellStatus } from '../../core/status/notebook-state.ts';
-import { type CellOrJobOutcome, cellOrJobOutcomeOf } from '../../core/status/outcome.ts';
 import type { CellRow } from './cell-rows.ts';
 import type { HistorySegment } from './chart-series.ts';
 import type { GpuTimeSample } from './gpu-time-samples.ts';

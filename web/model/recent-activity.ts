@@ -1,4 +1,4 @@
-import { isFailureOutcome } from '../../core/status/outcome.ts';
+import { isFailureOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import type { ActivityEvent } from './view-types.ts';
 
 /** How many of the latest events a view has, and how many earlier notable ones besides. */

@@ -7,8 +7,8 @@ import {
   type PastSession,
 } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
+import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import { notebookState } from '../../core/status/notebook-state.ts';
-import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
 import type { GpuWithNamedHolders, NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
 import { cellRowFromRecord, outcomeOfRecord, recordedStageAt } from './from-record.ts';

@@ -18,12 +18,15 @@ import { SchedulerCore } from '../../core/scheduler.ts';
 import { type Execution, totalSuspendedMs } from '../../core/state/execution.ts';
 import type { Session } from '../../core/state/session.ts';
 import {
+  type CellOrJobOutcome,
+  cellOrJobOutcomeOf,
+} from '../../core/status/cell-or-job-outcome.ts';
+import {
   activeCellStatus,
   kernelFactsFromScheduler,
   type NotebookState,
   notebookState,
 } from '../../core/status/notebook-state.ts';
-import { type CellOrJobOutcome, cellOrJobOutcomeOf } from '../../core/status/outcome.ts';
 import { jobIdOf } from '../../live/protocol/api/job-name.ts';
 import { GpuMemoryCollector } from '../../sim/recorded/gpu-memory.ts';
 import {

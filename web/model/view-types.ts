@@ -1,7 +1,7 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
 import type { HostRefusal } from '../../core/delay-reasons.ts';
+import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';
-import type { CellOrJobOutcome } from '../../core/status/outcome.ts';
 import type { NamedClusterGpuUsage } from '../../live/protocol/api/gpu-usage.ts';
 
 /**

@@ -7,7 +7,7 @@ import type {
   TraceFile,
   Workload,
 } from '../../live/protocol/api/workload-types.ts';
-import { traceNameFromFileName } from './names.ts';
+import { traceNameFromFileName } from './derive-names.ts';
 
 const EVERY_MS = 1_000;
 

@@ -4,7 +4,7 @@ import type {
   SyntheticTraceRequest,
   TraceCheck,
 } from '../../live/protocol/api/workload-types.ts';
-import { parseTypedColumns, workloadNameOf } from './names.ts';
+import { parseTypedColumns, workloadNameOf } from './derive-names.ts';
 import {
   refreshTraceList,
   requestSyntheticTrace,

@@ -17,13 +17,13 @@ import type { DoctorTrialCluster, GpuTrialOptions } from '../../../live/doctor/g
 import type { GpuTrialEvidence } from '../../../live/doctor/gpu/trial-transcript.ts';
 import type { HostUnderCheck } from '../../../live/doctor/host-under-check.ts';
 import { type NbosChildProcess, startChild } from '../../../live/launch/child-processes.ts';
-import { socketFolderPath } from '../../../live/site/runtime-folder.ts';
 import {
   DOCKER_SETTING_DEFINITIONS,
   filterSettings,
   type Settings,
 } from '../../../live/site/settings.ts';
 import { readSiteFile } from '../../../live/site/site-file.ts';
+import { socketFolderPath } from '../../../live/site/socket-folder.ts';
 import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { settingsToArguments } from '../setting-flags.ts';
 

@@ -20,7 +20,7 @@ import {
   type LocalGatewayInfo,
   type LoginAnswer,
   proofPath,
-} from '../../../live/protocol/grants/login-proof.ts';
+} from '../../../live/protocol/grants/unix-login-proof.ts';
 import { succeeds } from '../../../util/async/succeeds.ts';
 import { unwritableError } from '../../../util/files/output.ts';
 import {

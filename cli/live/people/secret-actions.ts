@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { VARIABLE_NAME_PATTERN } from '../../../live/protocol/grants/grant.ts';
+import { VARIABLE_NAME_PATTERN } from '../../../live/protocol/grants/kernel-rights-and-secrets.ts';
 import { textTable } from '../../../util/text/text-table.ts';
 import { type ParsedArguments, printResult, requireString } from '../../arguments.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';

@@ -26,6 +26,7 @@ import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import { checkLimitConsistency } from '../../../live/options.ts';
 import { type HostKeys, readHostKeys } from '../../../live/protocol/keys/host-keys.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
+import { AcceptedPeers } from '../../../live/protocol/wire/accepted-peers.ts';
 import {
   endpointOf,
   type HostPort,
@@ -33,7 +34,6 @@ import {
   needsIpv6,
   unbracketIpv6,
 } from '../../../live/protocol/wire/addresses.ts';
-import { AcceptedPeers } from '../../../live/protocol/wire/known-hosts.ts';
 import { dataFolder } from '../../../live/site/cluster-file.ts';
 import {
   createContainerFactory,
@@ -56,8 +56,8 @@ import {
   parseStoreUrl,
   readGivenOptions,
 } from '../../../live/site/resolve-cluster-settings.ts';
-import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
 import type { Settings } from '../../../live/site/settings.ts';
+import { createSocketFolder } from '../../../live/site/socket-folder.ts';
 import { portableStoreUrl } from '../../../live/stores/open-store.ts';
 import { interruptController } from '../../../util/async/ctrl-c-controller.ts';
 import { unwritableError } from '../../../util/files/output.ts';

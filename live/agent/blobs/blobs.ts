@@ -9,6 +9,7 @@ import type { PeerMessage } from '../../protocol/wire/messages.ts';
 import { storeCorruptError } from '../../stores/store-errors.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import { AGENT_LIMITS, type AgentLimits } from '../limits.ts';
+import { BlobOfferClient } from './blob-offers.ts';
 import {
   downloadBlobFromStore,
   type ExternalBlobSource,
@@ -17,7 +18,6 @@ import {
 import { BLOB_HASH_PATTERN, BlobFiles } from './files.ts';
 import { hardLinkBlobs } from './hard-links.ts';
 import { LowDiskQuorumPolicy } from './low-disk-quorum.ts';
-import { BlobOfferClient } from './offers.ts';
 import { BlobReceiver } from './receiver.ts';
 import { BLOB_CHUNK_BYTES, BlobSender, hostUnreachableError, type SendToPeer } from './sender.ts';
 import { maxSaveBytesIn } from './spare-disk.ts';

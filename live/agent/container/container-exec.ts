@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { SIDE_COMMAND_GRACE_MS, SIDE_COMMAND_MAX_BYTES } from '../kernel/launcher.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
-import type { ContainerEngineClient } from './engine.ts';
+import type { ContainerEngineClient } from './engine-client.ts';
 
 /** Runs a command in a container and returns its stdout. The container must not be paused. */
 export async function runInContainer(

@@ -4,8 +4,8 @@ import {
   type ExceededMemoryLimit,
   LAST_OUTPUT_SEPARATOR,
 } from '../../protocol/exit-diagnosis.ts';
-import type { OomKillDetector } from '../kernel/tree/oom-watch.ts';
-import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
+import type { OomKillDetector } from '../kernel/process-tree/oom-watch.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine-client.ts';
 
 export const CONTAINER_REMOVED_TEXT = 'its container was removed from outside';
 const TAIL_LINES = 5;

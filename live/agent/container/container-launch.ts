@@ -1,5 +1,5 @@
 import { delimiter, dirname, join, sep } from 'node:path';
-import type { KernelRights } from '../../protocol/grants/grant.ts';
+import type { KernelRights } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { ipythonHistoryArgs } from '../kernel/environment/build-kernel-launch.ts';
 import {
   buildKernelEnvVars,

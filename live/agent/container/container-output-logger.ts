@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type Docker from 'dockerode';
 import type { ProcessLogger } from '../kernel/launcher.ts';
 import { IPYKERNEL_BANNER, LOG_FRAME_HEADER_BYTES } from './container-exit.ts';
-import type { ContainerEngineClient } from './engine.ts';
+import type { ContainerEngineClient } from './engine-client.ts';
 
 /** Rate limits on copying a container's stdout and stderr to the agent's log. */
 export interface ContainerLogRateLimits {

@@ -8,11 +8,11 @@ import type {
   StateExchangeFolders,
 } from '../kernel/launcher.ts';
 import { readProcessStartTime } from '../kernel/local/os-process.ts';
+import { descendantsOf } from '../kernel/process-tree/descendants.ts';
+import { OomKillDetector } from '../kernel/process-tree/oom-watch.ts';
+import type { KernelProcessLocator } from '../kernel/process-tree/process-tree.ts';
+import { readProcFile } from '../kernel/process-tree/server-processes.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
-import { descendantsOf } from '../kernel/tree/descendants.ts';
-import { OomKillDetector } from '../kernel/tree/oom-watch.ts';
-import type { KernelProcessLocator } from '../kernel/tree/process-tree.ts';
-import { readProcFile } from '../kernel/tree/server-processes.ts';
 import type { AgentLivenessSocket } from './agent-liveness-socket.ts';
 import { CONTAINER_CPU_SHARES } from './container-create-options.ts';
 import {
@@ -24,7 +24,7 @@ import {
 import { CONTAINER_REMOVED_TEXT, describeContainerExit } from './container-exit.ts';
 import { ContainerOutputLogger } from './container-output-logger.ts';
 import { type ContainerStateFolder, chownToAgent } from './container-state-folder.ts';
-import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine-client.ts';
 import { removeContainer, removeContainerLater } from './removal.ts';
 
 const RETRY_MS = 500;

@@ -1,6 +1,6 @@
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import type { Dataset } from '../../protocol/grants/grant.ts';
+import type { Dataset } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { ContainerSpec } from './container-create-options.ts';
 import { folderContains, type ResolvedPath, resolveSymlinks } from './resolved-path.ts';
 import type { WorkspaceMountSettings } from './workspace-mount.ts';

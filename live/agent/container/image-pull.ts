@@ -1,7 +1,7 @@
 import type { ImageInspectInfo } from 'dockerode';
 import { NbosError } from '../../../core/errors.ts';
 import type { ProcessLogger } from '../kernel/launcher.ts';
-import { type ContainerEngineClient, imageMissingError } from './engine.ts';
+import { type ContainerEngineClient, imageMissingError } from './engine-client.ts';
 import { registryCredentialsFor, registryOf } from './registry-login.ts';
 
 const PROGRESS_EVERY_MS = 5_000;

@@ -3,7 +3,7 @@ import {
   DEFAULT_DOCKER_NETWORK,
   INTER_CONTAINER_OPTION,
 } from '../../protocol/grants/docker-network-isolation.ts';
-import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine-client.ts';
 
 const MTU_OPTION = 'com.docker.network.driver.mtu';
 

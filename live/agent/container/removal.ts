@@ -1,6 +1,6 @@
 import type Docker from 'dockerode';
 import type { ProcessLogger } from '../kernel/launcher.ts';
-import { type ContainerEngineClient, engineErrorStatus } from './engine.ts';
+import { type ContainerEngineClient, engineErrorStatus } from './engine-client.ts';
 
 const EVERY_MS = 5_000;
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
-import { processTreePids } from '../kernel/tree/start-tree.ts';
+import { processTreePids } from '../kernel/process-tree/start-tree.ts';
 import type {
   ContainerGpuSetup,
   GpuAccessControl,

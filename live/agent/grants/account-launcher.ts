@@ -5,7 +5,10 @@ import { dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { forkSiblingModule } from '../../protocol/grants/child-as-account.ts';
-import { type UnixAccount, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import {
+  type UnixAccount,
+  VARIABLE_NAME_PATTERN,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import {
   ContainerStateFolder,
   chownToAgent,

@@ -4,8 +4,8 @@ import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
-import type { AccountMismatch } from '../../protocol/grants/host-setup.ts';
+import type { AccountMismatch } from '../../protocol/grants/host-accounts-and-pythons.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { localGroupNames, passwdEntry } from '../../protocol/grants/unix-user-lookup.ts';
 
 const MAX_TROUBLES = 20;

@@ -1,5 +1,5 @@
 import { switchToAccount } from '../../protocol/grants/child-as-account.ts';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { ensurePackageEnvironment } from '../kernel/environment/package-environment.ts';
 
 /**

@@ -3,7 +3,10 @@ import { rm } from 'node:fs/promises';
 import { backoffMs } from '../../../core/backoff.ts';
 import { type ErrorCode, NbosError } from '../../../core/errors.ts';
 import { PendingRequests } from '../../../util/async/pending-requests.ts';
-import { assertUnprivilegedAccount, type KernelRights } from '../../protocol/grants/grant.ts';
+import {
+  assertUnprivilegedAccount,
+  type KernelRights,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { buildMessage, encodeUtf8, newHeader } from '../../protocol/jupyter/headers.ts';
 import { isInboxFull } from '../../protocol/jupyter/inbox-limits.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
@@ -18,8 +21,8 @@ import { helperInjectionCode, loadHelperProgram } from './helper-injection.ts';
 import type { KernelLauncher, LaunchCommand, ProcessLogger, StartedProcess } from './launcher.ts';
 import type { KernelLimits } from './limits.ts';
 import { PackageChangeDetector } from './package-changes.ts';
+import { residentMb } from './process-tree/resident-memory.ts';
 import { removeTree } from './remove-tree.ts';
-import { residentMb } from './tree/resident-memory.ts';
 
 /**
  * Options for starting a kernel process. `argv` still contains the placeholder {connection_file}.

@@ -1,4 +1,4 @@
-import type { HostPrewarmEnvironment } from '../../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { JupyterProcess, type JupyterProcessOptions, kernelDiedError } from './jupyter-process.ts';
 import { KERNEL_LIMITS } from './limits.ts';
 import { ProcessRuntime, type SharedRuntimeSettings } from './process-runtime.ts';

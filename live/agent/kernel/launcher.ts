@@ -1,6 +1,9 @@
-import type { HostPrewarmEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
+import type {
+  HostPrewarmEnvironment,
+  KernelRights,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
+import type { KernelProcessLocator, TreeTrackingHandle } from './process-tree/process-tree.ts';
 import type { PortBridge, StateUpdate } from './runtime.ts';
-import type { KernelProcessLocator, TreeTrackingHandle } from './tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroup } from './users/user-cgroup.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';

@@ -9,7 +9,10 @@ import { runInBackground } from '../../../util/async/background.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
 import { setStallAwareTimeout } from '../../../util/async/stall-aware-timeout.ts';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
-import type { KernelRights, KernelRightsAndSecrets } from '../../protocol/grants/grant.ts';
+import type {
+  KernelRights,
+  KernelRightsAndSecrets,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { inboxFullResponse } from '../../protocol/jupyter/inbox-limits.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
@@ -38,6 +41,8 @@ import { pollLoadedModules } from './loaded-modules.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
 import { GpuMemoryRequestSocket } from './memory-requests/request-socket.ts';
 import { HelperGpuClient, type ProcessGpuClient } from './process-gpu-client.ts';
+import { hasRunnableThread } from './process-tree/descendants.ts';
+import { pauseExceptServers } from './process-tree/partial-pause.ts';
 import { removeTree } from './remove-tree.ts';
 import { runGpuCheckpointer } from './run-gpu-checkpointer.ts';
 import type {
@@ -58,8 +63,6 @@ import type { StandbyStartQueue } from './start-queue.ts';
 import { type ParsedChangeReport, splitOffChangeReport } from './state/change-reports.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { UnsavedVariableWarnings } from './state/unsaved-warnings.ts';
-import { hasRunnableThread } from './tree/descendants.ts';
-import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
 export interface SharedRuntimeSettings {

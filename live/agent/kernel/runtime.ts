@@ -3,13 +3,13 @@ import type {
   HostPrewarmEnvironment,
   KernelRights,
   KernelRightsAndSecrets,
-} from '../../protocol/grants/grant.ts';
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../protocol/log/entries.ts';
 import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
 import type { ProcessGpuClient, VisibleGpuNumbers } from './process-gpu-client.ts';
-import type { KernelProcessLocator } from './tree/process-tree.ts';
+import type { KernelProcessLocator } from './process-tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 
 /** A kernel's user, and the workspace folders that the user may access. */

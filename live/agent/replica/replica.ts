@@ -63,7 +63,7 @@ import type {
   SupervisedProcess,
 } from '../supervisor/supervised-process.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/supervisor.ts';
-import { forkedState } from '../undo/fork.ts';
+import { forkedState } from '../undo/forked-state.ts';
 import { AppliedEntryNotifier } from './applied-entry-notifier.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './evacuate-last-copy.ts';

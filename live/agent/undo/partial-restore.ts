@@ -7,7 +7,7 @@ import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/process-pins.t
 import { isUserVariableName } from '../../protocol/log/state-delta.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';
-import { isSameUnit } from './plan.ts';
+import { isSameUnit } from './plan-variable-undo.ts';
 import {
   latestSavedTarget,
   type TargetState,

@@ -5,7 +5,7 @@ import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import type { VariableSaver } from '../supervisor/perform-task.ts';
-import { planUndo, type UndoPlan } from './plan.ts';
+import { planUndo, type UndoPlan } from './plan-variable-undo.ts';
 import {
   earlierCompleteStateHint,
   lastIncludedCellCount,
@@ -13,7 +13,7 @@ import {
   type TargetState,
   truncatedListText,
 } from './target-state.ts';
-import { otherClientsUndoneCells, undoSummaryText } from './texts.ts';
+import { otherClientsUndoneCells, undoSummaryText } from './undo-magic-texts.ts';
 
 /** The parts of a replica that take a kernel to another state. */
 export interface StateChangeDependencies {

@@ -1,8 +1,8 @@
 import { HistoryBudget } from '../../protocol/log/history-budget.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { pinsOf } from '../../protocol/log/process-pins.ts';
-import type { UndoCommandDependencies } from './commands.ts';
 import { describeStateGaps, sizeText, truncatedListText } from './target-state.ts';
+import type { UndoCommandDependencies } from './undo-magic-commands.ts';
 
 /**
  * Saves the changes of earlier cells that are still unsaved, so that the next cell can be undone.

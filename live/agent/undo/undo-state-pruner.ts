@@ -5,7 +5,7 @@ import { planHistoryTrims, unnamedStatesBudget } from '../../protocol/log/undo-h
 import { MIN_FREE_BYTES_FOR_LOGS } from '../blobs/spare-disk.ts';
 import type { ReplicaHandle } from '../interfaces.ts';
 import type { ProcessLogger } from '../kernel/launcher.ts';
-import { tryOrDefault } from '../kernel/tree/process-tree.ts';
+import { tryOrDefault } from '../kernel/process-tree/process-tree.ts';
 
 type Kernel = Pick<ReplicaHandle, 'kernel' | 'unnamedBytes' | 'propose'>;
 

@@ -14,11 +14,6 @@ import {
 import { absoluteNotebookName, openNotebookByName } from '../notebook/open-notebook.ts';
 import { isCellUnfinished } from '../stored-outputs.ts';
 import {
-  findAppendedCellIndex,
-  isAppendedCellOutOfSync,
-  syncAppendedCells,
-} from './appended-cells.ts';
-import {
   type AppendedCellEntry,
   type ExecJournal,
   hasExecJournal,
@@ -26,6 +21,11 @@ import {
   type SentCellEntry,
   withExecJournal,
 } from './cell-journal.ts';
+import {
+  findAppendedCellIndex,
+  isAppendedCellOutOfSync,
+  syncAppendedCells,
+} from './cells-appended-to-notebook.ts';
 import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
 import { countsByCellId, recordUndosInJournal } from './recent-cells.ts';
 import type { SentCellOutcome } from './sent-cell.ts';

@@ -7,8 +7,8 @@ import {
   type NotebookCell,
   newCodeCell,
 } from '../notebook/notebook-json-editor.ts';
-import { indexForAppendedCell } from './appended-cells.ts';
 import { isCellInCurrentState } from './cell-journal.ts';
+import { indexForAppendedCell } from './cells-appended-to-notebook.ts';
 import { outputsForCell } from './display-updates.ts';
 import { cellsSinceRestart, countsByCellId, undosIn } from './recent-cells.ts';
 

@@ -12,8 +12,8 @@ import {
   removeTree,
 } from '../../agent/index.ts';
 import { containerSettingsOf, ipykernelArgvOf } from '../../gateway/index.ts';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
-import type { EnvironmentSettings } from '../../protocol/grants/settings.ts';
+import type { EnvironmentSettings } from '../../protocol/grants/account-and-dataset-settings.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import {
   type DoctorCheck,
   type DoctorResult,

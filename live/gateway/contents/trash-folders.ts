@@ -1,7 +1,7 @@
 import { chmod, chown, mkdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { OpenFolder } from '../../../util/files/open-folder.ts';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { HttpError } from '../http/responses.ts';
 import type { WorkspaceSettings } from '../users/folders.ts';
 import { withOpenFolder } from './folder-trees.ts';

@@ -1,7 +1,7 @@
 import { basename, join, resolve } from 'node:path';
 import { KeyedQueue } from '../../../util/async/keyed-queue.ts';
 import { supportsFolderHandles } from '../../../util/files/open-folder.ts';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import {
   createNotebookLocator,
   type NotebookLocator,

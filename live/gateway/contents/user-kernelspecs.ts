@@ -4,7 +4,7 @@ import { join, relative } from 'node:path';
 import { z } from 'zod';
 import { withFile } from '../../../util/files/folder-relative-files.ts';
 import { OpenFolder } from '../../../util/files/open-folder.ts';
-import { VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import { VARIABLE_NAME_PATTERN } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { KernelSpec } from '../control/kernels/service-interface.ts';
 import { gatewayPathOf } from '../control/kernels/working-directory.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';

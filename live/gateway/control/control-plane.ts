@@ -4,7 +4,7 @@ import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';
-import type { CellOrJobOutcome } from '../../../core/status/outcome.ts';
+import type { CellOrJobOutcome } from '../../../core/status/cell-or-job-outcome.ts';
 import type {
   AgentHello,
   AgentNotification,
@@ -35,8 +35,8 @@ import { MessageDelivery } from './delivery/delivery.ts';
 import type { CellFileStore } from './delivery/stored-cells.ts';
 import type { GatewayDependencies } from './dependencies.ts';
 import { EffectDispatcher } from './effect-dispatcher.ts';
+import { HostDriftChecker } from './hosts/account-and-package-drift.ts';
 import { DrainedHosts, type DrainedHostsListener } from './hosts/drained-hosts.ts';
-import { HostDriftChecker } from './hosts/drift-checker.ts';
 import { ExpiringHostReplacer } from './hosts/expiring-hosts.ts';
 import { HostRegistry, type HostRegistryCallbacks } from './hosts/host-registry.ts';
 import { reportKeptGpus } from './hosts/kept-gpus.ts';

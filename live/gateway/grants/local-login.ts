@@ -8,16 +8,16 @@ import {
   type LoginAnswer,
   type LoginRequest,
   proofPath,
-} from '../../protocol/grants/login-proof.ts';
+} from '../../protocol/grants/unix-login-proof.ts';
 import { TOKEN_LIMITS } from '../users/limits.ts';
 import { type AuthResult, UNIX_LOGIN_LABEL, type UserTokenStore } from '../users/user-tokens.ts';
-import type { UnixAccounts } from './accounts.ts';
+import type { UnixAccounts } from './unix-accounts.ts';
 
 const TOKEN_LABEL = 'nbos login';
 /** A browser's login lasts at least half of this time. */
 const LOGIN_DAYS = 14;
 
-/** Signs in people who have proved their Unix account on this machine; see login-proof.ts. */
+/** Signs in people who have proved their Unix account on this machine; see unix-login-proof.ts. */
 export class LocalLogin {
   readonly #users: UserTokenStore;
   readonly #accounts: Pick<UnixAccounts, 'localUser'>;

@@ -5,7 +5,10 @@ import {
   JOB_ID_PATTERN,
   SHELL_CLOSE_REASONS,
 } from '../../protocol/api/job-types.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import {
+  RESERVED_VARIABLES,
+  VARIABLE_NAME_PATTERN,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { GPU_TYPE_SCHEMA } from '../control/kernels/execute-request.ts';
 
 const COMMAND_CHARS = 16_384;

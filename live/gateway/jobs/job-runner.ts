@@ -2,7 +2,7 @@ import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { WHOLE_JOB_CELL_NUMBER } from '../../../core/record/journal.ts';
-import { cellOrJobOutcomeOf as outcomeOfEnding } from '../../../core/status/outcome.ts';
+import { cellOrJobOutcomeOf as outcomeOfEnding } from '../../../core/status/cell-or-job-outcome.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { interventionText } from '../../protocol/api/admin-interventions.ts';
 import { jobKernelName } from '../../protocol/api/job-name.ts';

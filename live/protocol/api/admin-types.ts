@@ -1,6 +1,6 @@
 import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type { CellOrJobOutcome } from '../../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState, StateCounts } from '../../../core/status/notebook-state.ts';
-import type { CellOrJobOutcome } from '../../../core/status/outcome.ts';
 import type { GuestReplyMetadata } from '../jupyter/guest-client.ts';
 import type { CellSender } from '../log/cell-sender.ts';
 import type { PinKind } from '../log/process-pins.ts';

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork, type StdioOptions } from 'node:child_process';
 import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { UnixAccount } from './grant.ts';
+import type { UnixAccount } from './kernel-rights-and-secrets.ts';
 
 /**
  * Forks the module `name`, which is in the same directory as the module `beside` (an

@@ -1,4 +1,4 @@
-import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from './grant.ts';
+import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from './kernel-rights-and-secrets.ts';
 
 /** Which variables of a user's own shell reach that user's kernels and jobs. */
 

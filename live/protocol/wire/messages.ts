@@ -1,12 +1,12 @@
 import type { RaftMessage } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverReport, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type { HostSetupReport } from '../grants/host-accounts-and-pythons.ts';
 import type {
   GrantRequest,
   HostPrewarmEnvironment,
   KernelRightsAndSecrets,
-} from '../grants/grant.ts';
-import type { HostSetupReport } from '../grants/host-setup.ts';
+} from '../grants/kernel-rights-and-secrets.ts';
 import type {
   Delta,
   KernelMeta,

@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { createSocketFolder } from '../../../live/site/runtime-folder.ts';
+import { createSocketFolder } from '../../../live/site/socket-folder.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { ended } from '../nbos.ts';
 import { refuses, runNbos, works } from './run-nbos.ts';

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import { NbosError } from '../../../core/errors.ts';
 import type { UndoCommandResult } from '../../../live/agent/supervisor/events.ts';
 import type { VariableSaver } from '../../../live/agent/supervisor/perform-task.ts';
-import { runUndoCommand } from '../../../live/agent/undo/commands.ts';
+import { runUndoCommand } from '../../../live/agent/undo/undo-magic-commands.ts';
 import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
 
 function keep(flush: VariableSaver['flush']): Promise<UndoCommandResult> {

@@ -29,7 +29,10 @@ import {
   type PythonProbeResult,
 } from '../../../live/doctor/python-probe.ts';
 import { KERNEL_DEATH_LOG_MESSAGE } from '../../../live/protocol/exit-diagnosis.ts';
-import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../live/protocol/grants/settings.ts';
+import {
+  ACCOUNTS_SCHEMA,
+  type GrantSettings,
+} from '../../../live/protocol/grants/account-and-dataset-settings.ts';
 import { HOST_KEYS_FORMAT } from '../../../live/protocol/keys/host-keys.ts';
 import {
   AllowList,

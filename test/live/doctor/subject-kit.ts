@@ -1,6 +1,9 @@
 import { tmpdir } from 'node:os';
 import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
-import { ContainerEngineClient, createEngineClient } from '../../../live/agent/container/engine.ts';
+import {
+  ContainerEngineClient,
+  createEngineClient,
+} from '../../../live/agent/container/engine-client.ts';
 import { CHECKS, runDoctorChecks } from '../../../live/doctor/doctor.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import type { HostUnderCheck } from '../../../live/doctor/host-under-check.ts';

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { OPTIONS } from '../../../core/config/options.ts';
-import { createEngineClient } from '../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../live/agent/container/engine-client.ts';
 import { ENGINE_LIMIT_OPTIONS } from '../../../live/agent/container/limits.ts';
 import { KERNEL_LIMIT_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_LIMIT_OPTIONS } from '../../../live/agent/limits.ts';

@@ -4,7 +4,7 @@ import { createServer, get, type IncomingMessage } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { checkAppUrl } from '../../../live/gateway/server/apps/addresses.ts';
+import { checkAppUrl } from '../../../live/gateway/server/app-proxy/addresses.ts';
 import type { ListeningPort } from '../../../live/protocol/api/apps.ts';
 import { findFreePort } from '../../../live/protocol/wire/free-port.ts';
 import { testWithPart } from '../../support/skip.ts';

@@ -15,8 +15,8 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { memoryCgroups } from '../../../live/agent/gpu/host-ram-limit.ts';
-import { readPidsFile } from '../../../live/agent/kernel/tree/descendants.ts';
-import { tryOrDefault } from '../../../live/agent/kernel/tree/process-tree.ts';
+import { readPidsFile } from '../../../live/agent/kernel/process-tree/descendants.ts';
+import { tryOrDefault } from '../../../live/agent/kernel/process-tree/process-tree.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
 
 /** Small file systems and memory cgroups that a test makes for itself. */

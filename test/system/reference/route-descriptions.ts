@@ -20,7 +20,7 @@ import { LAB_WORKSPACE_SCHEMA } from '../../../live/gateway/server/lab/preferenc
 import { SAVE_SETTING_BODY } from '../../../live/gateway/server/lab/routes.ts';
 import { NEW_TERMINAL_BODY } from '../../../live/gateway/server/lab/terminals.ts';
 import * as workloads from '../../../live/gateway/workloads/routes.ts';
-import { LOGIN_REQUEST_SCHEMA } from '../../../live/protocol/grants/login-proof.ts';
+import { LOGIN_REQUEST_SCHEMA } from '../../../live/protocol/grants/unix-login-proof.ts';
 import { JOIN_REQUEST_SCHEMA } from '../../../live/protocol/keys/invitation.ts';
 
 export interface RouteDescription {

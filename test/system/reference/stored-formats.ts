@@ -24,7 +24,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'options, seed and trace of a run and its [CSV files](columns.md); written last',
     ],
     'experiments/matrix/plan.ts': ['`runs/KEY/`', "what a run's key is computed from"],
-    'experiments/store/store.ts': ['`result.json`', 'the measures of one run of an experiment'],
+    'experiments/store/result-store.ts': [
+      '`result.json`',
+      'the measures of one run of an experiment',
+    ],
     'experiments/store/manifest.ts': [
       '`experiment.json`',
       'the experiment last begun in a directory',
@@ -82,7 +85,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/usage/YEAR.json`',
       'GPU-seconds by user and day',
     ],
-    'live/gateway/grants/secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
+    'live/gateway/grants/user-secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
     'live/gateway/grants/secret-names.ts': [
       '`gateway/secret-names.json`',
       'names of present and former secrets',
@@ -115,7 +118,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   'Hosts and store': {
     'live/agent/stored-agent-state.ts': ['`agent.json`', 'addresses of this host and its peers'],
-    'live/agent/trial/stored-verdicts.ts': [
+    'live/agent/gpu-trials/stored-verdicts.ts': [
       '`parking-trials.json`',
       'whether parking works on this host',
     ],

@@ -186,7 +186,7 @@ const DIRECT: Record<string, RegExp> = {
   'live/options.ts': /\/(limits|options)\.ts$/,
   'live/site/settings.ts': /\/docker-settings\.ts$/,
   // Loaded on demand.
-  'live/site/docker-options.ts': /\/containers\.ts$/,
+  'live/site/docker-options.ts': /\/kernel-factory\.ts$/,
   // Runs in a browser.
   'web/cell-output.tsx': /\/output-text\.ts$/,
 };

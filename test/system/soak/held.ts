@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { socketFolderPath } from '../../../live/site/runtime-folder.ts';
+import { socketFolderPath } from '../../../live/site/socket-folder.ts';
 import type { System } from '../e2e/system.ts';
 import type { Probe } from './probe.ts';
 

@@ -1,6 +1,6 @@
 /** Answers each line `{deltas, late, to}` from compare.py with the product's plan for `%undo TO`. */
 import { createInterface } from 'node:readline';
-import { planUndo } from '../../../live/agent/undo/plan.ts';
+import { planUndo } from '../../../live/agent/undo/plan-variable-undo.ts';
 import { findTarget } from '../../../live/agent/undo/target-state.ts';
 import { KernelLogStateMachine } from '../../../live/protocol/log/kernel-log.ts';
 import { beginCell } from '../../live/protocol/log/logged-cells.ts';

@@ -1,5 +1,8 @@
 import { delimiter, join, resolve, sep } from 'node:path';
-import { type Dataset, RESERVED_VARIABLES } from '../../../protocol/grants/grant.ts';
+import {
+  type Dataset,
+  RESERVED_VARIABLES,
+} from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import {
   inheritableShellVariables,
   isLoopbackProxy,

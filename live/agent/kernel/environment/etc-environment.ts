@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { VARIABLE_NAME_PATTERN } from '../../../protocol/grants/grant.ts';
+import { VARIABLE_NAME_PATTERN } from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 
 /** The variables that a login gets from /etc/environment. As in pam_env, nothing is expanded. */
 export async function readEtcEnvironment(

@@ -1,8 +1,8 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { killOrphanedCgroup } from '../process-tree/cgroup.ts';
+import { signalProcess, tryOrDefault } from '../process-tree/process-tree.ts';
 import { removeTree } from '../remove-tree.ts';
-import { killOrphanedCgroup } from '../tree/cgroup.ts';
-import { signalProcess, tryOrDefault } from '../tree/process-tree.ts';
 import { readProcessStartTime } from './os-process.ts';
 
 /**

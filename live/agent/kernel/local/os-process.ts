@@ -21,16 +21,16 @@ import {
   type StartProcessOptions,
   type StateExchangeFolders,
 } from '../launcher.ts';
-import type { PortBridge } from '../runtime.ts';
-import { createStateFolders } from '../state/exchange-folders.ts';
-import { OomKillDetector } from '../tree/oom-watch.ts';
+import { OomKillDetector } from '../process-tree/oom-watch.ts';
 import {
   type KernelProcessLocator,
   type ProcessTree,
   signalProcess,
   type TreeTrackingHandle,
-} from '../tree/process-tree.ts';
-import { killProcessTree, startProcessTree } from '../tree/start-tree.ts';
+} from '../process-tree/process-tree.ts';
+import { killProcessTree, startProcessTree } from '../process-tree/start-tree.ts';
+import type { PortBridge } from '../runtime.ts';
+import { createStateFolders } from '../state/exchange-folders.ts';
 
 const TAIL_BYTES = 4096;
 const TAIL_LINES = 5;

@@ -1,9 +1,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
-import { cgroupPids, kernelsParentCgroup, moveIntoCgroup } from '../tree/cgroup.ts';
-import { readPidsFile } from '../tree/descendants.ts';
-import { tryOrDefault } from '../tree/process-tree.ts';
+import { cgroupPids, kernelsParentCgroup, moveIntoCgroup } from '../process-tree/cgroup.ts';
+import { readPidsFile } from '../process-tree/descendants.ts';
+import { tryOrDefault } from '../process-tree/process-tree.ts';
 
 /** Linux's CPU and memory controllers for the cgroups of users, in versions 1 and 2. */
 

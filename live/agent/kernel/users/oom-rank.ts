@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { tryOrDefault } from '../tree/process-tree.ts';
-import { residentMb } from '../tree/resident-memory.ts';
+import { tryOrDefault } from '../process-tree/process-tree.ts';
+import { residentMb } from '../process-tree/resident-memory.ts';
 
 /** The values of `oom_score_adj` that the helper gives a kernel, and a process that only verifies. */
 const KERNEL_SCORE = 500;

@@ -1,7 +1,7 @@
 import type { MemoryAvailability } from '../../../protocol/wire/host-ram-reserve.ts';
 import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-resource-usage.ts';
-import type { ProcessTree } from '../tree/process-tree.ts';
-import { residentMb } from '../tree/resident-memory.ts';
+import type { ProcessTree } from '../process-tree/process-tree.ts';
+import { residentMb } from '../process-tree/resident-memory.ts';
 import type { CgroupControllers, CgroupCounters } from './cgroup-controllers.ts';
 import { adjustOomScoresByUser } from './oom-rank.ts';
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import type { MemoryAvailability } from '../../../protocol/wire/host-ram-reserve.ts';
 import type { UserLimits, UserResourceUsage } from '../../../protocol/wire/user-resource-usage.ts';
-import { USER_CGROUP_PREFIX } from '../tree/process-tree.ts';
+import { USER_CGROUP_PREFIX } from '../process-tree/process-tree.ts';
 import type { CgroupControllers } from './cgroup-controllers.ts';
 import { UserCgroup } from './user-cgroup.ts';
 

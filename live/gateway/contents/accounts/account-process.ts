@@ -4,7 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { succeeds } from '../../../../util/async/succeeds.ts';
 import { OpenFolder } from '../../../../util/files/open-folder.ts';
 import { switchToAccount } from '../../../protocol/grants/child-as-account.ts';
-import type { UnixAccount } from '../../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import { createNotebookLocator } from '../../control/kernels/notebook-locator.ts';
 import type { CreateKernelRequest } from '../../control/kernels/service-interface.ts';
 import { HttpError } from '../../http/responses.ts';

@@ -1,6 +1,9 @@
 import type { Socket } from 'node:net';
 import { forkSiblingModule } from '../../../protocol/grants/child-as-account.ts';
-import { assertUnprivilegedAccount, type UnixAccount } from '../../../protocol/grants/grant.ts';
+import {
+  assertUnprivilegedAccount,
+  type UnixAccount,
+} from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import { readAccountExpiry } from '../../../protocol/grants/unix-user-lookup.ts';
 import type { BrokerSettings } from './protocol.ts';
 

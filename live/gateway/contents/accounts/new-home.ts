@@ -2,7 +2,7 @@ import { chmod, chown, cp, lstat, mkdir, readdir, realpath, stat, symlink } from
 import { basename, dirname, join } from 'node:path';
 import { succeeds } from '../../../../util/async/succeeds.ts';
 import { OpenFolder } from '../../../../util/files/open-folder.ts';
-import type { UnixAccount } from '../../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import { isInsideFolder } from '../../users/folders.ts';
 import { withOpenFolder } from '../folder-trees.ts';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { withTimeout } from '../../../../util/async/with-timeout.ts';
 import { forkSiblingModule } from '../../../protocol/grants/child-as-account.ts';
-import type { UnixAccount } from '../../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { HttpError, unavailableError } from '../../http/responses.ts';
 import {

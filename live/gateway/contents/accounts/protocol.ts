@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { deserialize, serialize } from 'node:v8';
 import type { ContentfulStatusCode } from 'hono/utils/http-status';
-import type { UnixAccount } from '../../../protocol/grants/grant.ts';
+import type { UnixAccount } from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 
 /** The protocol between the gateway, the broker and the account processes. */
 

@@ -1,11 +1,14 @@
 import {
+  type CellOrJobOutcome,
+  cellOrJobOutcomeOf,
+} from '../../../../core/status/cell-or-job-outcome.ts';
+import {
   activeCellStatus,
   type GatewayKernelFacts,
   isNotebookStalled,
   type NotebookState,
   notebookState,
 } from '../../../../core/status/notebook-state.ts';
-import { type CellOrJobOutcome, cellOrJobOutcomeOf } from '../../../../core/status/outcome.ts';
 import type { ExplanationAudience } from '../../../../core/wait-text.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
 import { readField } from '../../../protocol/jupyter/json-fields.ts';

@@ -1,6 +1,12 @@
 import { NbosError } from '../../../../core/errors.ts';
-import type { ContainerOverrides, HostPrewarmEnvironment } from '../../../protocol/grants/grant.ts';
-import type { EnvironmentSettings, GrantSettings } from '../../../protocol/grants/settings.ts';
+import type {
+  EnvironmentSettings,
+  GrantSettings,
+} from '../../../protocol/grants/account-and-dataset-settings.ts';
+import type {
+  ContainerOverrides,
+  HostPrewarmEnvironment,
+} from '../../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { KernelSpec, KernelSpecs } from './service-interface.ts';
 
 type Environments = NonNullable<GrantSettings['environments']>;

@@ -6,9 +6,9 @@ import type { AdminService } from '../../admin.ts';
 import { type ContentsDependencies, contentsRoutes } from '../../contents/routes.ts';
 import type { HostEnroller } from '../../control/hosts/enrolment.ts';
 import type { KernelService } from '../../control/kernels/service-interface.ts';
-import type { UnixAccounts } from '../../grants/accounts.ts';
 import type { LocalLogin } from '../../grants/local-login.ts';
-import type { UserSecretStore } from '../../grants/secrets.ts';
+import type { UnixAccounts } from '../../grants/unix-accounts.ts';
+import type { UserSecretStore } from '../../grants/user-secrets.ts';
 import {
   type AuthenticatedRequest,
   isBrowserNavigation,
@@ -38,8 +38,8 @@ import type { WorkspaceSettings } from '../../users/folders.ts';
 import type { UserTokenStore } from '../../users/user-tokens.ts';
 import { workloadRoutes } from '../../workloads/routes.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
-import type { AppServer } from '../apps/app-server.ts';
-import { appRoutes } from '../apps/routes.ts';
+import type { AppServer } from '../app-proxy/app-server.ts';
+import { appRoutes } from '../app-proxy/routes.ts';
 import { exportRoutes } from '../lab/export.ts';
 import { nbgitpullerRoutes } from '../lab/nbgitpuller.ts';
 import { labRoutes } from '../lab/routes.ts';

@@ -1,6 +1,6 @@
 import type { Hono } from 'hono';
 import { bodyLimit } from 'hono/body-limit';
-import { LOGIN_REQUEST_SCHEMA, LOGIN_URL_PATH } from '../../../protocol/grants/login-proof.ts';
+import { LOGIN_REQUEST_SCHEMA, LOGIN_URL_PATH } from '../../../protocol/grants/unix-login-proof.ts';
 import type { LocalLogin } from '../../grants/local-login.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type HonoRequestTypes, HttpError } from '../../http/responses.ts';

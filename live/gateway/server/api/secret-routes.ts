@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { UserSecretStore } from '../../grants/secrets.ts';
+import type { UserSecretStore } from '../../grants/user-secrets.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { readJsonBody } from '../../http/request-bodies.ts';
 import { HttpError, type Route } from '../../http/responses.ts';

@@ -24,7 +24,7 @@ import { isLoopback } from '../../http/secret-path.ts';
 import type { WorkspaceSettings } from '../../users/folders.ts';
 import type { UserTokenStore } from '../../users/user-tokens.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';
-import { AppServer } from '../apps/app-server.ts';
+import { AppServer } from '../app-proxy/app-server.ts';
 import { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import type { OpenIdSettings } from '../openid/client.ts';
 import { OpenIdSignIn } from '../openid/sign-in.ts';

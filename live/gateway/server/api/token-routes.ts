@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import type { UserFileAccess } from '../../contents/user-files.ts';
-import type { UnixAccounts } from '../../grants/accounts.ts';
+import type { UnixAccounts } from '../../grants/unix-accounts.ts';
 import type { RequestAuthenticator } from '../../http/authenticator.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { readJsonBody } from '../../http/request-bodies.ts';

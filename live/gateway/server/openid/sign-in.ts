@@ -2,7 +2,7 @@ import type { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { z } from 'zod';
 import { NbosError } from '../../../../core/errors.ts';
-import type { UnixAccounts } from '../../grants/accounts.ts';
+import type { UnixAccounts } from '../../grants/unix-accounts.ts';
 import {
   isBrowserNavigation,
   loginCookieName,

@@ -12,7 +12,7 @@ import {
 import {
   type ContainerFactoryOptions,
   createContainerKernelFactory,
-} from '../../../../live/agent/container/containers.ts';
+} from '../../../../live/agent/container/kernel-factory.ts';
 import type { KernelFactory } from '../../../../live/agent/kernel/kernel-factory.ts';
 import type { PrewarmedProcess, RuntimeOptions } from '../../../../live/agent/kernel/runtime.ts';
 import type { KernelMeta } from '../../../../live/protocol/log/entries.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ContainerOutputLogger } from '../../../../live/agent/container/container-output-logger.ts';
-import { createEngineClient } from '../../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../../live/agent/container/engine-client.ts';
 import { logPiece } from '../../doctor/fake-engine.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { createEngineClient } from '../../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../../live/agent/container/engine-client.ts';
 
 test('a request does not turn the sockets of other containers into text', async () => {
   const server = createServer((request, response) => request.url === '/_ping' && response.end());

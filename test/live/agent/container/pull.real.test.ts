@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_IMAGE } from '../../../../live/agent/container/container-constants.ts';
-import { createEngineClient } from '../../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../../live/agent/container/engine-client.ts';
 import { inspectOrPullImage } from '../../../../live/agent/container/image-pull.ts';
 import { PROJECT_ROOT, testWithPart } from '../../../support/skip.ts';
 import { System } from '../../../system/e2e/system.ts';

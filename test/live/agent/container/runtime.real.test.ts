@@ -5,7 +5,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { OomKillDetector } from '../../../../live/agent/kernel/tree/oom-watch.ts';
+import { OomKillDetector } from '../../../../live/agent/kernel/process-tree/oom-watch.ts';
 import { PortForwards } from '../../../../live/agent/port-forwards.ts';
 import type { Blob, Delta } from '../../../../live/protocol/log/entries.ts';
 import type { PortForwardOperation } from '../../../../live/protocol/wire/port-forward.ts';

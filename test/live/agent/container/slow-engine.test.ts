@@ -6,7 +6,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ContainerProcess } from '../../../../live/agent/container/container-process.ts';
 import { ContainerStateFolder } from '../../../../live/agent/container/container-state-folder.ts';
-import { createEngineClient } from '../../../../live/agent/container/engine.ts';
+import { createEngineClient } from '../../../../live/agent/container/engine-client.ts';
 import { removeContainerLater } from '../../../../live/agent/container/removal.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 

@@ -12,10 +12,10 @@ import type {
   GpuFeatureTester,
   TrialVerdict,
 } from '../../../../live/agent/gpu/gpu-feature-gate.ts';
+import { GpuFeatureTrials } from '../../../../live/agent/gpu-trials/gpu-feature-trials.ts';
+import { UNFINISHED_TRIAL_REASON } from '../../../../live/agent/gpu-trials/stored-verdicts.ts';
 import { loadLibcudaStandIn } from '../../../../live/agent/kernel/memory-requests/libcuda-stand-in.ts';
 import type { KernelEvents, KernelRuntime } from '../../../../live/agent/kernel/runtime.ts';
-import { GpuFeatureTrials } from '../../../../live/agent/trial/gpu-feature-trials.ts';
-import { UNFINISHED_TRIAL_REASON } from '../../../../live/agent/trial/stored-verdicts.ts';
 import { CUDA_SHIM_PENDING_TEXT } from '../../../../live/protocol/wire/gpu-memory.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { inVirtualTime } from '../../../support/virtual-time.ts';

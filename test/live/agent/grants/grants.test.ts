@@ -15,20 +15,26 @@ import * as assert from 'uvu/assert';
 import type { NbosError } from '../../../../core/errors.ts';
 import { datasetMountsOf } from '../../../../live/agent/container/dataset-mounts.ts';
 import { registryCredentialsFor } from '../../../../live/agent/container/registry-login.ts';
-import { GrantClient } from '../../../../live/agent/grants/grant-client.ts';
+import { GrantClient } from '../../../../live/agent/grants/kernel-rights-client.ts';
 import {
   environmentKernelSpecs,
   specForImage,
 } from '../../../../live/gateway/control/kernels/environment-kernelspecs.ts';
-import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
-import { KernelGrantIssuer } from '../../../../live/gateway/grants/grant-issuer.ts';
+import { KernelGrantIssuer } from '../../../../live/gateway/grants/kernel-rights-issuer.ts';
 import { LocalLogin } from '../../../../live/gateway/grants/local-login.ts';
-import { UserSecretStore } from '../../../../live/gateway/grants/secrets.ts';
+import { UnixAccounts } from '../../../../live/gateway/grants/unix-accounts.ts';
+import { UserSecretStore } from '../../../../live/gateway/grants/user-secrets.ts';
 import { readSharedFiles } from '../../../../live/gateway/leadership/replicated-state-files.ts';
 import { openUserTokenStore } from '../../../../live/gateway/users/user-tokens.ts';
-import { assertUnprivilegedAccount } from '../../../../live/protocol/grants/grant.ts';
-import { LOGIN_LINK_MINUTES, proofPath } from '../../../../live/protocol/grants/login-proof.ts';
-import { ACCOUNTS_SCHEMA, type GrantSettings } from '../../../../live/protocol/grants/settings.ts';
+import {
+  ACCOUNTS_SCHEMA,
+  type GrantSettings,
+} from '../../../../live/protocol/grants/account-and-dataset-settings.ts';
+import { assertUnprivilegedAccount } from '../../../../live/protocol/grants/kernel-rights-and-secrets.ts';
+import {
+  LOGIN_LINK_MINUTES,
+  proofPath,
+} from '../../../../live/protocol/grants/unix-login-proof.ts';
 import type { AgentHello, AgentNotification } from '../../../../live/protocol/wire/messages.ts';
 import {
   assertGrantsEnforceable,

@@ -3,13 +3,13 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { GrantClient } from '../../../../live/agent/grants/grant-client.ts';
 import {
   type AccountDatabase,
   HostAccountChecker,
 } from '../../../../live/agent/grants/host-accounts.ts';
-import { HostSetupService } from '../../../../live/agent/grants/host-setup.ts';
-import type { UnixAccount } from '../../../../live/protocol/grants/grant.ts';
+import { GrantClient } from '../../../../live/agent/grants/kernel-rights-client.ts';
+import { HostSetupService } from '../../../../live/agent/grants/report-accounts-and-pythons.ts';
+import type { UnixAccount } from '../../../../live/protocol/grants/kernel-rights-and-secrets.ts';
 import { localGroupNames, passwdEntry } from '../../../../live/protocol/grants/unix-user-lookup.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { scratchFolder } from '../../../traces/scratch.ts';

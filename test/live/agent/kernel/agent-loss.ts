@@ -2,8 +2,8 @@ import { spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import * as assert from 'uvu/assert';
-import { descendantsOf } from '../../../../live/agent/kernel/tree/descendants.ts';
-import { readProcFile } from '../../../../live/agent/kernel/tree/server-processes.ts';
+import { descendantsOf } from '../../../../live/agent/kernel/process-tree/descendants.ts';
+import { readProcFile } from '../../../../live/agent/kernel/process-tree/server-processes.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 import { isAlive } from './kernel-kit.ts';
 

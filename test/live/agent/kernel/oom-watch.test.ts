@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { OomKillDetector } from '../../../../live/agent/kernel/tree/oom-watch.ts';
+import { OomKillDetector } from '../../../../live/agent/kernel/process-tree/oom-watch.ts';
 import { adviceForExitText, diagnoseExit } from '../../../../live/protocol/exit-diagnosis.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'nbos-oom-'));

@@ -7,10 +7,10 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { killOrphanedKernels } from '../../../../live/agent/kernel/local/orphaned-kernels.ts';
 import { readProcessStartTime } from '../../../../live/agent/kernel/local/os-process.ts';
-import { startInCgroup } from '../../../../live/agent/kernel/tree/cgroup.ts';
-import { readPidsFile } from '../../../../live/agent/kernel/tree/descendants.ts';
-import type { KernelSpawnCommand } from '../../../../live/agent/kernel/tree/process-tree.ts';
-import { startUnderReaper } from '../../../../live/agent/kernel/tree/reaper.ts';
+import { startInCgroup } from '../../../../live/agent/kernel/process-tree/cgroup.ts';
+import { readPidsFile } from '../../../../live/agent/kernel/process-tree/descendants.ts';
+import type { KernelSpawnCommand } from '../../../../live/agent/kernel/process-tree/process-tree.ts';
+import { startUnderReaper } from '../../../../live/agent/kernel/process-tree/reaper.ts';
 import { PROJECT_ROOT, skipAloud } from '../../../support/skip.ts';
 import { eventually } from '../../protocol/wire/eventually.ts';
 import { isStopped } from './is-stopped.ts';
@@ -75,7 +75,7 @@ for (const [kind, start] of [
 
   test(`${kind}: a detached job ends when the agent is killed`, async () => {
     const command = commandOf();
-    const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/tree/${kind}.js');
+    const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/process-tree/${kind}.js');
 await module.${start.name}(${JSON.stringify(command)}, '${PYTHON}');
 (await import('node:fs')).writeFileSync('go', '');`;
     const words = ['--input-type=module', '-e', script];
@@ -104,7 +104,7 @@ await module.${start.name}(${JSON.stringify(command)}, '${PYTHON}');
 
 test('a kernel with only a process group ends when the agent is killed', async () => {
   const command = commandOf(['/bin/sh', '-c', 'echo $$ >job; exec sleep 200']);
-  const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/tree/reaper.js');
+  const script = `const module = await import('${PROJECT_ROOT}/dist/live/agent/kernel/process-tree/reaper.js');
 await module.startInProcessGroup(${JSON.stringify(command)}); console.log();`;
   const agent = spawn(process.execPath, ['--input-type=module', '-e', script]);
   await once(agent.stdout, 'data');

@@ -1,10 +1,10 @@
 import { NbosError } from '../../../../core/errors.ts';
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
-import { forkedState } from '../../../../live/agent/undo/fork.ts';
+import { forkedState } from '../../../../live/agent/undo/forked-state.ts';
 import type { AgentConnections } from '../../../../live/gateway/control/agent-connections.ts';
 import type { ControlPlane } from '../../../../live/gateway/control/control-plane.ts';
 import { JOB_SESSION_ID } from '../../../../live/protocol/api/job-types.ts';
-import type { HostSetupReport } from '../../../../live/protocol/grants/host-setup.ts';
+import type { HostSetupReport } from '../../../../live/protocol/grants/host-accounts-and-pythons.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/protocol/log/entries.ts';

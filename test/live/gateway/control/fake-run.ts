@@ -1,4 +1,4 @@
-import { planUndo } from '../../../../live/agent/undo/plan.ts';
+import { planUndo } from '../../../../live/agent/undo/plan-variable-undo.ts';
 import { findTarget } from '../../../../live/agent/undo/target-state.ts';
 import { JOB_SESSION_ID } from '../../../../live/protocol/api/job-types.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';

@@ -2,9 +2,9 @@ import { createConnection } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { WebSocket } from 'ws';
-import { UnixAccounts } from '../../../../live/gateway/grants/accounts.ts';
+import { UnixAccounts } from '../../../../live/gateway/grants/unix-accounts.ts';
 import { pathSecretOfToken } from '../../../../live/gateway/users/user-tokens.ts';
-import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
+import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/account-and-dataset-settings.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import { decodeLegacy, encodeLegacy } from '../../../../live/protocol/jupyter/websocket-legacy.ts';
 import {

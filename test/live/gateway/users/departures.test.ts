@@ -11,11 +11,11 @@ import { KernelLifecycleState } from '../../../../live/gateway/control/kernels/l
 import { mergeDomainAliases } from '../../../../live/gateway/control/merge-user-aliases.ts';
 import { quotasFile } from '../../../../live/gateway/control/quotas.ts';
 import { UsageHistory } from '../../../../live/gateway/control/usage-history.ts';
-import { domainAliasOf } from '../../../../live/gateway/grants/accounts.ts';
-import { UserSecretStore } from '../../../../live/gateway/grants/secrets.ts';
+import { domainAliasOf } from '../../../../live/gateway/grants/unix-accounts.ts';
+import { UserSecretStore } from '../../../../live/gateway/grants/user-secrets.ts';
 import { HTTP_LIMITS } from '../../../../live/gateway/http/limits.ts';
 import { openUserTokenStore } from '../../../../live/gateway/users/user-tokens.ts';
-import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/settings.ts';
+import { ACCOUNTS_SCHEMA } from '../../../../live/protocol/grants/account-and-dataset-settings.ts';
 import { refuses, works } from '../../../cli/live/run-here.ts';
 import { errorOf } from '../../protocol/wire/eventually.ts';
 import { type Served, served } from '../server/http-server.ts';

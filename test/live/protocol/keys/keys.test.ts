@@ -18,7 +18,7 @@ import {
   revokeKey,
 } from '../../../../live/protocol/keys/keys.ts';
 import { decodeZ85, encodeZ85 } from '../../../../live/protocol/keys/z85.ts';
-import { AcceptedPeers } from '../../../../live/protocol/wire/known-hosts.ts';
+import { AcceptedPeers } from '../../../../live/protocol/wire/accepted-peers.ts';
 import { refuses, works } from '../../../cli/live/run-here.ts';
 
 /** Keys of hosts on other machines: what nbos keys makes, and what they prove. */

@@ -5,7 +5,7 @@ import {
   MIN_KERNEL_UID,
   RESERVED_VARIABLES,
   VARIABLE_NAME_PATTERN,
-} from './grant.ts';
+} from './kernel-rights-and-secrets.ts';
 
 /**
  * This file has the schemas of the site file's `accounts`, `environments` and `datasets` sections.

@@ -24,7 +24,7 @@ import {
   targetBeforeCell,
   truncatedListText,
 } from './target-state.ts';
-import { statesTableText, UNDO_USAGE_TEXT } from './texts.ts';
+import { statesTableText, UNDO_USAGE_TEXT } from './undo-magic-texts.ts';
 
 /** The parts of a replica that the `%undo`, `%restore`, `%keep` and `%states` commands need. */
 export interface UndoCommandDependencies extends StateChangeDependencies {

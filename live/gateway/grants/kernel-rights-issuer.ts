@@ -1,11 +1,14 @@
 import { NbosError } from '../../../core/errors.ts';
 import type {
+  DatasetSettings,
+  GrantSettings,
+} from '../../protocol/grants/account-and-dataset-settings.ts';
+import type {
   Dataset,
   GrantRequest,
   KernelRightsAndSecrets,
   UnixAccount,
-} from '../../protocol/grants/grant.ts';
-import type { DatasetSettings, GrantSettings } from '../../protocol/grants/settings.ts';
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type {
   AgentHello,
   AgentNotification,
@@ -15,8 +18,8 @@ import {
   containerSettingsOf,
   environmentsForHosts,
 } from '../control/kernels/environment-kernelspecs.ts';
-import { domainAliasOf, type UnixAccounts } from './accounts.ts';
-import type { UserSecretStore } from './secrets.ts';
+import { domainAliasOf, type UnixAccounts } from './unix-accounts.ts';
+import type { UserSecretStore } from './user-secrets.ts';
 
 /** The sources from which `KernelGrantIssuer` takes a kernel's account, container, data sets and secrets. */
 export interface GrantIssuerDependencies {

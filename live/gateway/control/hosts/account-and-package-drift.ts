@@ -1,6 +1,9 @@
 import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import type { HostDifference } from '../../../protocol/api/admin-types.ts';
-import type { HostSetupReport, PythonSetup } from '../../../protocol/grants/host-setup.ts';
+import type {
+  HostSetupReport,
+  PythonSetup,
+} from '../../../protocol/grants/host-accounts-and-pythons.ts';
 import type { AgentConnections } from '../agent-connections.ts';
 import type { HostRegistry, LiveHost } from './host-registry.ts';
 

@@ -7,7 +7,10 @@ import { NbosError } from '../../../core/errors.ts';
 import { writeFileAtomically } from '../../../util/files/atomic-write.ts';
 import { parseVersionedJson } from '../../../util/files/format-version.ts';
 import type { SecretRecord } from '../../protocol/api/admin-types.ts';
-import { RESERVED_VARIABLES, VARIABLE_NAME_PATTERN } from '../../protocol/grants/grant.ts';
+import {
+  RESERVED_VARIABLES,
+  VARIABLE_NAME_PATTERN,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { KeyPair } from '../../protocol/keys/keys.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { HttpLimits } from '../http/limits.ts';

@@ -10,9 +10,12 @@ import { KERNEL_ARGV } from '../../../../live/agent/container/container-constant
 import { containerCreateOptions } from '../../../../live/agent/container/container-create-options.ts';
 import { demuxDockerLog } from '../../../../live/agent/container/container-exit.ts';
 import { buildContainerLaunch } from '../../../../live/agent/container/container-launch.ts';
-import { createContainerKernelFactory } from '../../../../live/agent/container/containers.ts';
 import { withDefaultLimits } from '../../../../live/agent/container/default-limits.ts';
-import { createEngineClient, engineErrorStatus } from '../../../../live/agent/container/engine.ts';
+import {
+  createEngineClient,
+  engineErrorStatus,
+} from '../../../../live/agent/container/engine-client.ts';
+import { createContainerKernelFactory } from '../../../../live/agent/container/kernel-factory.ts';
 import { seccompProfile } from '../../../../live/agent/container/seccomp.ts';
 import {
   maskingMountsOf,

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import type { HostPrewarmEnvironment } from '../../protocol/grants/grant.ts';
+import type { HostPrewarmEnvironment } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { PrewarmedProcess, RuntimeFactory } from '../kernel/runtime.ts';
 import { DEFAULT_KERNEL_USER, type KernelUser, kernelUserOf } from '../kernel/user-folders.ts';

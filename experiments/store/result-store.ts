@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { removeRun } from '../../traces/runs/run-folder.ts';
 import { makeFolder, unwritableError, writeFileAtomicallySync } from '../../util/files/output.ts';
 import { readVersionedJsonFile } from '../../util/files/versioned-json.ts';
-import type { RunOutcome } from './result.ts';
+import type { RunOutcome } from './result-row.ts';
 
 /** A run's result as saved in its result.json, with the run's cache key and display name. */
 export interface StoredResult extends RunOutcome {

@@ -12,7 +12,7 @@ import { minParkingDriverVersion } from '../gpu/nvidia-smi.ts';
 import { loadLibcudaStandIn } from '../kernel/memory-requests/libcuda-stand-in.ts';
 import type { ProcessGpuClient } from '../kernel/process-gpu-client.ts';
 import type { Logger } from '../raft/options.ts';
-import { testLibcudaStandIn } from './stand-in-trial.ts';
+import { testLibcudaStandIn } from './libcuda-stand-in-trial.ts';
 import {
   readGpuTrialVerdicts,
   type StoredVerdict,

@@ -1,9 +1,12 @@
 import { execFile } from 'node:child_process';
 import type {
+  HostSetupReport,
+  PythonSetup,
+} from '../../protocol/grants/host-accounts-and-pythons.ts';
+import type {
   HostPrewarmEnvironment,
   KernelRightsAndSecrets,
-} from '../../protocol/grants/grant.ts';
-import type { HostSetupReport, PythonSetup } from '../../protocol/grants/host-setup.ts';
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import { inheritedEnvironment } from '../kernel/environment/env-vars.ts';
 import type { HostAccountChecker } from './host-accounts.ts';
 

@@ -3,7 +3,10 @@ import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
 import pLimit from 'p-limit';
-import type { HostPrewarmEnvironment, KernelRights } from '../../protocol/grants/grant.ts';
+import type {
+  HostPrewarmEnvironment,
+  KernelRights,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { ContainerGpuSetup, GpuAccessControl } from '../gpu/access-control-types.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { kernelWritableFolder } from '../kernel/connection/connection-file.ts';
@@ -43,7 +46,7 @@ import {
   type ContainerEngineClient,
   createEngineClient,
   engineErrorStatus,
-} from './engine.ts';
+} from './engine-client.ts';
 import { inspectOrPullImage } from './image-pull.ts';
 import type { EngineLimits } from './limits.ts';
 import { allowsContainerTraffic, ensureIsolatedNetwork } from './network.ts';

@@ -5,9 +5,9 @@ import { simulateToFolder } from '../../sim/simulate.ts';
 import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';
 import type { PlannedRun } from '../matrix/plan.ts';
 import { buildTrace, loadTraceFile, type TraceSpec } from '../matrix/trace-source.ts';
-import type { RunOutcome } from '../store/result.ts';
-import type { PoolOptions } from './pool.ts';
+import type { RunOutcome } from '../store/result-row.ts';
 import type { RunCallbacks } from './worker-loop.ts';
+import type { PoolOptions } from './worker-pool.ts';
 
 /** How to repeat a run: kept in its run.json. */
 export interface RunReproductionInfo {

@@ -3,8 +3,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { withTimeout } from '../../../util/async/with-timeout.ts';
-import { MAX_DOCKER_UID_OR_GID, type UnixAccount } from '../../protocol/grants/grant.ts';
-import { ACCOUNT_NAME_PATTERN, type AccountSettings } from '../../protocol/grants/settings.ts';
+import {
+  ACCOUNT_NAME_PATTERN,
+  type AccountSettings,
+} from '../../protocol/grants/account-and-dataset-settings.ts';
+import {
+  MAX_DOCKER_UID_OR_GID,
+  type UnixAccount,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { SystemUser, UnixUserLookup } from '../../protocol/grants/unix-user-lookup.ts';
 import type { StateFile } from '../state-file.ts';
 import { isInsideFolder, SHARED_FOLDER } from '../users/folders.ts';

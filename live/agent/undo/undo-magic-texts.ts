@@ -15,7 +15,7 @@ import {
 } from '../../protocol/log/process-pins.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata, StateOrigin } from '../../protocol/log/undo-history-format.ts';
-import type { UndoPlan } from './plan.ts';
+import type { UndoPlan } from './plan-variable-undo.ts';
 import {
   caveatsToCarryOver,
   describeStateGaps,

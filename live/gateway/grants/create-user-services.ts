@@ -1,8 +1,8 @@
 import { lstat, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
-import type { UnixAccount } from '../../protocol/grants/grant.ts';
-import type { GrantSettings } from '../../protocol/grants/settings.ts';
+import type { GrantSettings } from '../../protocol/grants/account-and-dataset-settings.ts';
+import type { UnixAccount } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import {
   NSS_USER_LOOKUP,
   type SystemUser,
@@ -16,10 +16,10 @@ import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { stateFile } from '../state-file.ts';
 import { isInsideFolder, type WorkspaceSettings } from '../users/folders.ts';
 import type { UserTokenStore } from '../users/user-tokens.ts';
-import { CLAIMED_ACCOUNTS_SCHEMA, UnixAccounts } from './accounts.ts';
-import { KernelGrantIssuer } from './grant-issuer.ts';
+import { KernelGrantIssuer } from './kernel-rights-issuer.ts';
 import { LocalLogin } from './local-login.ts';
-import { UserSecretStore } from './secrets.ts';
+import { CLAIMED_ACCOUNTS_SCHEMA, UnixAccounts } from './unix-accounts.ts';
+import { UserSecretStore } from './user-secrets.ts';
 
 /** The site's configuration of the Unix accounts, environments and data sets that kernels get. */
 export interface GrantOptions {

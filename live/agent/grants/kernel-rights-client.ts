@@ -1,6 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';
-import type { GrantRequest, KernelRightsAndSecrets } from '../../protocol/grants/grant.ts';
+import type {
+  GrantRequest,
+  KernelRightsAndSecrets,
+} from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { AgentNotification, GatewayNotification } from '../../protocol/wire/messages.ts';
 
 /** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
