@@ -1,7 +1,7 @@
 import { assert } from './errors.ts';
 import { hasTooManyFailedStarts } from './kernels/kernel-and-replica-updates.ts';
 import { LazyHostView, lazyHostViews } from './policy-calls/lazy-views.ts';
-import { refreshNotebookLists } from './policy-calls/notebook-lists.ts';
+import { refreshNotebookLists } from './policy-calls/notebook-view-lists.ts';
 import { ContendingUsers } from './state/contending-users.ts';
 import { type Execution, hasRunInProgress, hostAllocationsOf } from './state/execution.ts';
 import { isOnGpu } from './state/gpu.ts';

@@ -45,6 +45,7 @@ import type {
 import { setAwaitingInput } from './fair-share/awaiting-input.ts';
 import { armRankingTimer, handleRankingTimer, setUserShare } from './fair-share/ranks.ts';
 import { applyIdleGpuReport } from './gpus/process-tracking.ts';
+import { initLiveSite } from './hosts/hosts-of-a-real-site.ts';
 import {
   clearStartBackoff,
   handleHostFailed,
@@ -54,7 +55,6 @@ import {
   setHostPartitioned,
   setHostSuspected,
 } from './hosts/lifecycle.ts';
-import { initLiveSite } from './hosts/live-site-hosts.ts';
 import { handlePoolContainerStarted } from './hosts/prewarm-pool.ts';
 import { addUnrequestedHost, provision } from './hosts/provisioning.ts';
 import { couldEverFit } from './hosts/replica-admission.ts';
@@ -88,10 +88,10 @@ import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { runSchedulingPass } from './scheduling-pass.ts';
+import type { WaitReport } from './state/cell-plan-types.ts';
 import { advanceTotals } from './state/cluster-totals.ts';
 import { markHostDirty } from './state/dirty-marks.ts';
 import type { Execution } from './state/execution.ts';
-import type { WaitReport } from './state/plan.ts';
 import { mustStayOnReplica } from './state/replica-pinning.ts';
 import { ZERO_RESOURCES } from './state/resources.ts';
 import { gpuUseOf, newSession, type Session } from './state/session.ts';

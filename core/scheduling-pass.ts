@@ -1,4 +1,4 @@
-import { reviewSharedGpus } from './allocation/shared-gpu-upkeep.ts';
+import { reviewSharedGpus } from './allocation/review-shared-gpus.ts';
 import { preemptCells } from './cells/preemption.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';

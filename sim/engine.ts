@@ -13,7 +13,7 @@ import { SimCluster } from './cluster.ts';
 import { EventHeap } from './event-heap.ts';
 import { SIM_EVENT_KIND, SIM_EVENT_PRIORITY } from './event-kinds.ts';
 import { SimulatedUsers } from './simulated-users.ts';
-import { userShareEvents } from './user-shares.ts';
+import { userShareEvents } from './user-share-events.ts';
 
 /** Callbacks that see every event of a simulation and the scheduler's response, in order. */
 export interface SimulationObserver {

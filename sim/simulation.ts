@@ -9,7 +9,7 @@ import type { SchedulerState } from '../core/state/state.ts';
 import { type IdealGpuUsage, idealGpuUsageOf } from '../traces/inspect/ideal-gpu-usage.ts';
 import { ImportNoteList } from '../traces/native/import-notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
-import { withAmpleHosts } from './ample-hosts.ts';
+import { withAmpleHosts } from './ample-cores-and-ram.ts';
 import { SimulationEngine } from './engine.ts';
 import { fitToCluster } from './fit-to-cluster.ts';
 import { gpuDemandOf } from './gpu-demand.ts';

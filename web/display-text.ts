@@ -1,4 +1,4 @@
-import { DELAY_STEPS, type DelayStep, type RunStep } from '../core/cell-steps.ts';
+import { DELAY_STEPS, type DelayStep, type RunStep } from '../core/cell-step-names.ts';
 import { formatDuration } from '../core/config/duration.ts';
 import { reasonText } from '../core/delay-reasons.ts';
 import { isNotebookStalled } from '../core/status/notebook-state.ts';

@@ -7,7 +7,7 @@ import {
   type NamedClusterGpuUsage,
 } from '../live/protocol/api/gpu-usage.ts';
 import { SAVING_LABELS, savingBadge } from '../live/protocol/api/saving-status.ts';
-import { caveatsOf, lossesAndCaveats } from '../live/protocol/log/process-pins.ts';
+import { caveatsOf, lossesAndCaveats } from '../live/protocol/log/reasons-to-keep-process.ts';
 import { notebookDisplayName } from './display-text.ts';
 import type { DashboardHost, DashboardNotebook, DashboardView } from './model/view-types.ts';
 

@@ -1,4 +1,4 @@
-import { MAX_SEEDS, MAX_WORKER_PROCESSES } from '../../experiments/matrix/limits.ts';
+import { MAX_SEEDS, MAX_WORKER_PROCESSES } from '../../experiments/matrix/size-limits.ts';
 import {
   addCommand,
   addCommandGroup,

@@ -54,7 +54,7 @@ function inspect(action: Inspecting): (given: ParsedArguments) => Promise<void> 
 }
 
 function change(action: Changing): (given: ParsedArguments) => Promise<void> {
-  return async (given) => (await import('./inspect/admin-actions.ts'))[action](given);
+  return async (given) => (await import('./inspect/migrate-sleep-and-recover.ts'))[action](given);
 }
 
 const KERNEL: FlagTable = {
@@ -269,7 +269,7 @@ function addChanging(program: CommandParser): void {
     'forward <kernel> <port>',
     "serve a port of your kernel, such as TensorBoard's, on this machine",
     {},
-    async (given) => (await import('./inspect/forward-actions.ts')).forwardPort(given),
+    async (given) => (await import('./inspect/port-forward-actions.ts')).forwardPort(given),
     { ...KERNEL, port: stringOption("the kernel's port, or LOCAL:PORT", { demandOption: true }) },
   );
   addCommand(

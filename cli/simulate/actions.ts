@@ -11,7 +11,7 @@ import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunReproductionInfo } from '../../experiments/run/perform-run.ts';
 import { INTERNAL_OPTIONS } from '../../live/site/internal-options.ts';
-import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/operator-options.ts';
+import { COMMON_OPTIONS_BY_GOAL } from '../../live/site/options-by-operator-goal.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { importNoteText, sortNotesByShare } from '../../traces/native/import-notes.ts';

@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { MAX_SEEDS } from '../../experiments/matrix/limits.ts';
+import { MAX_SEEDS } from '../../experiments/matrix/size-limits.ts';
 import {
   addCommand,
   addCommandGroup,

@@ -1,9 +1,9 @@
-import { DELAY_STEPS } from '../../core/cell-steps.ts';
+import { DELAY_STEPS } from '../../core/cell-step-names.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import { reasonText, refusalText } from '../../core/delay-reasons.ts';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { taskCompletionMs } from '../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../core/record/cells-csv-row.ts';
 import type { PastCell } from '../../core/record/recorded-run-history.ts';
 import { CELL_STEP_INDEX, startDelayMs } from '../../core/state/execution.ts';
 import { formatShortNumber } from '../../util/text/text-table.ts';

@@ -6,16 +6,16 @@ import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/number-text.ts';
 import {
-  type FixedCluster,
-  fixedConfig,
-  isTraceOversizeError,
-  workThatFitsCluster,
-} from '../../experiments/capacity/fixed-hosts.ts';
-import {
   LOCKOUT_RULE_TEXT,
   parseTarget,
   type ServiceLevelTarget,
 } from '../../experiments/capacity/service-level-target.ts';
+import {
+  type FixedCluster,
+  fixedConfig,
+  isTraceOversizeError,
+  workThatFitsCluster,
+} from '../../experiments/capacity/simulate-fixed-cluster.ts';
 import {
   type SiteCapacityReport,
   siteCapacityHtml,
@@ -27,7 +27,7 @@ import {
   type SitePlan,
   type SitePlanRequest,
 } from '../../experiments/capacity/site-plan.ts';
-import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
+import { smallWorkloadWarning } from '../../experiments/capacity/small-workload-warning.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';

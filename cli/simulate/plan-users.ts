@@ -6,7 +6,7 @@ import {
   NO_NOTEBOOK_OVERLAP_WARNING,
   notebooksNeverOverlap,
   smallWorkloadWarning,
-} from '../../experiments/capacity/small-workload.ts';
+} from '../../experiments/capacity/small-workload-warning.ts';
 import { defaultWorkerCount } from '../../experiments/run/heap-limits.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';

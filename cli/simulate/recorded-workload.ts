@@ -21,7 +21,7 @@ import {
   peakClusterOptions,
 } from '../../experiments/fidelity/recorded-site.ts';
 import { readHistoryFromReports } from '../../experiments/fidelity/run-history.ts';
-import { collectStepDurations } from '../../experiments/fidelity/step-samples.ts';
+import { collectStepDurations } from '../../experiments/fidelity/step-duration-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { findGatewayAddress } from '../../live/client/running-systems.ts';
 import { listJournalFiles } from '../../live/gateway/index.ts';
@@ -31,7 +31,7 @@ import {
   recordedWorkToTrace,
   type TraceWithOptions,
 } from '../../sim/recorded/recording-to-trace.ts';
-import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import { mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { type ParsedArguments, printNote } from '../arguments.ts';

@@ -4,7 +4,7 @@ import type { ReplyToCell, SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { taskCompletionMs } from '../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../core/record/cells-csv-row.ts';
 import type { PastCell } from '../../core/record/recorded-run-history.ts';
 import { REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import { startDelayMs } from '../../core/state/execution.ts';

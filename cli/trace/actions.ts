@@ -25,8 +25,8 @@ import {
 } from '../arguments.ts';
 import { startProgressBar } from '../text/progress.ts';
 import { traceDescriptionText } from '../text/trace-description.ts';
-import { createHostFitCheck } from './cluster-fit.ts';
 import { importOptionsFromFlags, samplingOptionsFromFlags, tracePathArgument } from './flags.ts';
+import { createHostFitCheck } from './host-fit-check.ts';
 
 /** Loads a trace while showing a progress bar. */
 export function loadTraceWithProgress(

@@ -2,7 +2,7 @@ import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
-import { ampleHostTypes } from '../../sim/ample-hosts.ts';
+import { ampleHostTypes } from '../../sim/ample-cores-and-ram.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
 import type { Trace } from '../../traces/native/trace.ts';

@@ -10,8 +10,8 @@ import type { RecordedSite } from '../../traces/formats/dcgm-hardware.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { getNumber, type ParsedArguments } from '../arguments.ts';
 import { withReadProgressBar } from './actions.ts';
-import { recordedClusterOptions } from './cluster-fit.ts';
 import { importOptionsFromFlags, samplingOptionsFromFlags } from './flags.ts';
+import { recordedClusterOptions } from './host-fit-check.ts';
 
 const HOUR_MS = 3_600_000;
 

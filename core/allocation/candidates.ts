@@ -2,6 +2,7 @@ import { isStuckOnDrainingHost } from '../gpus/gpu-affinity.ts';
 import { UNALLOCATABLE_GPU_MB, withMarginMb } from '../gpus/memory-booking.ts';
 import { isLongCellWithoutGpuMemory, newTrackedProcess } from '../gpus/process-tracking.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
+import type { CellPlan } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import {
   deviceIdsInBits,
@@ -13,7 +14,6 @@ import {
 } from '../state/gpu.ts';
 import { ALL_GPU_BITS, allowedGpuBits } from '../state/gpu-type-matching.ts';
 import { type Host, isGpuOpenForSharing, leasedDeviceBits } from '../state/host.ts';
-import type { CellPlan } from '../state/plan.ts';
 import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import { gpuUseOf, isReplicaAvailable, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';

@@ -8,6 +8,7 @@ import {
   setProcessGpus,
 } from '../gpus/process-tracking.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
+import type { CellPlan } from '../state/cell-plan-types.ts';
 import { markHostDirty, markSharedGpusDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import {
@@ -18,7 +19,6 @@ import {
   type TrackedProcess,
 } from '../state/gpu.ts';
 import { type Host, leasedDeviceBits } from '../state/host.ts';
-import type { CellPlan } from '../state/plan.ts';
 import {
   allocate,
   allocateShared,

@@ -1,4 +1,4 @@
-import { byTerminationOrder } from '../gpus/termination-order.ts';
+import { byTerminationOrder } from '../gpus/process-termination-order.ts';
 import type { GpuProcess } from '../state/gpu.ts';
 
 /**

@@ -1,5 +1,5 @@
 import { processBlockedFromItsGpus, replicaHostHasRoom } from '../gpus/gpu-affinity.ts';
-import { warmGpuMillis } from '../gpus/time-estimates.ts';
+import { warmGpuMillis } from '../gpus/save-and-move-estimates.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
 import { subscriptionRatioWith } from '../hosts/subscription-ratio.ts';
 import { askPolicyForExecutor } from '../policy-calls/policy-hooks.ts';

@@ -5,7 +5,7 @@ import {
   occupiesGpu,
   UNALLOCATABLE_GPU_MB,
 } from '../gpus/memory-booking.ts';
-import { byTerminationLoss } from '../gpus/termination-order.ts';
+import { byTerminationLoss } from '../gpus/process-termination-order.ts';
 import { sharedPolicy } from '../policies/shared.ts';
 import {
   type GpuMemoryDemand,

@@ -5,13 +5,13 @@ import {
   occupiesGpu,
   withMarginMb,
 } from '../gpus/memory-booking.ts';
-import { loadEstimateMs } from '../gpus/time-estimates.ts';
+import { loadEstimateMs } from '../gpus/save-and-move-estimates.ts';
 import { markHostDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { neededMbOf } from '../state/idle-gpu-state.ts';
-import type { MemoryBookingRules } from '../state/memory-rules.ts';
+import type { MemoryBookingRules } from '../state/memory-booking-rules.ts';
 import { gpuUseOf, type ObservedGpuUse } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { largestSweepJobMb, MAX_SWEEP_MEASURING_MS } from './sweep-job-admission.ts';

@@ -6,7 +6,7 @@ import { processInContainer } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { candidateGpuSizeMb, isGpuOpenToCell, type PlacementCandidate } from './candidates.ts';
-import { eligibleCandidates, type GpuStartOffer, sharedGpuPlan } from './gpu-start-offers.ts';
+import { eligibleCandidates, type GpuStartOffer, sharedGpuPlan } from './start-time-on-each-gpu.ts';
 
 /**
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the

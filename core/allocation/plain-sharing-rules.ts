@@ -1,5 +1,5 @@
 import type { IdleGpuState } from '../state/idle-gpu-state.ts';
-import type { MemoryBookingRules } from '../state/memory-rules.ts';
+import type { MemoryBookingRules } from '../state/memory-booking-rules.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 

@@ -1,9 +1,9 @@
 import { availableGpuMb } from '../gpus/memory-booking.ts';
 import { minBy } from '../min-by.ts';
 import { LONG_CELL_MS, sharedPolicy } from '../policies/shared.ts';
+import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCudaStarted } from '../state/gpu.ts';
-import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/plan.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import {
@@ -14,6 +14,8 @@ import {
   mayMigrate,
   type PlacementCandidate,
 } from './candidates.ts';
+import { chooseOfferByPolicy } from './choose-gpu-by-policy.ts';
+import { plainSharingOffers } from './plain-sharing-offers.ts';
 import {
   earliestMoveAt,
   type GpuStartOffer,
@@ -23,9 +25,7 @@ import {
   isBusierThanCurrentGpu,
   memoryShortageAt,
   offerForCandidate,
-} from './gpu-start-offers.ts';
-import { plainSharingOffers } from './plain-sharing-offers.ts';
-import { chooseOfferByPolicy } from './policy-choice.ts';
+} from './start-time-on-each-gpu.ts';
 
 /** Plans for a cell that shares a GPU. */
 

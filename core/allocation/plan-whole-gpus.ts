@@ -11,6 +11,7 @@ import {
 import { newTrackedProcess } from '../gpus/process-tracking.ts';
 import { admitsMigration, couldHoldReplica } from '../hosts/replica-admission.ts';
 import { canBeginMove } from '../kernels/migrations.ts';
+import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import {
   deviceBitsOf,
@@ -27,7 +28,6 @@ import {
   type Host,
   type HostResourceUse,
 } from '../state/host.ts';
-import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/plan.ts';
 import { isReservedAgainst } from '../state/resource-ledger.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
 import { isReplicaAvailable } from '../state/session.ts';

@@ -1,13 +1,12 @@
 import { sharesGpu } from '../gpus/gpu-choice.ts';
+import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import { isGpuOpenForSharing } from '../state/host.ts';
-import { CELL_WAIT_PRESETS, type CellPlan, type CellWait } from '../state/plan.ts';
 import { canKernelRunCell } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import { gpuCandidatesForCell, type PlacementCandidate } from './candidates.ts';
 import { isGpuFreeForMove } from './free-gpu-advice.ts';
-import { offerForCandidate } from './gpu-start-offers.ts';
 import { planHandover } from './handover.ts';
 import { hostViewForHandover, hostWithoutVictims } from './handover-host-view.ts';
 import { planSharedGpu } from './plan-shared-gpu.ts';
@@ -18,6 +17,7 @@ import {
   wholeGpuCandidates,
   wholeGpusFit,
 } from './plan-whole-gpus.ts';
+import { offerForCandidate } from './start-time-on-each-gpu.ts';
 
 /** Decides where a waiting cell can run. Nothing here changes the state or sets a timer. */
 

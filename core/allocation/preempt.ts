@@ -7,18 +7,18 @@ import {
 import { gpuBitsAwaitedBySuspended } from '../gpus/gpu-choice.ts';
 import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking-budget.ts';
 import { minBy } from '../min-by.ts';
+import type { CellPlan } from '../state/cell-plan-types.ts';
 import { activeRunMs, type Execution, holdsGpus } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
 import { ALL_GPU_BITS } from '../state/gpu-type-matching.ts';
 import { countBits, type Host, leasedDeviceBits } from '../state/host.ts';
-import type { CellPlan } from '../state/plan.ts';
 import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { URGENCY } from '../state/user-share.ts';
+import { URGENCY } from '../state/user-fair-share.ts';
 import { countSuspendedOnGpu, type PlacementCandidate } from './candidates.ts';
-import { eligibleCandidates } from './gpu-start-offers.ts';
 import { planAtCandidate } from './plan.ts';
 import { awaitsLastExecutor, requiredGpuBits } from './plan-whole-gpus.ts';
+import { eligibleCandidates } from './start-time-on-each-gpu.ts';
 
 /** Finds running cells whose suspension gives a waiting cell a plan. Changes nothing. */
 

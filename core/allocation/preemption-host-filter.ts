@@ -3,7 +3,7 @@ import { isPreemptibleAtOnce, weightedUsageAfterSlice } from '../fair-share/time
 import { type Execution, holdsGpus } from '../state/execution.ts';
 import { type Host, leasedDeviceBits } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { URGENCY } from '../state/user-share.ts';
+import { URGENCY } from '../state/user-fair-share.ts';
 import { gpuMillisFreedByVictim, minGpuMillisToFree, takenResumeGpuBits } from './preempt.ts';
 
 interface Holder {

@@ -1,7 +1,7 @@
 import { hasCudaStarted, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { setProcessUsageCharge } from '../state/user-share.ts';
+import { setProcessUsageCharge } from '../state/user-fair-share.ts';
 
 /**
  * The thousandths of a GPU that a process is charged for shared GPUs. Each GPU is split equally

@@ -2,7 +2,7 @@ import { type Execution, hasRunInProgress } from '../state/execution.ts';
 import { hasCudaStarted, processInContainer } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { fairShareUserOf } from '../state/user-share.ts';
+import { fairShareUserOf } from '../state/user-fair-share.ts';
 
 /** Paces jobs on shared GPUs. Nobody repeats a failed job, so a sweep measures before it adds one. */
 

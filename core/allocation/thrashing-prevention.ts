@@ -1,5 +1,9 @@
 import { availableGpuMb, withMarginMb } from '../gpus/memory-booking.ts';
-import { countSavingProcesses, parkAndRestoreMs, saveAndReloadMs } from '../gpus/time-estimates.ts';
+import {
+  countSavingProcesses,
+  parkAndRestoreMs,
+  saveAndReloadMs,
+} from '../gpus/save-and-move-estimates.ts';
 import type { Execution } from '../state/execution.ts';
 import { type HostCrowding, hasCudaStarted, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';

@@ -2,18 +2,17 @@ import { preemptionObjection } from '../fair-share/time-slices.ts';
 import { processBlockedFromItsGpus } from '../gpus/gpu-affinity.ts';
 import { countOthersStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minBy } from '../min-by.ts';
-import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
-import { leasedDeviceBits } from '../state/host.ts';
 import {
   CELL_WAIT_PRESETS,
   PREEMPTION_OBJECTIONS,
   type PreemptionObjection,
   type WaitReport,
-} from '../state/plan.ts';
+} from '../state/cell-plan-types.ts';
+import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
+import { leasedDeviceBits } from '../state/host.ts';
 import { gpuBitsReservedForOthers } from '../state/preemption-nominations.ts';
 import { mayPreempt, type SchedulerState } from '../state/state.ts';
 import type { PlacementCandidate } from './candidates.ts';
-import { offerForCandidate } from './gpu-start-offers.ts';
 import { candidateWithoutVictims, placementCandidates, planFor } from './plan.ts';
 import {
   fewestVictims,
@@ -21,6 +20,7 @@ import {
   preemptionCandidates,
   victimsFitHostMemory,
 } from './preempt.ts';
+import { offerForCandidate } from './start-time-on-each-gpu.ts';
 
 /** Asks the planner why a cell is waiting, in order to tell users. Does not change the state. */
 export function buildWaitReport(state: SchedulerState, cell: Execution): WaitReport {

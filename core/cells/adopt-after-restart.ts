@@ -11,7 +11,6 @@ import {
   removeReplicaFromHost,
   requestKernelReplicas,
 } from '../kernels/kernel-and-replica-updates.ts';
-import { isInService } from '../state/adoption-capacity.ts';
 import { newContainer } from '../state/container.ts';
 import { markHostDirty, markKernelDirty } from '../state/dirty-marks.ts';
 import { allocateExecution, CELL_STEP_INDEX, type Execution } from '../state/execution.ts';
@@ -19,9 +18,10 @@ import { deviceIdsInBits, processInContainer } from '../state/gpu.ts';
 import { devicesAreFree, devicesCanHold, type Host, isGpuOpenForSharing } from '../state/host.ts';
 import { allocate, allocateShared, holdDevices } from '../state/resource-ledger.ts';
 import { fitsIn, ZERO_RESOURCES } from '../state/resources.ts';
+import { isInService } from '../state/room-for-running-work.ts';
 import { newSession, type Session } from '../state/session.ts';
 import { addSession, type SchedulerState } from '../state/state.ts';
-import { newFairShareState } from '../state/user-share.ts';
+import { newFairShareState } from '../state/user-fair-share.ts';
 import { beginRun } from './begin-and-end-run.ts';
 import { queueSuspendedCell, releaseSuspendedGpus } from './suspension.ts';
 

@@ -1,5 +1,5 @@
 import { takeGpus } from '../allocation/commit-plan.ts';
-import { recordProcessRunEnd } from '../gpus/time-estimates.ts';
+import { recordProcessRunEnd } from '../gpus/save-and-move-estimates.ts';
 import { removeContainerFromHost, stopContainer } from '../hosts/containers.ts';
 import { recordContainerHoldTime, returnToPool } from '../hosts/prewarm-pool.ts';
 import type { Container } from '../state/container.ts';
@@ -16,7 +16,7 @@ import { type Host, leasedDeviceBits } from '../state/host.ts';
 import { countCellGpusAsUnbound, releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { newFairShareState } from '../state/user-share.ts';
+import { newFairShareState } from '../state/user-fair-share.ts';
 import { executionSpeed, updateExecutionSpeeds } from './execution-speed.ts';
 import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { answerExecution, recordDelayReason, retryExecution } from './reply-or-retry.ts';

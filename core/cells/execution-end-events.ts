@@ -1,7 +1,7 @@
 import { chooseExecutor } from '../allocation/executor-choice.ts';
 import { simulateUserOomReaction } from '../allocation/plain-sharing-offers.ts';
+import { checkDueOrScheduleReview } from '../allocation/review-shared-gpus.ts';
 import { learnGpuUseFromCellEnd } from '../allocation/shared-gpu-reports.ts';
-import { checkDueOrScheduleReview } from '../allocation/shared-gpu-upkeep.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,

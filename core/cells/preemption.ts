@@ -6,12 +6,12 @@ import { haveSameUser, mustJobWaitBehindUser } from '../fair-share/job-order.ts'
 import { maxSuspendableMb } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { NEIGHBOUR_CELL_WAIT_MS } from '../gpus/memory-booking.ts';
+import type { Nomination } from '../state/cell-plan-types.ts';
 import { type Execution, isDeferredByPolicy } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';
-import type { Nomination } from '../state/plan.ts';
 import { remainingVictims, setNomination } from '../state/preemption-nominations.ts';
 import { emitFact, mayPreempt, type SchedulerState } from '../state/state.ts';
-import { URGENCY } from '../state/user-share.ts';
+import { URGENCY } from '../state/user-fair-share.ts';
 import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { requestSuspension } from './suspension.ts';
 import { startAsPlanned } from './try-start.ts';

@@ -8,7 +8,7 @@ import { hostRefusalOf } from '../hosts/replica-admission.ts';
 import type { Execution } from '../state/execution.ts';
 import type { KernelReplicaSlot } from '../state/session.ts';
 import { emitFact, type SchedulerState } from '../state/state.ts';
-import { cellWaitText } from '../wait-text.ts';
+import { cellWaitText } from '../wait-reason-text.ts';
 
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function recordHostRefusals(state: SchedulerState, execution: Execution): void {

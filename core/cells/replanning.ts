@@ -1,8 +1,8 @@
-import { checkDueOrScheduleReview } from '../allocation/shared-gpu-upkeep.ts';
+import { checkDueOrScheduleReview } from '../allocation/review-shared-gpus.ts';
+import type { CellWait, PlannerWaitCause } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import { ALL_GPU_BITS } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
-import type { CellWait, PlannerWaitCause } from '../state/plan.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 

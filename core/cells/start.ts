@@ -1,7 +1,7 @@
 import { gpuCandidatesForCell } from '../allocation/candidates.ts';
 import { commitPlan } from '../allocation/commit-plan.ts';
 import { replanGpusAfterMigration } from '../allocation/plan-whole-gpus.ts';
-import { refreshMemoryBookings } from '../allocation/shared-gpu-upkeep.ts';
+import { refreshMemoryBookings } from '../allocation/review-shared-gpus.ts';
 import { sharesGpu } from '../gpus/gpu-choice.ts';
 import { bookStuckGpus } from '../gpus/stuck-gpus.ts';
 import { minimalHostTypesForExecution } from '../hosts/gang-packing.ts';
@@ -27,8 +27,8 @@ import { canKernelRunCell, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
 import { beginRun } from './begin-and-end-run.ts';
-import { isWaitClassBlocked } from './blocked-wait-classes.ts';
 import { askForGangHosts } from './gang-waiting.ts';
+import { isWaitClassBlocked } from './is-wait-class-blocked.ts';
 import { startNominatedCells } from './preemption.ts';
 import {
   dropUselessReservation,

@@ -13,7 +13,7 @@ import {
 import { releaseExecution } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import { removeFrom, type SchedulerState } from '../state/state.ts';
-import { newFairShareState } from '../state/user-share.ts';
+import { newFairShareState } from '../state/user-fair-share.ts';
 import { removeFromGpuQueue } from './queue-for-gpus.ts';
 import { answerExecution, recordDelayReason, rejectExecution } from './reply-or-retry.ts';
 

@@ -20,7 +20,7 @@ import {
   queueJumpCost,
   refreshUserShare,
   URGENCY,
-} from '../state/user-share.ts';
+} from '../state/user-fair-share.ts';
 import { executionSpeed, updateExecutionSpeeds } from './execution-speed.ts';
 import { recordDelayReason } from './reply-or-retry.ts';
 

@@ -20,10 +20,10 @@ import {
   whyReplicaCannotMove,
 } from '../kernels/migrations.ts';
 import { askPolicyForPlace, askPolicyForReplicaHost } from '../policy-calls/policy-hooks.ts';
+import type { CellPlan } from '../state/cell-plan-types.ts';
 import { CELL_STEP_INDEX, type Execution, enterStep } from '../state/execution.ts';
 import { allowedGpuBits } from '../state/gpu-type-matching.ts';
 import type { Host } from '../state/host.ts';
-import type { CellPlan } from '../state/plan.ts';
 import { allocate, countCellGpusAsBound } from '../state/resource-ledger.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, canKernelRunCell, type Session } from '../state/session.ts';

@@ -1,6 +1,6 @@
 import type { Execution } from '../state/execution.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { fairShareUserOf, URGENCY } from '../state/user-share.ts';
+import { fairShareUserOf, URGENCY } from '../state/user-fair-share.ts';
 import { bySubmission } from '../state/wait-queue.ts';
 
 /** The order within one user's work: notebook cells first, then jobs by submission. */

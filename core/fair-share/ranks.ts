@@ -10,7 +10,7 @@ import {
   refreshUserShare,
   URGENCY,
   type UserShare,
-} from '../state/user-share.ts';
+} from '../state/user-fair-share.ts';
 import { rankJobsBehindOwnWork } from './job-order.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */

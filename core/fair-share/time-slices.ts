@@ -1,11 +1,11 @@
 import { wholeGpuCount } from '../gpus/gpu-choice.ts';
 import { hostMbForSuspension, mbFreedOnResume } from '../gpus/parking-budget.ts';
 import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
+import type { PreemptionObjection } from '../state/cell-plan-types.ts';
 import { activeRunMs, type Execution } from '../state/execution.ts';
 import { isOnGpu, processInContainer } from '../state/gpu.ts';
-import type { PreemptionObjection } from '../state/plan.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { URGENCY } from '../state/user-share.ts';
+import { URGENCY } from '../state/user-fair-share.ts';
 import { haveSameUser, mustJobWaitBehindUser } from './job-order.ts';
 import { userPriorityOfCell, userWeightOfCell, weightedUsageOf } from './ranks.ts';
 

@@ -20,7 +20,7 @@ import {
   parkAndRestoreMs,
   saveEstimateMs,
   untilSavedMs,
-} from './time-estimates.ts';
+} from './save-and-move-estimates.ts';
 
 /**
  * A CUDA process is bound to its GPUs. These functions decide whether a cell can have its process's

@@ -12,7 +12,7 @@ import type { IdleGpuState, ProcessEvictionInfo } from '../state/idle-gpu-state.
 import { holdDevices } from '../state/resource-ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { setProcessUsageCharge } from '../state/user-share.ts';
+import { setProcessUsageCharge } from '../state/user-fair-share.ts';
 import { withMarginMb } from './memory-booking.ts';
 
 /** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */

@@ -11,7 +11,7 @@ import { equalVectors, ZERO_RESOURCES } from '../state/resources.ts';
 import { emitFact, removeFrom, type SchedulerState } from '../state/state.ts';
 import { recordHostEmpty } from './containers.ts';
 import { endAllReservationsOfHost } from './host-reservations.ts';
-import { applyHostDescription } from './live-site-hosts.ts';
+import { applyHostDescription } from './hosts-of-a-real-site.ts';
 import { emptyPool, forgetPool } from './prewarm-pool.ts';
 import { backOffProvisioning, releaseBootingHostClaim } from './provisioning.ts';
 import { hasRepeatedStartFailures } from './start-failures.ts';

@@ -10,7 +10,7 @@ import {
   ZERO_RESOURCES,
 } from '../state/resources.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { cannotProvisionHosts } from './live-site-hosts.ts';
+import { cannotProvisionHosts } from './hosts-of-a-real-site.ts';
 import { hostTypeFits } from './replica-admission.ts';
 
 /**

@@ -1,5 +1,5 @@
 import { recordProcessEnded } from '../gpus/process-tracking.ts';
-import { isHostBooting } from '../hosts/live-site-hosts.ts';
+import { isHostBooting } from '../hosts/hosts-of-a-real-site.ts';
 import { markCellDirty, markHostDirty, markPlacementQueueDirty } from '../state/dirty-marks.ts';
 import type { Execution } from '../state/execution.ts';
 import { processInContainer } from '../state/gpu.ts';

@@ -1,8 +1,8 @@
-import { warmGpuMillis } from '../gpus/time-estimates.ts';
+import { warmGpuMillis } from '../gpus/save-and-move-estimates.ts';
 import { bufferHostCount, hasBusyGpus, idleBufferHostCount } from '../hosts/buffer-hosts.ts';
 import { emptyHostBlockingGang } from '../hosts/gang-packing.ts';
+import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/hosts-of-a-real-site.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
-import { cannotProvisionHosts, rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
 import { provision, totalHostCount, unpromisedWaitingGpuMillis } from '../hosts/provisioning.ts';
 import { hostTypeFits } from '../hosts/replica-admission.ts';
 import { sampleDemandRatio } from '../hosts/subscription-ratio.ts';

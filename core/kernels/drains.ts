@@ -1,6 +1,6 @@
 import type { DrainRequested } from '../events.ts';
+import { rentsHostsForStandbys } from '../hosts/hosts-of-a-real-site.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
-import { rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
 import { askForHosts, mayProvision } from '../hosts/provisioning.ts';
 import type { Host } from '../state/host.ts';
 import { addSubscription, removeSubscription } from '../state/resource-ledger.ts';

@@ -18,7 +18,7 @@ import {
 } from '../state/resource-ledger.ts';
 import { countVotingReplicas, type KernelReplicaSlot, type Session } from '../state/session.ts';
 import type { SchedulerState } from '../state/state.ts';
-import { fairShareUserOf } from '../state/user-share.ts';
+import { fairShareUserOf } from '../state/user-fair-share.ts';
 
 /** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 

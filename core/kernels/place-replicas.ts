@@ -2,7 +2,10 @@ import type { DelayReason } from '../delay-reasons.ts';
 import { hasBusyGpus, wouldDepleteBuffer } from '../hosts/buffer-hosts.ts';
 import { addContainerToHost, startContainer } from '../hosts/containers.ts';
 import { maxReservedHosts, reserveForSession } from '../hosts/host-reservations.ts';
-import { canPlaceWithoutExtraRental, rentsHostsForStandbys } from '../hosts/live-site-hosts.ts';
+import {
+  canPlaceWithoutExtraRental,
+  rentsHostsForStandbys,
+} from '../hosts/hosts-of-a-real-site.ts';
 import { obtainContainer } from '../hosts/prewarm-pool.ts';
 import {
   askForHosts,

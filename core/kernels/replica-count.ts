@@ -1,6 +1,6 @@
 import type { ReplicaCountChanged } from '../events.ts';
 import { stopContainer } from '../hosts/containers.ts';
-import { canPlaceWithoutExtraRental } from '../hosts/live-site-hosts.ts';
+import { canPlaceWithoutExtraRental } from '../hosts/hosts-of-a-real-site.ts';
 import { admitsReplica, holdsReplica } from '../hosts/replica-admission.ts';
 import { hasRepeatedStartFailures } from '../hosts/start-failures.ts';
 import { markKernelDirty } from '../state/dirty-marks.ts';

@@ -1,7 +1,7 @@
 import type { HostType } from '../config/options.ts';
 import { freeGpuMbForProcess, gpuView } from '../gpus/policy-gpu-views.ts';
 import { tensorAndCacheMbOf } from '../gpus/process-tracking.ts';
-import { warmGpuMillis } from '../gpus/time-estimates.ts';
+import { warmGpuMillis } from '../gpus/save-and-move-estimates.ts';
 import { subscriptionRatioWith } from '../hosts/subscription-ratio.ts';
 import type { ExecutorView, GpuView, NotebookView } from '../policies/views.ts';
 import { isShareable, processInContainer, type TrackedProcess } from '../state/gpu.ts';

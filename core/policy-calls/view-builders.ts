@@ -11,7 +11,7 @@ import type {
 import type { Session } from '../state/session.ts';
 import { executionViewOf, type SchedulerState } from '../state/state.ts';
 import { LazyNotebookView, lazyHostViews } from './lazy-views.ts';
-import { refreshNotebookLists } from './notebook-lists.ts';
+import { refreshNotebookLists } from './notebook-view-lists.ts';
 
 /** Builds the views that a policy sees. */
 

@@ -1,4 +1,4 @@
-import { DELAY_STEPS, type DelayStep, RUN_STEPS, type RunStep } from '../cell-steps.ts';
+import { DELAY_STEPS, type DelayStep, RUN_STEPS, type RunStep } from '../cell-step-names.ts';
 
 /**
  * The columns of every report, in order: name, kind and meaning. `npm run docs` writes them to

@@ -2,7 +2,7 @@ import type { Config } from '../config/options.ts';
 import { CELL_STEP_INDEX, CELL_STEPS } from '../state/execution.ts';
 import type { ResourceVector } from '../state/resources.ts';
 import type { CellOrJobOutcome } from '../status/cell-or-job-outcome.ts';
-import type { FinishedExecution } from './cell-row.ts';
+import type { FinishedExecution } from './cells-csv-row.ts';
 import type { JournalKernelFactsLine } from './journal.ts';
 
 /**

@@ -1,6 +1,6 @@
 import type { Execution } from './execution.ts';
 import type { Session } from './session.ts';
-import { fairShareUserOf, type UserShare } from './user-share.ts';
+import { fairShareUserOf, type UserShare } from './user-fair-share.ts';
 
 /**
  * Tracks which users have a cell in progress and which of those cells are not running, so that

@@ -1,12 +1,12 @@
-import { DELAY_STEPS, RUN_STEPS } from '../cell-steps.ts';
+import { DELAY_STEPS, RUN_STEPS } from '../cell-step-names.ts';
 import type { DelayReason } from '../delay-reasons.ts';
 import { assert } from '../errors.ts';
 import type { JobMetadata } from '../job-metadata.ts';
+import type { CellWait, Nomination } from './cell-plan-types.ts';
 import type { MemoryClaim, RerunCause } from './gpu.ts';
 import type { DeviceLease } from './host.ts';
-import type { CellWait, Nomination } from './plan.ts';
 import { type ResourceVector, ZERO_RESOURCES } from './resources.ts';
-import type { FairShareState } from './user-share.ts';
+import type { FairShareState } from './user-fair-share.ts';
 
 /** Names of the steps that `Execution.steps` times, in the order of the columns of cells.csv. */
 export const CELL_STEPS = [...DELAY_STEPS, ...RUN_STEPS] as const;

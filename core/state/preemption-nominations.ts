@@ -1,7 +1,7 @@
+import type { Nomination } from './cell-plan-types.ts';
 import { markHostDirty } from './dirty-marks.ts';
 import { type Execution, holdsGpus } from './execution.ts';
 import type { Host } from './host.ts';
-import type { Nomination } from './plan.ts';
 import type { SchedulerState } from './state.ts';
 
 /** Keeps the GPUs that waiting cells have reserved under fair sharing. */

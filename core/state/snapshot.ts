@@ -7,7 +7,7 @@ import { type Execution, hasRunInProgress, newExecution } from './execution.ts';
 import type { Host } from './host.ts';
 import type { Session } from './session.ts';
 import type { AutoscalerState, PrewarmPoolStatistics, SchedulerState } from './state.ts';
-import type { UserShare } from './user-share.ts';
+import type { UserShare } from './user-fair-share.ts';
 
 /**
  * Version of the snapshot format. Only this version can be restored: a journal with another one

@@ -18,12 +18,12 @@ import type { HostCrowding } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-sort-orders.ts';
-import type { MemoryBookingRules } from './memory-rules.ts';
+import type { MemoryBookingRules } from './memory-booking-rules.ts';
 import { PlacementQueue } from './placement-queue.ts';
 import type { PlacementStrategy } from './placement-request.ts';
 import { RunningCellsByHost } from './running-cells-by-host.ts';
 import type { Session } from './session.ts';
-import type { UserShare } from './user-share.ts';
+import type { UserShare } from './user-fair-share.ts';
 import {
   byExpectedTime,
   byFairShare,

@@ -1,7 +1,7 @@
 import { assert } from '../errors.ts';
 import type { Execution } from './execution.ts';
 import type { ResourceVector } from './resources.ts';
-import { URGENCY } from './user-share.ts';
+import { URGENCY } from './user-fair-share.ts';
 
 export type ExecutionComparator = (a: Execution, b: Execution) => number;
 

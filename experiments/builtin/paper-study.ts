@@ -20,7 +20,7 @@ import { formatInterval, unfinishedWorkRemarks } from '../report/comparison-tabl
 import { verdictsOf } from '../report/comparison-verdicts.ts';
 import { intervalTable } from '../report/default-analysis.ts';
 import type { Findings, ResultTable } from '../report/findings.ts';
-import { loadRun } from '../report/run-data.ts';
+import { loadRun } from '../report/load-run.ts';
 import { policyFigures } from '../report/run-figures.ts';
 import type { Study } from '../report/study.ts';
 import type { ResultRow } from '../store/result-row.ts';

@@ -6,9 +6,13 @@ import type { RunSummary } from '../../sim/record/summary.ts';
 import { idealGpuUsageOf, idealPeakGpuMillis } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { resample } from '../../traces/native/trace-transforms.ts';
-import { fixedConfig, simulateFixedCluster, workThatFitsCluster } from './fixed-hosts.ts';
 import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
 import { isTargetMet, type ServiceLevelTarget } from './service-level-target.ts';
+import {
+  fixedConfig,
+  simulateFixedCluster,
+  workThatFitsCluster,
+} from './simulate-fixed-cluster.ts';
 
 /** Options of `planHosts`, which finds the smallest cluster that meets a service-level target. */
 export interface PlanOptions extends SearchOptions {

@@ -3,14 +3,14 @@ import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
 import { resampleUsers, sessionsByUser } from '../../traces/native/resample-users.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
+import { isTargetMet, locksOutUser, type ServiceLevelTarget } from './service-level-target.ts';
 import {
   type FixedCluster,
   fixedConfig,
   simulateFixedCluster,
   workThatFitsCluster,
-} from './fixed-hosts.ts';
-import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
-import { isTargetMet, locksOutUser, type ServiceLevelTarget } from './service-level-target.ts';
+} from './simulate-fixed-cluster.ts';
 
 /** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
 export interface PlanUsersOptions extends SearchOptions {

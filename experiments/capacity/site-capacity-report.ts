@@ -13,7 +13,7 @@ import {
   type PolicySizing,
   type SitePlan,
 } from './site-plan.ts';
-import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload.ts';
+import { NO_NOTEBOOK_OVERLAP_WARNING } from './small-workload-warning.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteCapacityReport extends SitePlan {

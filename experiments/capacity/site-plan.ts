@@ -7,17 +7,17 @@ import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { totalCellGpuMillisMs } from '../../traces/native/import-notes.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/resample-users.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { findFewestHosts } from './plan-hosts.ts';
+import { findLargestFittingCount } from './plan-users.ts';
+import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
+import { isTargetMet, parseTarget, type ServiceLevelTarget } from './service-level-target.ts';
 import {
   type FixedCluster,
   fixedConfig,
   simulateFixedCluster,
   workThatFitsCluster,
-} from './fixed-hosts.ts';
-import { findFewestHosts } from './plan-hosts.ts';
-import { findLargestFittingCount } from './plan-users.ts';
-import { type CapacitySearchTask, runSearches, type SearchOptions } from './search-runner.ts';
-import { isTargetMet, parseTarget, type ServiceLevelTarget } from './service-level-target.ts';
-import { notebooksNeverOverlap } from './small-workload.ts';
+} from './simulate-fixed-cluster.ts';
+import { notebooksNeverOverlap } from './small-workload-warning.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
 export const MAX_SITE_GROWTH_FACTOR = 5;

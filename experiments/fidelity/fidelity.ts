@@ -14,7 +14,7 @@ import {
   recordedWorkToTrace,
   type TraceWithOptions,
 } from '../../sim/recorded/recording-to-trace.ts';
-import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import { buildRunConfig, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
@@ -40,7 +40,7 @@ import {
   peakClusterOptions,
 } from './recorded-site.ts';
 import { readHistoryFromReports } from './run-history.ts';
-import { collectStepDurations, type StepDurationSamples } from './step-samples.ts';
+import { collectStepDurations, type StepDurationSamples } from './step-duration-samples.ts';
 import { summarizeLiveRun } from './write-run.ts';
 
 /** One metric, such as the median delay, compared between a live run and its simulations. */

@@ -1,7 +1,7 @@
 import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.ts';
 import { pluralize } from '../../core/number-text.ts';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import type { StepDurationSamples } from './step-samples.ts';
+import type { StepDurationSamples } from './step-duration-samples.ts';
 
 /**
  * Simulator options that reproduce a live run's step durations, as quantiles of each step. Steps

@@ -6,7 +6,7 @@ import {
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { CellStatistics } from '../../sim/record/cell-statistics.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import { emptyStepDurationSamples, type StepDurationSamples } from './step-samples.ts';
+import { emptyStepDurationSamples, type StepDurationSamples } from './step-duration-samples.ts';
 
 /**
  * Computes a live run's summary and step durations directly from its recorded cells and hosts. Used

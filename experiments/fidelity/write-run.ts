@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import { pluralize } from '../../core/number-text.ts';
-import { fillCellRow } from '../../core/record/cell-row.ts';
-import { GpuUsageSampler } from '../../core/record/gpu-rows.ts';
+import { fillCellRow } from '../../core/record/cells-csv-row.ts';
+import { GpuUsageSampler } from '../../core/record/gpus-csv-rows.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { JournalHistory } from '../../core/record/journal-history.ts';
 import { notReplayedText } from '../../core/record/recorded-run-history.ts';

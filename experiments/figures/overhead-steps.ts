@@ -1,5 +1,5 @@
 import * as Plot from '@observablehq/plot';
-import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
+import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-step-names.ts';
 import { summaryValue } from '../../sim/record/measures.ts';
 import { tInterval } from '../statistics.ts';
 import { labelBoxSize, textWidth, wrapLabel } from './drawing/labels.ts';

@@ -2,7 +2,7 @@ import { summaryValue } from '../../sim/record/measures.ts';
 import { type ConfidenceInterval, measureRangeOf, tInterval } from '../statistics.ts';
 import type { Point } from './drawing/panel-layout.ts';
 
-/** The columns of a run's timeline.csv that figures plot; `report/run-data.ts` loads them. */
+/** The columns of a run's timeline.csv that figures plot; `report/load-run.ts` loads them. */
 
 export interface TimelineColumns {
   readonly timeMs: Float64Array;

@@ -6,13 +6,13 @@ import type { ReportName } from '../../core/record/columns.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { preferGivenModelSizes, SCENARIOS } from '../../sim/scenarios.ts';
 import { parseConfig, readJsonFile } from '../../util/config/config.ts';
-import { MAX_RUNS } from './limits.ts';
 import {
   type ExperimentDefinition,
   type ExperimentFileTraceEntry,
   parseExperimentDefinition,
   parseScenario,
 } from './schema.ts';
+import { MAX_RUNS } from './size-limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 /**

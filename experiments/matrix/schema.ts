@@ -10,7 +10,7 @@ import {
 } from '../../traces/formats/import-options.ts';
 import { PROFILE_NAMES } from '../../traces/synthesize/index.ts';
 import { didYouMeanHint, nearestWord } from '../../util/text/suggest.ts';
-import { MAX_SEEDS } from './limits.ts';
+import { MAX_SEEDS } from './size-limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 const text = z.string('expected a text').min(1, 'expected a text');

@@ -16,7 +16,7 @@ import {
   tInterval,
 } from '../statistics.ts';
 import type { ResultRow } from '../store/result-row.ts';
-import { notesOfSeeds } from './seed-notes.ts';
+import { notesOfSeeds } from './merge-notes-of-seeds.ts';
 
 /** The results of runs that differ only in their seed. */
 export interface SeedGroup {

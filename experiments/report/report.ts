@@ -11,10 +11,10 @@ import type { ResultRow } from '../store/result-row.ts';
 import { type ComparisonIndex, readComparisonIndex } from './comparison-index.ts';
 import { sameWorkNote } from './comparison-tables.ts';
 import { analyzePolicyComparison } from './default-analysis.ts';
+import { loadRun } from './load-run.ts';
 import { outdatedRunWarnings } from './outdated-runs.ts';
 import { type ReportIndex, readReportIndex } from './report-index.ts';
 import { readPanels, writeReportPageFiles } from './report-page-files.ts';
-import { loadRun } from './run-data.ts';
 
 /**
  * Writes report.html and figures/*.svg for the results in `folder`, and returns their paths. The

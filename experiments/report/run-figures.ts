@@ -19,8 +19,8 @@ import {
 } from '../figures/index.ts';
 import type { ResultRow } from '../store/result-row.ts';
 import { groupAcrossSeeds, type SeedGroup } from './comparison.ts';
+import { loadRun } from './load-run.ts';
 import { readMemoryTimeline } from './memory-timeline.ts';
-import { loadRun } from './run-data.ts';
 
 const MAX_POLICIES = 8;
 

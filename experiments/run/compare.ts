@@ -9,13 +9,13 @@ import type { RunSummary } from '../../sim/record/summary.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { parseScriptConfig, refuseUnknownKeys } from '../../util/config/library-call-options.ts';
 import type { PolicyDisplayNames } from '../figures/drawing/series-styles.ts';
-import { MAX_SEEDS } from '../matrix/limits.ts';
 import {
   clusterLabel,
   type Matrix,
   policyLabel,
   SINGLE_EMPTY_OPTION_SET,
 } from '../matrix/matrix.ts';
+import { MAX_SEEDS } from '../matrix/size-limits.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
 import { readComparisonIndex } from '../report/comparison-index.ts';

@@ -27,7 +27,7 @@ import type { AgentLimits } from './limits.ts';
 import type { GatewayEndpoint } from './links/gateway-link.ts';
 import type { AgentLogReader } from './links/log-reader.ts';
 import type { HostStoreSaver } from './saving/host-saver.ts';
-import type { SpareMemoryBudget } from './supervisor/memory-budget.ts';
+import type { SpareMemoryBudget } from './supervisor/spare-ram-budget.ts';
 import type { ImportPreloader } from './undo/import-preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */

@@ -11,7 +11,7 @@ import {
   type GpuInventory,
   type GpuSelection,
 } from './gpu/discovery.ts';
-import { HostGpuAccess, type HostGpuAccessOptions } from './gpu/host-access.ts';
+import { HostGpuAccess, type HostGpuAccessOptions } from './gpu/host-gpu-access.ts';
 import type { NvidiaQueryOptions } from './gpu/nvidia-smi.ts';
 
 /**

@@ -22,7 +22,7 @@ import { truncateReports } from './links/truncate-reports.ts';
 import { PortForwards } from './port-forwards.ts';
 import type { PrewarmedProcessPool } from './prewarm-pool.ts';
 import { asNbosError, type HostReplicas } from './replica/host-replicas.ts';
-import { isMarkerVisible } from './workspace-probe.ts';
+import { isMarkerVisible } from './shared-workspace-probe.ts';
 
 /** The parts of the agent to which the Dispatcher routes the gateway's messages. */
 export interface DispatcherDependencies {

@@ -1,7 +1,7 @@
 import { statfs } from 'node:fs/promises';
 import type { Logger } from 'pino';
 import type { HostMemoryReport, HostVitals } from '../protocol/wire/messages.ts';
-import { isGatewayListening } from './links/standby-probe.ts';
+import { isGatewayListening } from './links/is-gateway-listening.ts';
 import { availableHostMemory } from './supervisor/available-memory.ts';
 
 export interface HealthMonitorDependencies {

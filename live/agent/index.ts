@@ -28,12 +28,7 @@ export {
   type GpuSelection,
   usableGpuMemoryMb,
 } from './gpu/discovery.ts';
-export {
-  disableFailedOptions,
-  readOptionFailureReason,
-  recordGpuOptionResults,
-} from './gpu/doctor-failed-options.ts';
-export { HostGpuAccess } from './gpu/host-access.ts';
+export { HostGpuAccess } from './gpu/host-gpu-access.ts';
 export { listGpuProcesses } from './gpu/nvidia-health.ts';
 export {
   DEFAULT_NVIDIA_QUERY_OPTIONS,
@@ -45,6 +40,11 @@ export {
   type UnusableGpu,
   unusableGpuText,
 } from './gpu/nvidia-smi.ts';
+export {
+  disableFailedOptions,
+  readOptionFailureReason,
+  recordGpuOptionResults,
+} from './gpu/options-that-doctor-failed.ts';
 export {
   forgetVerdicts,
   isFailedVerdict,
@@ -69,7 +69,7 @@ export { readHelperModuleSource } from './kernel/helper-injection.ts';
 export { KernelFactory } from './kernel/kernel-factory.ts';
 export { createLocalLauncher } from './kernel/local/local-launcher.ts';
 export { loadLibcudaStandIn } from './kernel/memory-requests/libcuda-stand-in.ts';
-export { removeTree } from './kernel/remove-tree.ts';
+export { removeTree } from './kernel/remove-folder-tree.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_GPU_DEFAULTS, AGENT_LIMITS, type AgentLimits } from './limits.ts';
 export { AgentLogReader } from './links/log-reader.ts';

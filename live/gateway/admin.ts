@@ -2,7 +2,7 @@ import { NbosError } from '../../core/errors.ts';
 import { whyCannotMoveToHost } from '../../core/kernels/migrations.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import { countStates, type NotebookState } from '../../core/status/notebook-state.ts';
-import type { ExplanationAudience } from '../../core/wait-text.ts';
+import type { ExplanationAudience } from '../../core/wait-reason-text.ts';
 import { finishesWithin } from '../../util/async/with-timeout.ts';
 import type { AdminIntervention } from '../protocol/api/admin-interventions.ts';
 import type {
@@ -28,7 +28,7 @@ import { JOB_SESSION_ID } from '../protocol/api/job-types.ts';
 import { SHARED_KEY_PAIR_NAME } from '../protocol/keys/host-keys.ts';
 import { senderOf } from '../protocol/log/cell-sender.ts';
 import { defaultCellResources } from '../protocol/log/entries.ts';
-import { pinsOf } from '../protocol/log/process-pins.ts';
+import { pinsOf } from '../protocol/log/reasons-to-keep-process.ts';
 import { isErrorReply } from '../protocol/log/stop-on-error.ts';
 import type { ForkAnswer, ForkRequest } from '../protocol/wire/fork.ts';
 import type { AgentFault } from '../protocol/wire/messages.ts';

@@ -30,8 +30,8 @@ import { CommandProvisioner } from './control/hosts/command-provisioner.ts';
 import { persistDrainedHosts } from './control/hosts/drained-hosts.ts';
 import { HostEnroller } from './control/hosts/enrolment.ts';
 import type { Provisioner, ProvisionerHostView } from './control/hosts/provisioner.ts';
-import { rentalsFile } from './control/hosts/rental-list.ts';
 import { MachineRentals } from './control/hosts/rentals.ts';
+import { rentalsFile } from './control/hosts/rented-machines-file.ts';
 import { SpareHostProvisioner } from './control/hosts/spare-host-provisioner.ts';
 import { archivedKernelsFile } from './control/kernel-actions/archived-kernels.ts';
 import { kernelHostsFile } from './control/kernel-actions/last-known-hosts.ts';
@@ -53,7 +53,7 @@ import { DiskSpaceMonitor } from './record/disk-monitor.ts';
 import { HostLogCollector, type HostLogsOptions } from './record/host-logs.ts';
 import { registerJobAndHostMetrics } from './record/job-and-host-metrics.ts';
 import { JournalRecorder } from './record/journal.ts';
-import { KernelFactsRecorder } from './record/kernel-facts.ts';
+import { KernelFactsRecorder } from './record/kernel-state-recorder.ts';
 import { registerGatewayMetrics } from './record/metrics.ts';
 import { RunReportWriter } from './record/run-report-writer.ts';
 import { registerGpuSecondsCounter } from './record/usage-metrics.ts';
@@ -66,7 +66,10 @@ import {
   type UserTokenStore,
   type UserTokenStoreDependencies,
 } from './users/user-tokens.ts';
-import { createWorkloadControl, type WorkloadDependencies } from './workloads/open-workloads.ts';
+import {
+  createWorkloadControl,
+  type WorkloadDependencies,
+} from './workloads/create-workload-control.ts';
 
 /** Everything that `startGateway` needs: addresses, hosts, scheduling policy and limits. */
 export interface GatewayOptions {

@@ -37,6 +37,11 @@ import { installGatewayKeys } from '../protocol/keys/gateway-keys.ts';
 import { loadEncryptionKey } from '../protocol/keys/store-encryption.ts';
 import { endpointOf } from '../protocol/wire/addresses.ts';
 import type { InProcessTransport } from '../protocol/wire/in-process-transport.ts';
+import {
+  assertGrantsEnforceable,
+  reloadGrantSettings,
+  withEnvironmentSpecs,
+} from '../site/account-and-dataset-options.ts';
 import { rentedHostInvitation } from '../site/autoscaling-options.ts';
 import {
   dataFolder,
@@ -47,11 +52,6 @@ import {
 } from '../site/cluster-file.ts';
 import { defaultKernelspecs, logIfWorkspaceUnwritable } from '../site/docker-options.ts';
 import { effectiveSettings } from '../site/effective-settings.ts';
-import {
-  assertGrantsEnforceable,
-  reloadGrantSettings,
-  withEnvironmentSpecs,
-} from '../site/grant-options.ts';
 import { jupyterLabSearchPaths } from '../site/jupyterlab-paths.ts';
 import { privateFolders, rejectPrivateFolderOverlap } from '../site/private-folders.ts';
 import {

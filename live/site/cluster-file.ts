@@ -10,11 +10,11 @@ import { makeFolder, writeFileAtomicallySync } from '../../util/files/output.ts'
 import { PreopenedFile } from '../../util/files/preopened-file.ts';
 import { runningDataFolder } from '../client/running-systems.ts';
 import { TAKE_GPUS_MODES } from '../gateway/index.ts';
+import { GRANTS_SCHEMA } from './account-and-dataset-options.ts';
 import { AUTOSCALING_SCHEMA } from './autoscaling-options.ts';
 import { upgradeClusterFileV1, VERSION_1_FIELDS } from './cluster-file-v1-upgrade.ts';
 import { DOCKER_SCHEMA } from './docker-options.ts';
 import { FAILOVER_SCHEMA } from './failover-options.ts';
-import { GRANTS_SCHEMA } from './grant-options.ts';
 
 export const CLUSTER_FILE_VERSION = 2;
 

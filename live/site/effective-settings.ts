@@ -19,7 +19,7 @@ import {
   siteFileKeyOf,
   siteFilePathOf,
 } from './settings.ts';
-import { SIMULATOR_OPTIONS } from './simulator-options.ts';
+import { SIMULATOR_OPTIONS } from './simulator-only-options.ts';
 import { ALL_OPTIONS, type SiteFile } from './site-file.ts';
 import type { GatewayStartSettings } from './start-settings.ts';
 import { settingsFromClusterFile } from './stored-settings.ts';

@@ -21,6 +21,7 @@ import { findFreePort } from '../protocol/wire/free-port.ts';
 import { KernelStore } from '../stores/kernel-store.ts';
 import { absoluteStoreUrl, openStore } from '../stores/open-store.ts';
 import { RetryingStore } from '../stores/retrying-store.ts';
+import { resolveGrantSettings } from './account-and-dataset-options.ts';
 import { resolveAutoscaling } from './autoscaling-options.ts';
 import {
   CLUSTER_FILE_VERSION,
@@ -30,7 +31,6 @@ import {
 import { resolveDockerSettings } from './docker-options.ts';
 import { resolveFailoverSettings } from './failover-options.ts';
 import { divideGpusAmongHosts } from './gpu-options.ts';
-import { resolveGrantSettings } from './grant-options.ts';
 import { parseKernelEnvFlag } from './kernel-env.ts';
 import type { Settings } from './settings.ts';
 import { ALL_OPTIONS, readSiteFile } from './site-file.ts';

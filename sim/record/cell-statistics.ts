@@ -1,4 +1,4 @@
-import { type FinishedExecution, taskCompletionMs } from '../../core/record/cell-row.ts';
+import { type FinishedExecution, taskCompletionMs } from '../../core/record/cells-csv-row.ts';
 import { CELL_STEPS, startDelayMs } from '../../core/state/execution.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { growableFloat64 } from '../../util/growable-array.ts';

@@ -1,5 +1,5 @@
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import { hostRow } from '../../core/record/host-row.ts';
+import { hostRow } from '../../core/record/hosts-csv-row.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { CsvWriter } from '../../util/files/csv.ts';

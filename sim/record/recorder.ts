@@ -6,8 +6,8 @@ import {
   type CsvField,
   fillCellRow,
   taskCompletionMs,
-} from '../../core/record/cell-row.ts';
-import { CellGpuTracker, type GpuUsageSampler } from '../../core/record/gpu-rows.ts';
+} from '../../core/record/cells-csv-row.ts';
+import { CellGpuTracker, type GpuUsageSampler } from '../../core/record/gpus-csv-rows.ts';
 import { advanceTotals, type ClusterTotals } from '../../core/state/cluster-totals.ts';
 import {
   CELL_STEP_INDEX,

@@ -1,7 +1,7 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { GpuUsageSampler } from '../../core/record/gpu-rows.ts';
+import { GpuUsageSampler } from '../../core/record/gpus-csv-rows.ts';
 import type { IdealGpuUsage } from '../../traces/inspect/ideal-gpu-usage.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';

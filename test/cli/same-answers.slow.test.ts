@@ -9,7 +9,7 @@ import { defaultResourcesForGpus } from '../../core/state/resources.ts';
 import { loadLiveWhatIfBasis, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import type { RunSummary } from '../../sim/record/summary.ts';
-import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import { basisFromJson, basisToJson, type WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { TraceBuilder } from '../../traces/native/trace-builder.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';

@@ -8,7 +8,7 @@ import {
   parseMemoryFlag,
   parseNotebookParameters,
 } from '../../cli/live/jobs/flags.ts';
-import { shortenCommands } from '../../cli/live/jobs/job-text.ts';
+import { shortenCommands } from '../../cli/live/jobs/job-tables.ts';
 import { tailJobOutputs } from '../../cli/live/jobs/remote-job.ts';
 
 test('shortenCommands keeps the words in which long commands differ', () => {

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { jobReasonLines } from '../../cli/live/jobs/job-text.ts';
+import { jobReasonLines } from '../../cli/live/jobs/job-tables.ts';
 import { RemoteJob } from '../../cli/live/jobs/remote-job.ts';
 import { CellEventCollector, formatExplanation } from '../../cli/simulate/explanation.ts';
 import { shellQuote } from '../../core/config/shell-quote.ts';

@@ -3,11 +3,11 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { readGpuTrialVerdicts } from '../../live/agent/gpu-trials/stored-verdicts.ts';
-import { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
+import { DiskFullOverflowFile } from '../../live/agent/raft/disk-full-overflow-file.ts';
 import {
   kernelsWithUnwrittenResults,
   withExecJournal,
-} from '../../live/client/exec/cell-journal.ts';
+} from '../../live/client/exec/sent-cells-journal.ts';
 import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
 for (const release of readdirSync(dataFile('releases'))) {

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { writeVerdict } from '../../live/agent/gpu-trials/stored-verdicts.ts';
-import type { DiskFullOverflowFile } from '../../live/agent/raft/overflow-file.ts';
-import type { withExecJournal } from '../../live/client/exec/cell-journal.ts';
+import type { DiskFullOverflowFile } from '../../live/agent/raft/disk-full-overflow-file.ts';
+import type { withExecJournal } from '../../live/client/exec/sent-cells-journal.ts';
 import { dataFile } from '../traces/scratch.ts';
 
 const [checkout = '', commit = ''] = process.argv.slice(2);
@@ -15,7 +15,9 @@ const folder = dataFile(`releases/${commit}/host`);
 const load = (path: string) => import(pathToFileURL(resolve(checkout, 'dist/live', path)).href);
 mkdirSync(folder, { recursive: true });
 
-const verdicts: { writeVerdict: typeof writeVerdict } = await load('agent/trial/verdicts.js');
+const verdicts: { writeVerdict: typeof writeVerdict } = await load(
+  'agent/gpu-trials/stored-verdicts.js',
+);
 const setting = { driver: '580.95.05', kernels: 'processes' } as const;
 await verdicts.writeVerdict(folder, { ...setting, model: 'A' }, { state: 'passed' });
 await verdicts.writeVerdict(folder, { ...setting, model: 'B' }, { state: 'failed', reason: 'no' });
@@ -23,14 +25,14 @@ await verdicts.writeVerdict(folder, { ...setting, model: 'B' }, { state: 'failed
 // An agent reserves megabytes, of which the records take only the beginning.
 writeFileSync(join(folder, 'overflow'), Buffer.alloc(512));
 const log: { DiskFullOverflowFile: typeof DiskFullOverflowFile } = await load(
-  'agent/raft/overflow-file.js',
+  'agent/raft/disk-full-overflow-file.js',
 );
 const overflow = await log.DiskFullOverflowFile.open(folder);
 await overflow.append([{ type: 'put', key: 'kept', value: Buffer.from('value') }]);
 await overflow.append([{ type: 'del', key: 'gone' }]);
 overflow.close();
 
-const journalModule = resolve(checkout, 'dist/live/client/exec/cell-journal.js');
+const journalModule = resolve(checkout, 'dist/live/client/exec/sent-cells-journal.js');
 if (existsSync(journalModule)) {
   const state = mkdtempSync(join(tmpdir(), 'nbos-state-'));
   process.env['XDG_STATE_HOME'] = state;

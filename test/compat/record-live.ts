@@ -233,7 +233,9 @@ try {
   if (hasLab) await personalize(token);
   await measureGpu();
   const single = hasLab ? { single: await runSingleHost() } : {};
-  const listsRentals = existsSync(join(checkout, 'dist/live/gateway/control/hosts/rental-list.js'));
+  const listsRentals = existsSync(
+    join(checkout, 'dist/live/gateway/control/hosts/rented-machines-file.js'),
+  );
   const rented = listsRentals ? { rented: await runRentingSite() } : {};
   const facts: SiteFacts = {
     token,

@@ -4,7 +4,7 @@ import type { ExecuteCell, SchedulerEffect } from '../../core/effects.ts';
 import type { ExecutionReleased, SchedulerEvent } from '../../core/events.ts';
 import { deviceIdsInBits } from '../../core/state/gpu.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
-import { HostGpuLedger } from '../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../live/agent/gpu/ledger/host-gpu-ledger.ts';
 import type { SimulationObserver } from '../../sim/engine.ts';
 import { handoverWorkOf } from '../../sim/gpu-handover-times.ts';
 

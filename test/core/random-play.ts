@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { taskCompletionMs } from '../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../core/record/cells-csv-row.ts';
 import { CELL_STEP_INDEX, hasRunInProgress } from '../../core/state/execution.ts';
 import type { SchedulerState } from '../../core/state/state.ts';
 import { SimulationEngine, type SimulationObserver } from '../../sim/engine.ts';

@@ -8,7 +8,7 @@ import {
   isTargetMet,
   parseTarget,
 } from '../../experiments/capacity/service-level-target.ts';
-import { smallWorkloadWarning } from '../../experiments/capacity/small-workload.ts';
+import { smallWorkloadWarning } from '../../experiments/capacity/small-workload-warning.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import {
   resampleUsers,

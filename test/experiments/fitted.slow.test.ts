@@ -4,13 +4,13 @@ import type { LatencyQuantiles, PartialConfig } from '../../core/config/options.
 import type { JournalLine } from '../../core/record/journal.ts';
 import { type FidelityReport, measureFidelity } from '../../experiments/fidelity/fidelity.ts';
 import { fittedLatencies } from '../../experiments/fidelity/fitted-latencies.ts';
-import { prewarmRenewalSamples } from '../../experiments/fidelity/prewarm-renewal.ts';
+import { prewarmRenewalSamples } from '../../experiments/fidelity/prewarm-renewal-samples.ts';
 import { parseJournal } from '../../experiments/fidelity/read-journal.ts';
 import {
   collectStepDurations,
   emptyStepDurationSamples,
   type StepDurationSamples,
-} from '../../experiments/fidelity/step-samples.ts';
+} from '../../experiments/fidelity/step-duration-samples.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';

@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { Verdict } from '../../experiments/report/comparison-verdicts.ts';
-import { notesOfSeeds } from '../../experiments/report/seed-notes.ts';
+import { notesOfSeeds } from '../../experiments/report/merge-notes-of-seeds.ts';
 import { summarizeVerdicts } from '../../experiments/report/summary-text.ts';
 
 function verdict(policy: string, savedShare: number, medianDelayMs: number): Verdict {

@@ -4,7 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findGpus } from '../../live/agent/gpu/discovery.ts';
 import { GpuAccessGuard } from '../../live/agent/gpu/gpu-access-guard.ts';
-import { HostGpuAccess } from '../../live/agent/gpu/host-access.ts';
+import { HostGpuAccess } from '../../live/agent/gpu/host-gpu-access.ts';
 import { pythonWithTorch } from './device.ts';
 
 const log = pino({ level: 'silent' });

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { disableFailedOptions } from '../../live/agent/gpu/doctor-failed-options.ts';
+import { disableFailedOptions } from '../../live/agent/gpu/options-that-doctor-failed.ts';
 import { PROJECT_ROOT, testWithPart } from '../support/skip.ts';
 import { CUDA, missingMachine, onPretendMachine } from './pretend-machine.ts';
 

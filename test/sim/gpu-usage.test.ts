@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ParkingChangeDetector } from '../../core/gpus/parking-watch.ts';
+import { ParkingChangeDetector } from '../../core/gpus/parking-change-detector.ts';
 import { clusterUsage } from '../../core/gpus/usage.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { writeReport } from '../../experiments/report/report.ts';

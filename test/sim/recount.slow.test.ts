@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
+import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-step-names.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { buildRunConfig } from '../../sim/policy-file.ts';
 import { simulateToFolder } from '../../sim/simulate.ts';

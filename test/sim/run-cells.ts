@@ -2,7 +2,7 @@ import type { Config } from '../../core/config/options.ts';
 import type { SchedulerEffect } from '../../core/effects.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { taskCompletionMs } from '../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../core/record/cells-csv-row.ts';
 import { CELL_STEPS, type Execution, startDelayMs } from '../../core/state/execution.ts';
 import { defaultResourcesForGpus, type ResourceVector } from '../../core/state/resources.ts';
 import { SimulationEngine } from '../../sim/engine.ts';

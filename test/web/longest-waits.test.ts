@@ -2,8 +2,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { CELL_STEPS } from '../../core/state/execution.ts';
 import type { CellRow } from '../../web/model/cell-rows.ts';
+import { withEarlierCells } from '../../web/model/cells-of-earlier-journal-parts.ts';
 import type { HistorySegment } from '../../web/model/chart-series.ts';
-import { withEarlierCells } from '../../web/model/earlier-cells.ts';
 import { longestWaits } from '../../web/model/longest-waits.ts';
 import type { CellView } from '../../web/model/view-types.ts';
 

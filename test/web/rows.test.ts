@@ -8,7 +8,7 @@ import type {
 } from '../../live/protocol/api/admin-types.ts';
 import { EMPTY_GPU_USAGE } from '../../live/protocol/api/gpu-usage.ts';
 import { savingStatus } from '../../live/protocol/api/saving-status.ts';
-import type { PinKind } from '../../live/protocol/log/process-pins.ts';
+import type { PinKind } from '../../live/protocol/log/reasons-to-keep-process.ts';
 import { activityLinesOf } from '../../web/activity-log.ts';
 import { cellViewDelayMs, cellWaitAndOutcomeText, savedSizeText } from '../../web/display-text.ts';
 import {

@@ -1,16 +1,16 @@
+import { dcgmImporter } from './gpu-metrics-importer.ts';
 import type { TraceFormat } from './import-options.ts';
 import type { Importer } from './importer.ts';
 import { columnsImporter, JOB_IMPORTERS } from './jobs/importer.ts';
 import { jupyterhubImporter } from './jupyterhub.ts';
 import { kubernetesImporter } from './kubernetes.ts';
-import { dcgmImporter } from './metrics-only.ts';
 import { nativeImporter } from './native.ts';
 import { notebooksImporter } from './notebooks/importer.ts';
 import { openbImporter } from './openb.ts';
 import { pbsImporter } from './pbs.ts';
 import { phillyImporter } from './philly.ts';
-import { rawSamplesImporter } from './raw-samples.ts';
-import { recorderImporter } from './recorded-cells.ts';
+import { rawSamplesImporter } from './raw-gpu-samples-importer.ts';
+import { recorderImporter } from './recorder-log-importer.ts';
 import { runFolderImporter } from './run-folder-importer.ts';
 import { templateImporter } from './workload-json.ts';
 

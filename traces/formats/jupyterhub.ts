@@ -16,9 +16,9 @@ import {
   warnOfUnmatchedGpuActivity,
 } from './dcgm.ts';
 import type { RecordedSite } from './dcgm-hardware.ts';
+import { importMetricsOnly } from './gpu-metrics-importer.ts';
 import type { ImportContext, Importer, ImportResult } from './importer.ts';
 import { type FileHead, readFileHead } from './jobs/headers.ts';
-import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession } from './sampled-sessions.ts';
 
 const COLUMNS = ['__timestamp__', 'action', 'username'] as const;

@@ -19,7 +19,7 @@ import {
 import type { ImportContext } from './importer.ts';
 import { IMPORTERS } from './index.ts';
 import { JOB_FORMATS } from './jobs/known-formats.ts';
-import { JOB_METRIC_LABELS_BY_FORMAT, jobsToMeasuredSessions } from './measured-jobs.ts';
+import { JOB_METRIC_LABELS_BY_FORMAT, jobsToMeasuredSessions } from './jobs-with-gpu-metrics.ts';
 
 const MS_PER_HOUR = 3_600_000;
 const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load)=[^,]*(,|$))*$/;

@@ -5,10 +5,10 @@ import type {
   Launcher,
   MainMenu,
 } from './jupyterlab-types.ts';
-import { createKernelAwaitingExecutor } from './served/cells-before-kernel.ts';
 import { addGatewayLabCommands } from './served/commands.ts';
 import { mergeExternalChanges } from './served/merging/external-changes.ts';
 import { explainMissingRenderers } from './served/missing-renderers.ts';
+import { createKernelAwaitingExecutor } from './served/run-cells-once-kernel-starts.ts';
 import { addStatusButton, notebookosKernelOf } from './status-button.ts';
 import { EXTENSION_CSS } from './style.ts';
 import { addRestoreCommand } from './variable-commands.ts';

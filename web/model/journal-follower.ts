@@ -1,6 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
-import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
+import { withEarlierCells } from './cells-of-earlier-journal-parts.ts';
 import { chartSeriesOf, type HistorySegment } from './chart-series.ts';
 import {
   defaultChartSpanMs,
@@ -8,7 +9,6 @@ import {
   type WhatIfAnswer,
   type WhatIfScenario,
 } from './chart-types.ts';
-import { withEarlierCells } from './earlier-cells.ts';
 import {
   type DashboardJournalLine,
   type LoadedJournalPart,

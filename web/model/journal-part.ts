@@ -7,11 +7,11 @@ import {
 } from '../../core/record/recorded-run-history.ts';
 import { compareReplayWithJournal, REPLAY_DIVERGED_TEXT } from '../../core/record/replay-check.ts';
 import type { HistorySegment } from './chart-series.ts';
-import { segmentFromRecord } from './from-record.ts';
 import { knownPolicies } from './policy-registry.ts';
 import { viewFromRecord } from './record-view.ts';
 import { JournalReplay } from './replay.ts';
 import { type ViewRequest, viewFromReplay } from './replay-view.ts';
+import { segmentFromRecord } from './rows-from-record.ts';
 import type { DashboardView } from './view-types.ts';
 
 /** A line of a journal part (one file of a run's history), from a gateway or from `nbos view`. */

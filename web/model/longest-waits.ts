@@ -1,5 +1,6 @@
 import { CELL_STEP_INDEX } from '../../core/state/execution.ts';
 import { type CellRow, isAbortedCellRow } from './cell-rows.ts';
+import { cellViewInSegment } from './cells-of-earlier-journal-parts.ts';
 import {
   CellDelayCalculator,
   type CellResumption,
@@ -7,7 +8,6 @@ import {
   segmentStartMs,
 } from './chart-series.ts';
 import type { LongWait } from './chart-types.ts';
-import { cellViewInSegment } from './earlier-cells.ts';
 
 const MAX_WAITS = 10;
 /** Shorter waits are not listed. */

@@ -11,10 +11,10 @@ import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts'
 import { notebookState } from '../../core/status/notebook-state.ts';
 import type { GpuWithNamedHolders, NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
-import { cellRowFromRecord, outcomeOfRecord, recordedStageAt } from './from-record.ts';
 import { kernelChangesBetween } from './kernel-changes.ts';
 import { recentActivityOf } from './recent-activity.ts';
 import type { ViewRequest } from './replay-view.ts';
+import { cellRowFromRecord, outcomeOfRecord, recordedStageAt } from './rows-from-record.ts';
 import type {
   ActivityEvent,
   CellView,

@@ -2,7 +2,7 @@ import { resolveRecordedConfig } from '../../core/config/config.ts';
 import type { ReplyToCell, ReportFact, SchedulerEffect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { SchedulerEvent } from '../../core/events.ts';
-import { ParkingChangeDetector } from '../../core/gpus/parking-watch.ts';
+import { ParkingChangeDetector } from '../../core/gpus/parking-change-detector.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import {
   JOURNAL_VERSION,

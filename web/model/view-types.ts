@@ -1,4 +1,4 @@
-import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
+import type { DelayStep, RunStep } from '../../core/cell-step-names.ts';
 import type { HostRefusal } from '../../core/delay-reasons.ts';
 import type { CellOrJobOutcome } from '../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState } from '../../core/status/notebook-state.ts';

@@ -7,7 +7,7 @@ import type { RecorderCsvWriters } from '../../sim/record/recorder.ts';
 import { largestHostOptions } from '../../sim/recorded/gpu-memory.ts';
 import { mergeRecordings } from '../../sim/recorded/merge-recordings.ts';
 import { recordedWorkToTrace } from '../../sim/recorded/recording-to-trace.ts';
-import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-input.ts';
 import {
   applyOptionChanges,
   buildRunConfig,

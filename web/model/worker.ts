@@ -1,7 +1,7 @@
 import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { basisFromJson } from '../../sim/recorded/what-if-basis.ts';
+import { basisFromJson } from '../../sim/recorded/what-if-input.ts';
 import { JournalFollower } from './journal-follower.ts';
 import type { DashboardJournalLine } from './journal-part.ts';
 import type { PageToWorkerMessage, WorkerToPageMessage } from './messages.ts';

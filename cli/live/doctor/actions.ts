@@ -10,7 +10,10 @@ import {
   listRunningGateways,
   normalizeGatewayUrl,
 } from '../../../live/client/running-systems.ts';
-import { diagnoseContainerExit, findKernelDeaths } from '../../../live/doctor/dead-kernels.ts';
+import {
+  diagnoseContainerExit,
+  findKernelDeaths,
+} from '../../../live/doctor/diagnose-kernel-deaths.ts';
 import { QUICK_CHECKS, runDoctorChecks } from '../../../live/doctor/doctor.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { findingsSummaryText, findingText } from '../../../live/doctor/findings-text.ts';
@@ -22,10 +25,10 @@ import {
   UNIT_FILE,
 } from '../../../live/launch/install/installed-paths.ts';
 import { missingSystemSettings } from '../../../live/launch/install/system-settings.ts';
+import { resolveGrantSettings } from '../../../live/site/account-and-dataset-options.ts';
 import { dataFolder, gatewayDataFolder, readClusterFile } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
 import { warnIfSimulatorOption } from '../../../live/site/effective-settings.ts';
-import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
 import type { Settings } from '../../../live/site/settings.ts';
 import { gatewayRunsKernels, readSiteFile } from '../../../live/site/site-file.ts';
 import { removedOptionsWarnings } from '../../../util/config/removed-options.ts';
@@ -38,7 +41,7 @@ import {
   printNote,
   printResult,
 } from '../../arguments.ts';
-import { storedAgentArguments } from '../serve/joined-host.ts';
+import { storedAgentArguments } from '../serve/joined-host-arguments.ts';
 import { resolveHostSettings } from '../setting-flags.ts';
 import { buildGpuTrialRequest } from './gpu-trial-request.ts';
 

@@ -5,7 +5,7 @@ import type { SelectedCell } from '../../../live/client/exec/cell-selection.ts';
 import type { NotebookWriter } from '../../../live/client/exec/notebook-writer.ts';
 import { SentCell, type SentCellOutcome } from '../../../live/client/exec/sent-cell.ts';
 import { isCellUnfinished } from '../../../live/client/stored-outputs.ts';
-import { historyCommandOf } from '../../../live/protocol/log/history-command.ts';
+import { historyCommandOf } from '../../../live/protocol/log/undo-history-command.ts';
 import { getNumber, isFlagSet, type ParsedArguments } from '../../arguments.ts';
 import type { CellPrinter } from './cell-printer.ts';
 

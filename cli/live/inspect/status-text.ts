@@ -20,7 +20,7 @@ import {
   pinsWithCost,
   unsavedCellsText,
   withoutCaveats,
-} from '../../../live/protocol/log/process-pins.ts';
+} from '../../../live/protocol/log/reasons-to-keep-process.ts';
 import { formatShortNumber, textTable } from '../../../util/text/text-table.ts';
 import { gpuUsageText } from './gpu-usage-text.ts';
 

@@ -50,7 +50,7 @@ import {
   printResult,
 } from '../../arguments.ts';
 import { runChecksFromFlags } from '../doctor/actions.ts';
-import { joinedHostId } from '../serve/joined-host.ts';
+import { joinedHostId } from '../serve/joined-host-arguments.ts';
 import {
   applyHostsFlag,
   installAdditionalHost,

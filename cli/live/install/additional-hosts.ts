@@ -18,7 +18,11 @@ import { decodeInvitation } from '../../../live/protocol/keys/invitation.ts';
 import { getString, type ParsedArguments, printNote, printResult } from '../../arguments.ts';
 import { runChecksFromFlags } from '../doctor/actions.ts';
 import { promptForSecret } from '../read-secret.ts';
-import { joinedHostId, joiningAgentArguments, storedAgentArguments } from '../serve/joined-host.ts';
+import {
+  joinedHostId,
+  joiningAgentArguments,
+  storedAgentArguments,
+} from '../serve/joined-host-arguments.ts';
 import { resolveHostSettings } from '../setting-flags.ts';
 import { ensureDockerImageAndNetwork } from './prepare-docker.ts';
 

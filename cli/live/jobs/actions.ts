@@ -22,7 +22,7 @@ import {
 import { attachToJob, isInBackground, reportJobEnd, terminalSize } from './attach.ts';
 import { parseEnvFlags, parseMemoryFlag, parseNotebookParameters } from './flags.ts';
 import { chooseJobKernelspec, shellEnvForJob } from './job-kernelspec-and-env.ts';
-import { jobDetailsText, jobTableText } from './job-text.ts';
+import { jobDetailsText, jobTableText } from './job-tables.ts';
 import { RemoteJob } from './remote-job.ts';
 
 /** `nbos run`: submits a command or a notebook as a job. */
@@ -129,7 +129,7 @@ export async function runShellCommand(given: ParsedArguments): Promise<void> {
     const extra = ofJobs.find((name) => given[name] !== undefined);
     if (extra !== undefined)
       throw new NbosError('usage', `shell: --${extra} is for a new shell`, 'Leave the kernel out.');
-    return (await import('../inspect/admin-actions.ts')).openKernelShell(given);
+    return (await import('../inspect/migrate-sleep-and-recover.ts')).openKernelShell(given);
   }
   const isTerminal = process.stdin.isTTY && process.stdout.isTTY;
   const name = process.env['TERM'] ?? 'xterm';

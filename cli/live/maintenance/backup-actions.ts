@@ -23,7 +23,7 @@ import {
   requireClusterFile,
 } from '../../../live/site/cluster-file.ts';
 import { requiredExternalFiles } from '../../../live/site/start-settings.ts';
-import { assumedStoresNote, storeUrlsInUse } from '../../../live/site/used-stores.ts';
+import { assumedStoresNote, storeUrlsInUse } from '../../../live/site/store-urls-in-use.ts';
 import {
   getString,
   isFlagSet,

@@ -2,7 +2,7 @@ import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findGatewayByDataFolder } from '../../../live/client/running-systems.ts';
 import { gatewayDataFolder, requireClusterFile } from '../../../live/site/cluster-file.ts';
 import { openSystemKernelStore } from '../../../live/site/resolve-cluster-settings.ts';
-import { assumedStoresNote, storeUrlsInUse } from '../../../live/site/used-stores.ts';
+import { assumedStoresNote, storeUrlsInUse } from '../../../live/site/store-urls-in-use.ts';
 import {
   findExpiredFiles,
   findOrphanedKernels,

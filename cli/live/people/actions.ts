@@ -17,8 +17,8 @@ import {
   printNote,
   printResult,
 } from '../../arguments.ts';
-import { warnOfDownHosts } from '../inspect/admin-actions.ts';
 import { connectAdminClient } from '../inspect/inspect-actions.ts';
+import { warnOfDownHosts } from '../inspect/migrate-sleep-and-recover.ts';
 import { readUserNames } from './read-user-names.ts';
 
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */

@@ -39,7 +39,7 @@ export function addReplayCommand(program: CommandParser, writeRun: ReplayResults
     async (given) =>
       given['change'] === undefined
         ? (await import('./actions.ts')).replayTrace(given, writeRun)
-        : (await import('./control-actions.ts')).controlReplay(given),
+        : (await import('./control-running-replay.ts')).controlReplay(given),
     {
       change: {
         type: 'string',

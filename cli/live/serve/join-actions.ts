@@ -34,6 +34,7 @@ import {
   needsIpv6,
   unbracketIpv6,
 } from '../../../live/protocol/wire/addresses.ts';
+import { resolveGrantSettings } from '../../../live/site/account-and-dataset-options.ts';
 import { dataFolder } from '../../../live/site/cluster-file.ts';
 import {
   createContainerFactory,
@@ -45,7 +46,6 @@ import {
   detectHostGpus,
   resolveGpuSelection,
 } from '../../../live/site/gpu-options.ts';
-import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
 import { resolveHostId } from '../../../live/site/host-id.ts';
 import { JoinedHostLimits } from '../../../live/site/host-limits.ts';
 import { logMissingKernelEnv, parseKernelEnvFlag } from '../../../live/site/kernel-env.ts';

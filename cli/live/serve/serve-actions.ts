@@ -2,13 +2,13 @@ import { NbosError } from '../../../core/errors.ts';
 import { exitWithParent } from '../../../live/launch/child-processes.ts';
 import { closeAgents } from '../../../live/launch/close-agents.ts';
 import { openLog } from '../../../live/launch/log.ts';
-import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
+import { raiseSessionPriority } from '../../../live/launch/raise-cpu-priority.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import { dataFolder, requireClusterFile } from '../../../live/site/cluster-file.ts';
 import type { PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { isFlagSet, type ParsedArguments, requireString } from '../../arguments.ts';
 import { gatewayCommandFromFlags, resolveHostSettings } from '../setting-flags.ts';
-import { joiningAgentArguments } from './joined-host.ts';
+import { joiningAgentArguments } from './joined-host-arguments.ts';
 
 /** Settings of `nbos agent` that only a host with --join uses. */
 const JOIN_OPTIONS = ['keys', 'advertise', 'listen', 'config', 'set', 'trust-network'] as const;

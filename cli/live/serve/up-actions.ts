@@ -15,7 +15,7 @@ import { SITE_FILE } from '../../../live/launch/install/installed-paths.ts';
 import { localHosts } from '../../../live/launch/local-hosts.ts';
 import { openLog } from '../../../live/launch/log.ts';
 import { startPeriodicDoctor } from '../../../live/launch/periodic-doctor.ts';
-import { raiseSessionPriority } from '../../../live/launch/session-priority.ts';
+import { raiseSessionPriority } from '../../../live/launch/raise-cpu-priority.ts';
 import {
   disabledGpuFeatureLines,
   settingsFromDetectedGpus,
@@ -24,6 +24,7 @@ import { startupMessage } from '../../../live/launch/startup-message.ts';
 import { waitForInterrupt } from '../../../live/launch/until-interrupted.ts';
 import type { HostStatus } from '../../../live/protocol/api/admin-types.ts';
 import { InProcessTransport } from '../../../live/protocol/wire/in-process-transport.ts';
+import { resolveGrantSettings } from '../../../live/site/account-and-dataset-options.ts';
 import {
   dataFolder,
   prepareClusterRollback,
@@ -32,7 +33,6 @@ import {
   type StoredClusterSettings,
 } from '../../../live/site/cluster-file.ts';
 import { resolveDockerSettings } from '../../../live/site/docker-options.ts';
-import { resolveGrantSettings } from '../../../live/site/grant-options.ts';
 import { loadLiveConfig, type PolicyLoader } from '../../../live/site/resolve-cluster-settings.ts';
 import { gatewayRunsKernels } from '../../../live/site/site-file.ts';
 import { mergeGatewaySettings } from '../../../live/site/start-settings.ts';

@@ -16,7 +16,7 @@ import {
   listen,
 } from '../../../live/gateway/index.ts';
 import { dashboardQueryString } from '../../../live/protocol/api/dashboard-query.ts';
-import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
+import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-input.ts';
 
 const NO_ACCESS = {
   message: 'This browser has no access to the run that is served here now',

@@ -2,7 +2,7 @@ import { constants } from 'node:fs';
 import { chmod, copyFile, lchown, link, lstat, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import type { StartedProcess, StateExchangeFolders } from '../kernel/launcher.ts';
-import { removeTree } from '../kernel/remove-tree.ts';
+import { removeTree } from '../kernel/remove-folder-tree.ts';
 import { fileBlobHashes } from '../kernel/state/state-exchange.ts';
 import type { ContainerSpec } from './container-create-options.ts';
 

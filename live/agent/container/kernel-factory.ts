@@ -21,7 +21,7 @@ import type {
   StartProcessOptions,
 } from '../kernel/launcher.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
-import { removeTree } from '../kernel/remove-tree.ts';
+import { removeTree } from '../kernel/remove-folder-tree.ts';
 import { type AgentLivenessSocket, openLivenessSocket } from './agent-liveness-socket.ts';
 import { CONTAINER_LABELS } from './container-constants.ts';
 import {

@@ -9,8 +9,8 @@ import {
   type TrialVerdict,
 } from '../gpu/gpu-feature-gate.ts';
 import { minParkingDriverVersion } from '../gpu/nvidia-smi.ts';
+import type { ProcessGpuClient } from '../kernel/kernel-gpu-operations.ts';
 import { loadLibcudaStandIn } from '../kernel/memory-requests/libcuda-stand-in.ts';
-import type { ProcessGpuClient } from '../kernel/process-gpu-client.ts';
 import type { Logger } from '../raft/options.ts';
 import { testLibcudaStandIn } from './libcuda-stand-in-trial.ts';
 import {

@@ -6,7 +6,7 @@ import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { GpuAccessControl, GpuConsumer } from '../gpu/access-control-types.ts';
 import { toCudaDeviceNumbers } from '../gpu/cuda-numbering.ts';
 import { TRIAL_GPU_MEMORY_MB } from '../gpu/gpu-feature-gate.ts';
-import type { ProcessGpuClient, VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
+import type { ProcessGpuClient, VisibleGpuNumbers } from '../kernel/kernel-gpu-operations.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { runTrialCell, throwawayKernelMeta } from './throwaway-kernel.ts';
 

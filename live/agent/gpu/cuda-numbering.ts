@@ -1,4 +1,4 @@
-import type { VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
+import type { VisibleGpuNumbers } from '../kernel/kernel-gpu-operations.ts';
 import type { GpuAccessControl } from './access-control-types.ts';
 
 /** Maps device ids to CUDA's numbers, which count only accessible GPUs, in bus order. */

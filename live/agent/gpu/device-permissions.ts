@@ -2,7 +2,7 @@ import { runInBackground } from '../../../util/async/background.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuAccessControl, GpuConsumer } from './access-control-types.ts';
 import type { FreedMemoryWaiter } from './freed-memory-waiter.ts';
-import type { HostGpuLedger } from './ledger/host-gpus.ts';
+import type { HostGpuLedger } from './ledger/host-gpu-ledger.ts';
 
 /** Knows each kernel's process, and allows or denies it the host's GPU devices. */
 export class DevicePermissions {

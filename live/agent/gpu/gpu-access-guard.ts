@@ -10,14 +10,14 @@ import { migrationUuidPairs, toCudaDeviceNumbers } from './cuda-numbering.ts';
 import { DevicePermissions } from './device-permissions.ts';
 import { FreedMemoryWaiter } from './freed-memory-waiter.ts';
 import { GpuFeatureGate, type GpuFeatureTester } from './gpu-feature-gate.ts';
-import { hostRamLimitMb } from './host-ram-limit.ts';
 import type { KernelGpuHandle } from './kernel-gpu-handle.ts';
 import { GpuMemoryMeter } from './ledger/gpu-meter.ts';
-import { HostGpuLedger } from './ledger/host-gpus.ts';
+import { HostGpuLedger } from './ledger/host-gpu-ledger.ts';
 import { freeMemoryForAllocation } from './ledger/make-room.ts';
 import { neighbourMemoryOf, neighboursHeldMb } from './ledger/neighbour-memory.ts';
-import { SharedGpuArbiter } from './ledger/shared-gpus.ts';
+import { SharedGpuArbiter } from './ledger/shared-gpu-arbiter.ts';
 import { GpuMemoryMonitor } from './memory-watch.ts';
+import { hostRamLimitMb } from './read-host-ram-limit.ts';
 import { GpuUsageMonitor } from './usage-monitor.ts';
 
 /** A restore never demands more than this part of a GPU merely because of an assumed context. */

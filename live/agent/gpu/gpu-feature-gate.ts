@@ -6,7 +6,7 @@ import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuConsumer } from './access-control-types.ts';
 import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
-import type { HostGpuLedger } from './ledger/host-gpus.ts';
+import type { HostGpuLedger } from './ledger/host-gpu-ledger.ts';
 
 /** The features that a host tests before using them: parking, and the stand-in for libcuda.so.1. */
 export type TrialFeature = 'stand-in' | 'parking';

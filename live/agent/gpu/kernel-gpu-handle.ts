@@ -1,7 +1,7 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverReport, IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
+import type { VisibleGpuNumbers } from '../kernel/kernel-gpu-operations.ts';
 import type { NeighbourGpuMemory } from '../kernel/memory-requests/request.ts';
-import type { VisibleGpuNumbers } from '../kernel/process-gpu-client.ts';
 import type { ForeignGpuProcess } from './ledger/gpu-meter.ts';
 import type {
   GpuLeaseResult,
@@ -10,7 +10,7 @@ import type {
 } from './ledger/lease-and-usage-records.ts';
 import type { FailedAllocation, MakeRoomResult } from './ledger/make-room.ts';
 import type { GpuReleaseAction } from './ledger/release-requests.ts';
-import type { BackgroundGpuUse } from './ledger/shared-gpus.ts';
+import type { BackgroundGpuUse } from './ledger/shared-gpu-arbiter.ts';
 
 /** Demands that a kernel's process release devices for which it has no lease. */
 export interface LeaseViolation {

@@ -8,9 +8,9 @@ import type { GpuAccessControl } from './access-control-types.ts';
 import type { DevicePermissions } from './device-permissions.ts';
 import type { GpuFeatureTester } from './gpu-feature-gate.ts';
 import type { GpuMemoryMeter } from './ledger/gpu-meter.ts';
-import type { HostGpuLedger } from './ledger/host-gpus.ts';
+import type { HostGpuLedger } from './ledger/host-gpu-ledger.ts';
 import { enforceMemoryReserve } from './ledger/memory-reserve.ts';
-import type { SharedGpuArbiter } from './ledger/shared-gpus.ts';
+import type { SharedGpuArbiter } from './ledger/shared-gpu-arbiter.ts';
 import { DRIVER_MESSAGE_PREFIX } from './nvidia-smi.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino';
-import { hostRamLimitMb } from '../gpu/host-ram-limit.ts';
+import { hostRamLimitMb } from '../gpu/read-host-ram-limit.ts';
 import { openCgroupControllers } from '../kernel/users/cgroup-controllers.ts';
 import { UserCgroups } from '../kernel/users/user-cgroups.ts';
 

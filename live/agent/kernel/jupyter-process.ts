@@ -22,7 +22,7 @@ import type { KernelLauncher, LaunchCommand, ProcessLogger, StartedProcess } fro
 import type { KernelLimits } from './limits.ts';
 import { PackageChangeDetector } from './package-changes.ts';
 import { residentMb } from './process-tree/resident-memory.ts';
-import { removeTree } from './remove-tree.ts';
+import { removeTree } from './remove-folder-tree.ts';
 
 /**
  * Options for starting a kernel process. `argv` still contains the placeholder {connection_file}.

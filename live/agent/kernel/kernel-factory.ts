@@ -8,7 +8,7 @@ import type {
   RuntimeFactory,
   RuntimeOptions,
 } from './runtime.ts';
-import { StandbyStartQueue } from './start-queue.ts';
+import { StandbyStartQueue } from './standby-start-queue.ts';
 import { kernelUserOf } from './user-folders.ts';
 
 /** A package installation counts as finished after this long without a change. */

@@ -21,7 +21,10 @@ import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import { mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
-import { type HelperProcessFacts, parseProcessFacts } from '../../protocol/wire/process-facts.ts';
+import {
+  type HelperProcessFacts,
+  parseProcessFacts,
+} from '../../protocol/wire/helper-process-report.ts';
 import { CellStartMarker } from './cell-start-marker.ts';
 import { prepareExecuteRequest, replyRequestsExit } from './connection/cell-request.ts';
 import { SubshellTracker, withoutSubshellId } from './connection/subshells.ts';
@@ -35,15 +38,16 @@ import {
   kernelDiedError,
   type ParentHeaderIds,
 } from './jupyter-process.ts';
+import { HelperGpuClient, type ProcessGpuClient } from './kernel-gpu-operations.ts';
 import type { KernelLauncher, ProcessLogger, StartedProcess } from './launcher.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { pollLoadedModules } from './loaded-modules.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
 import { GpuMemoryRequestSocket } from './memory-requests/request-socket.ts';
-import { HelperGpuClient, type ProcessGpuClient } from './process-gpu-client.ts';
+import { StallGuard } from './pause-cells-on-agent-stall.ts';
 import { hasRunnableThread } from './process-tree/descendants.ts';
 import { pauseExceptServers } from './process-tree/partial-pause.ts';
-import { removeTree } from './remove-tree.ts';
+import { removeTree } from './remove-folder-tree.ts';
 import { runGpuCheckpointer } from './run-gpu-checkpointer.ts';
 import type {
   ApplyResult,
@@ -58,8 +62,7 @@ import type {
   RuntimeOptions,
   StateUpdate,
 } from './runtime.ts';
-import { StallGuard } from './stall-guard.ts';
-import type { StandbyStartQueue } from './start-queue.ts';
+import type { StandbyStartQueue } from './standby-start-queue.ts';
 import { type ParsedChangeReport, splitOffChangeReport } from './state/change-reports.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { UnsavedVariableWarnings } from './state/unsaved-warnings.ts';

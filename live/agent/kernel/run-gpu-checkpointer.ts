@@ -1,7 +1,7 @@
 import { withTimeout } from '../../../util/async/with-timeout.ts';
 import { readHelperModuleSource } from './helper-injection.ts';
+import type { CheckpointerCall } from './kernel-gpu-operations.ts';
 import type { StartedProcess } from './launcher.ts';
-import type { CheckpointerCall } from './process-gpu-client.ts';
 
 /**
  * Runs the program that moves GPU state to and from host memory, with a kernel's permissions, and

@@ -6,9 +6,9 @@ import type {
 } from '../../protocol/grants/kernel-rights-and-secrets.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import type { Delta, KernelMeta, StateUnit, SubmitEntry } from '../../protocol/log/entries.ts';
-import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
+import type { HelperProcessFacts } from '../../protocol/wire/helper-process-report.ts';
+import type { ProcessGpuClient, VisibleGpuNumbers } from './kernel-gpu-operations.ts';
 import type { GpuMemoryService } from './memory-requests/request.ts';
-import type { ProcessGpuClient, VisibleGpuNumbers } from './process-gpu-client.ts';
 import type { KernelProcessLocator } from './process-tree/process-tree.ts';
 import type { KernelUser } from './user-folders.ts';
 import type { UserCgroups } from './users/user-cgroups.ts';

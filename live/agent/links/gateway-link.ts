@@ -11,7 +11,7 @@ import type {
   OutputFlowMark,
 } from '../../protocol/wire/messages.ts';
 import type { LinkFaultInjector } from './fault-injector.ts';
-import { OutputWindow } from './output-window.ts';
+import { OutputWindow } from './output-flow-control.ts';
 
 /** Settings and callbacks of the agent's connection to its gateway. */
 export interface GatewayLinkOptions {

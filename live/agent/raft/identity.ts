@@ -10,7 +10,7 @@ import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 import { parseInChunks, stringifyInChunks } from '../../protocol/log/chunked-json.ts';
 import type { KernelMeta } from '../../protocol/log/entries.ts';
 import { isKernelMeta } from '../../protocol/log/entry-validation.ts';
-import { isArrayOf, isCount, isObject, isText } from '../../protocol/log/value-checks.ts';
+import { isArrayOf, isCount, isObject, isText } from '../../protocol/log/type-guards.ts';
 import type { MemberAddress } from '../../protocol/wire/messages.ts';
 import type { RaftLogStore, StoredRaftGroup } from '../interfaces.ts';
 

@@ -9,6 +9,7 @@ import type { HardState, RaftEntry } from '../../../core/raft/index.ts';
 import { assertLogFormatSupported } from '../../../core/raft/log/entry.ts';
 import { isDiskFull, retryWithDiskBallast } from '../../../util/files/disk-ballast.ts';
 import type { RaftLogStore, RaftLogUpdate, StoredRaftGroup } from '../interfaces.ts';
+import { DiskFullOverflowFile, type LevelDbOperation } from './disk-full-overflow-file.ts';
 import {
   decodeStoredEntry,
   decodeStoredSnapshot,
@@ -20,7 +21,6 @@ import {
   kernelIdOfKey,
   logCorruptError,
 } from './log-format.ts';
-import { DiskFullOverflowFile, type LevelDbOperation } from './overflow-file.ts';
 
 type Database = ClassicLevel<string, Buffer>;
 

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { Blob, KernelMeta, ShutdownStateRef } from '../../protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import { NO_PINS } from '../../protocol/log/reasons-to-keep-process.ts';
 import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { LogRestoreParameters, RestoreOrigin } from '../../protocol/wire/messages.ts';
 import type { LatestSnapshot, SavedSnapshot } from '../../stores/kernel-store.ts';

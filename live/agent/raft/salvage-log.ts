@@ -2,7 +2,7 @@ import { basename, format, parse } from 'node:path';
 import { JOB_SESSION_ID } from '../../protocol/api/job-types.ts';
 import { deterministicKernelId } from '../../protocol/log/deterministic-kernel-id.ts';
 import type { Blob, KernelMeta } from '../../protocol/log/entries.ts';
-import { NO_PINS } from '../../protocol/log/process-pins.ts';
+import { NO_PINS } from '../../protocol/log/reasons-to-keep-process.ts';
 import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { KernelReport } from '../../protocol/wire/messages.ts';
 import type { RaftLogStore } from '../interfaces.ts';

@@ -6,7 +6,7 @@ import {
   pickPinFields,
   pinReason,
   unsavedCellsText,
-} from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { isIPythonResultName } from '../../protocol/log/state-delta.ts';
 import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
@@ -14,10 +14,10 @@ import type { CellRunRequest } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { CellGpuParameters } from '../supervisor/supervisor.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { SavedStateVerifier } from './saved-state-verifier.ts';
 import type { CollectChangesOptions, StateCommitter } from './state-committer.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 
 export interface DeferredSavesDependencies {
   readonly kernel: string;

@@ -4,7 +4,7 @@ import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import type { HostBlobStore } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
-import type { ReplicaStateTable } from './state-table.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 
 export interface LastCopyDependencies {
   readonly table: ReplicaStateTable;

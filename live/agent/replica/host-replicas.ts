@@ -32,7 +32,7 @@ import {
 } from '../raft/salvage-log.ts';
 import type { HostStoreSaver } from '../saving/host-saver.ts';
 import { availableHostMemory } from '../supervisor/available-memory.ts';
-import { SpareMemoryBudget } from '../supervisor/memory-budget.ts';
+import { SpareMemoryBudget } from '../supervisor/spare-ram-budget.ts';
 import { ImportPreloader } from '../undo/import-preloader.ts';
 import type { UndoStatePruner } from '../undo/undo-state-pruner.ts';
 import { Watchdog } from '../watchdog.ts';

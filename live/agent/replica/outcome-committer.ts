@@ -1,6 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { type GuestReplyMetadata, isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
+import {
+  type GuestReplyMetadata,
+  isFromGuestClient,
+} from '../../protocol/jupyter/guest-client-metadata.ts';
 import { decodeUtf8, encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
@@ -18,11 +21,11 @@ import { textOnlyCellMessages } from '../kernel/connection/cell-request.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { CellRunOutcome, UndoCommandResult } from '../supervisor/events.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { OutputForwarder } from './output-forwarder.ts';
 import { interruptedCellReply } from './shutdown-interrupt.ts';
 import type { StateCommitter } from './state-committer.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 import type { TickTimers } from './tick-timers.ts';
 
 export interface OutcomeCommitterDependencies {

@@ -1,4 +1,4 @@
-import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client-metadata.ts';
 import {
   type Delta,
   type EndEntry,
@@ -6,22 +6,22 @@ import {
   type StateUnit,
   UNFINISHED_FORK_SESSION_TYPE,
 } from '../../protocol/log/entries.ts';
-import type { HistoryCommand } from '../../protocol/log/history-command.ts';
 import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
+import type { HistoryCommand } from '../../protocol/log/undo-history-command.ts';
 import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import { verifyBlobHashes } from '../blobs/hash-cache.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import type { Supervisor } from '../supervisor/supervisor.ts';
-import { waitForFollowingCells } from '../undo/accidental-undo.ts';
 import { importsToPreload } from '../undo/preload-imports.ts';
+import { waitForFollowingCells } from '../undo/refuse-accidental-undo.ts';
 import { saveBeforeCellForUndo, warningAfterKeepCheck } from '../undo/save-before-cell.ts';
 import { type SuccessorDependencies, UndoSuccessorProcess } from '../undo/successor-process.ts';
 import { runUndoCommand } from '../undo/undo-magic-commands.ts';
 import type { DeferredSaves } from './deferred-saves.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOptions } from './options.ts';
 import type { SavedStateVerifier } from './saved-state-verifier.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 
 export interface ReplicaUndoDependencies
   extends Pick<SuccessorDependencies, 'kernel' | 'process' | 'limits' | 'log'> {

@@ -4,7 +4,7 @@ import { NO_MEMBER, type RaftMessage, type RaftRoleStatus } from '../../../core/
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { cellOrJobNoun } from '../../protocol/api/job-types.ts';
-import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client-metadata.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
@@ -25,7 +25,7 @@ import {
   pinReason,
   unsavedCellsText,
   unsavedStateText,
-} from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
 import {
   allUnsavedStateText,
@@ -67,6 +67,7 @@ import { forkedState } from '../undo/forked-state.ts';
 import { AppliedEntryNotifier } from './applied-entry-notifier.ts';
 import { DeferredSaves } from './deferred-saves.ts';
 import { evacuateLastCopy } from './evacuate-last-copy.ts';
+import { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOptions } from './options.ts';
 import { CellOutcomeCommitter } from './outcome-committer.ts';
 import { OutputForwarder } from './output-forwarder.ts';
@@ -75,7 +76,6 @@ import { ReplicaReporter } from './report.ts';
 import { SavedStateVerifier } from './saved-state-verifier.ts';
 import { AGENT_STOP_NOTE, noteAfterAgentStop } from './shutdown-interrupt.ts';
 import { StateCommitter } from './state-committer.ts';
-import { ReplicaStateTable } from './state-table.ts';
 import { StoreSaveScheduler } from './store-save-scheduler.ts';
 import { TickTimers } from './tick-timers.ts';
 

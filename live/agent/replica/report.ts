@@ -1,5 +1,10 @@
 import type { KernelMeta } from '../../protocol/log/entries.ts';
-import { NO_PINS, pickPinFields, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import {
+  NO_PINS,
+  pickPinFields,
+  pinsOf,
+  pinsToFields,
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { isIPythonResultName, unreplicatedVariables } from '../../protocol/log/state-delta.ts';
 import type {
   KernelReport,
@@ -9,10 +14,10 @@ import type {
 import type { NotifyGateway } from '../interfaces.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaOutputBuffer } from './options.ts';
 import type { SavedStateVerifier } from './saved-state-verifier.ts';
 import type { StateCommitter } from './state-committer.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 import type { StoreSaveScheduler } from './store-save-scheduler.ts';
 
 export interface ReporterDependencies {

@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { runInBackground } from '../../../util/async/background.ts';
 import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import type { Delta } from '../../protocol/log/entries.ts';
-import { type PinKind, pinsOf } from '../../protocol/log/process-pins.ts';
+import { type PinKind, pinsOf } from '../../protocol/log/reasons-to-keep-process.ts';
 import { isIPythonResultName } from '../../protocol/log/state-delta.ts';
 import type { FingerprintRequest, VerificationStatus } from '../../protocol/wire/messages.ts';
 import type { PeerTransport } from '../interfaces.ts';
@@ -12,12 +12,12 @@ import type { CopyComparisonStatus } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import { estimateSecondProcessMb } from '../supervisor/load-memory-estimate.ts';
-import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/memory-budget.ts';
+import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/spare-ram-budget.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { Supervisor } from '../supervisor/supervisor.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { StateCommitter } from './state-committer.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 import type { TickTimers } from './tick-timers.ts';
 
 export interface VerifierDependencies {

@@ -1,6 +1,6 @@
 import type { EndEntry } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../protocol/log/reasons-to-keep-process.ts';
 import {
   isEndedByServerStop,
   SERVER_STOP_ERROR,

@@ -12,15 +12,15 @@ import {
   unsavedCellsPin,
   unsavedCellsText,
   wouldMoveLoseState,
-} from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { fileBlobsOf, mergeDeltas } from '../../protocol/log/state-delta.ts';
 import { diskOrMemoryPins } from '../../protocol/log/state-loss-texts.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { RaftGroupMember } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { ReplicaLimits } from './options.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 
 export interface StateCommitterDependencies {
   readonly kernel: string;

@@ -9,8 +9,8 @@ import type { Logger } from '../raft/options.ts';
 import type { HostStoreSaver } from '../saving/host-saver.ts';
 import type { SavableReplica } from '../saving/kernel-saver.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
+import type { ReplicaStateTable } from './log-state-and-blobs.ts';
 import type { StateCommitter } from './state-committer.ts';
-import type { ReplicaStateTable } from './state-table.ts';
 
 export interface SaveSchedulerDependencies {
   readonly kernel: string;

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { HostMemoryReport } from '../../protocol/wire/messages.ts';
 import { LINUX_MOUNT_POINTS } from '../gpu/devices-cgroup.ts';
-import { memoryCgroups, readTextOrEmpty } from '../gpu/host-ram-limit.ts';
+import { memoryCgroups, readTextOrEmpty } from '../gpu/read-host-ram-limit.ts';
 
 const MB = 2 ** 20;
 

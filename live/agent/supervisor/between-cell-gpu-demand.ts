@@ -3,7 +3,7 @@ import { inboxFullResponse, isInboxFull } from '../../protocol/jupyter/inbox-lim
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
-import { pinReason } from '../../protocol/log/process-pins.ts';
+import { pinReason } from '../../protocol/log/reasons-to-keep-process.ts';
 import {
   type BetweenCellGpuReason,
   isBetweenCellGpuRequest,
@@ -11,7 +11,7 @@ import {
 import type { ReplicaHeartbeat } from '../../protocol/wire/messages.ts';
 import { withoutSubshellId } from '../kernel/connection/subshells.ts';
 import { isWidgetQuery } from '../kernel/connection/widget-queries.ts';
-import type { CudaWaiterKind } from '../kernel/process-gpu-client.ts';
+import type { CudaWaiterKind } from '../kernel/kernel-gpu-operations.ts';
 import type { SupervisedCell, SupervisorState } from './state.ts';
 import type { SupervisedProcess, SupervisedProcessDependencies } from './supervised-process.ts';
 

@@ -1,4 +1,8 @@
-import { maxPinKeepLevel, type PinKind, pinReason } from '../../protocol/log/process-pins.ts';
+import {
+  maxPinKeepLevel,
+  type PinKind,
+  pinReason,
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import type { LeaseViolation } from '../gpu/kernel-gpu-handle.ts';
 import type { GpuReleaseAction } from '../gpu/ledger/release-requests.ts';
 import {

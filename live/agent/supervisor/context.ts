@@ -1,7 +1,7 @@
 import { assert } from '../../../core/errors.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import type { KernelGpuLedger } from '../gpu/kernel-gpu-handle.ts';
-import type { CudaStatus } from '../kernel/process-gpu-client.ts';
+import type { CudaStatus } from '../kernel/kernel-gpu-operations.ts';
 import type { SupervisorEffect } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
 import type { SupervisorState, SupervisorTask } from './state.ts';

@@ -1,9 +1,13 @@
 import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
-import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client.ts';
+import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client-metadata.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../protocol/log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { LeaseViolation } from '../gpu/kernel-gpu-handle.ts';
-import type { GpuStateSize, MinGpusWithReason, ParkResult } from '../kernel/process-gpu-client.ts';
+import type {
+  GpuStateSize,
+  MinGpusWithReason,
+  ParkResult,
+} from '../kernel/kernel-gpu-operations.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { SupervisedCell, SupervisorTask, SuspensionRequest } from './state.ts';
 

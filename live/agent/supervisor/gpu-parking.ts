@@ -1,4 +1,4 @@
-import type { ParkResult } from '../kernel/process-gpu-client.ts';
+import type { ParkResult } from '../kernel/kernel-gpu-operations.ts';
 import { type SupervisorContext, startSupervisorTask } from './context.ts';
 import type { GpuStateSize } from './events.ts';
 import { replaceProcess } from './process-lifecycle.ts';

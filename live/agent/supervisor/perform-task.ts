@@ -1,12 +1,12 @@
 import { finishesWithin } from '../../../util/async/with-timeout.ts';
-import type { HistoryCommand } from '../../protocol/log/history-command.ts';
+import type { HistoryCommand } from '../../protocol/log/undo-history-command.ts';
 import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
 import {
   NO_GPU_NEED,
   type ParkResult,
   type ProcessGpuClient,
   UNCHECKED_CODE_GPU_NEED,
-} from '../kernel/process-gpu-client.ts';
+} from '../kernel/kernel-gpu-operations.ts';
 import type { GpuStateSize, TaskResult, UndoCommandResult } from './events.ts';
 import type { SupervisorLimits } from './options.ts';
 import type { SupervisedCell, SupervisorTask } from './state.ts';

@@ -1,12 +1,15 @@
-import { isFromGuestClient } from '../../protocol/jupyter/guest-client.ts';
+import { isFromGuestClient } from '../../protocol/jupyter/guest-client-metadata.ts';
 import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { parseObject } from '../../protocol/jupyter/json-fields.ts';
 import {
   HISTORY_COMMAND_PRECHECK,
   type HistoryCommand,
   historyCommandOf,
-} from '../../protocol/log/history-command.ts';
-import { type MinGpusWithReason, UNCHECKED_CODE_GPU_NEED } from '../kernel/process-gpu-client.ts';
+} from '../../protocol/log/undo-history-command.ts';
+import {
+  type MinGpusWithReason,
+  UNCHECKED_CODE_GPU_NEED,
+} from '../kernel/kernel-gpu-operations.ts';
 import {
   proposeCellOutcome,
   rejectCell,

@@ -1,5 +1,5 @@
 import { backoffMs } from '../../../core/backoff.ts';
-import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../protocol/log/reasons-to-keep-process.ts';
 import { handleProcessLoss } from './cell-start-and-outcome.ts';
 import { addUserNote, type SupervisorContext } from './context.ts';
 import { hasProcessBegunCell } from './state.ts';

@@ -6,7 +6,7 @@ import { encodeUtf8 } from '../../protocol/jupyter/headers.ts';
 import { parseObject } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { buildStreamNote } from '../../protocol/jupyter/user-notes.ts';
-import { unsavedStateText } from '../../protocol/log/process-pins.ts';
+import { unsavedStateText } from '../../protocol/log/reasons-to-keep-process.ts';
 import { gbText } from '../../protocol/wire/gpu-memory.ts';
 import type { MakeRoomResult } from '../gpu/ledger/make-room.ts';
 import { GpuOomDetector, mayBeGpuOomFailure } from './gpu-oom-detector.ts';

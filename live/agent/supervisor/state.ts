@@ -1,7 +1,7 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuHandoverReport } from '../../../core/state/idle-gpu-state.ts';
 import type { StartEntry, SubmitEntry } from '../../protocol/log/entries.ts';
-import type { HistoryCommand } from '../../protocol/log/history-command.ts';
+import type { HistoryCommand } from '../../protocol/log/undo-history-command.ts';
 import type { SuspendAnswer } from '../../protocol/wire/messages.ts';
 import type { CellResult } from '../kernel/runtime.ts';
 import type { IsolationFence } from './isolation-fence.ts';

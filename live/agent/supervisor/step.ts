@@ -1,4 +1,4 @@
-import { pinReason } from '../../protocol/log/process-pins.ts';
+import { pinReason } from '../../protocol/log/reasons-to-keep-process.ts';
 import { SERVER_STOP_REASON_TEXT } from '../../protocol/log/server-stop-error.ts';
 import { isBetweenCellGpuRequest } from '../../protocol/wire/between-cell-gpu.ts';
 import {

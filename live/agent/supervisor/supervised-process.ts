@@ -6,23 +6,23 @@ import { SLOW_BYTES_PER_MS } from '../../protocol/limit-definitions.ts';
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import { fileBlobsOf } from '../../protocol/log/state-delta.ts';
+import type { HelperProcessFacts } from '../../protocol/wire/helper-process-report.ts';
 import type { ReplicaProcessState } from '../../protocol/wire/messages.ts';
-import type { HelperProcessFacts } from '../../protocol/wire/process-facts.ts';
 import type { KernelGpuHandle } from '../gpu/kernel-gpu-handle.ts';
 import {
   CUDA_OFF_STATUS,
   type CudaStatus,
   type ProcessGpuClient,
-} from '../kernel/process-gpu-client.ts';
+} from '../kernel/kernel-gpu-operations.ts';
 import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { SupervisorEvent } from './events.ts';
+import { SpareStandbyPolicy } from './lazy-loading-on-standbys.ts';
 import { LoadStallDetector } from './load-stall-detector.ts';
-import { type FailedUnit, LoadedUnitTracker } from './loaded-units.ts';
-import type { SpareMemoryBudget } from './memory-budget.ts';
+import { type FailedUnit, LoadedUnitTracker } from './loaded-variable-tracker.ts';
 import type { SupervisorLimits } from './options.ts';
 import { ProcessEndedError, ProcessWorkQueue } from './process-work-queue.ts';
-import { SpareStandbyPolicy } from './spare-standby.ts';
+import type { SpareMemoryBudget } from './spare-ram-budget.ts';
 import type { SupervisorState } from './state.ts';
 
 export interface SupervisedProcessDependencies {

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { pinsOf, unsavedCellsText } from '../../protocol/log/process-pins.ts';
+import { pinsOf, unsavedCellsText } from '../../protocol/log/reasons-to-keep-process.ts';
 import type { ForkedState, ForkPointOptions } from '../../protocol/wire/messages.ts';
 import {
   caveatsToCarryOver,

@@ -5,7 +5,7 @@ import type { KernelMeta } from '../../protocol/log/entries.ts';
 import type { KernelRuntime, PreloadImports } from '../kernel/runtime.ts';
 import { kernelUserOf } from '../kernel/user-folders.ts';
 import type { Logger } from '../raft/options.ts';
-import type { SpareMemoryBudget } from '../supervisor/memory-budget.ts';
+import type { SpareMemoryBudget } from '../supervisor/spare-ram-budget.ts';
 
 /** A kernel's request for a process with its libraries already imported, for an undo or a fork. */
 export interface PreloadRequest {

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import type { StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/process-pins.ts';
+import { NO_PINS, pinsOf, pinsToFields } from '../../protocol/log/reasons-to-keep-process.ts';
 import { isUserVariableName } from '../../protocol/log/state-delta.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';

@@ -1,13 +1,18 @@
 import type { Delta, StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { isExcluded, pinsOf, pinsToFields, pinsWithCost } from '../../protocol/log/process-pins.ts';
+import {
+  isExcluded,
+  pinsOf,
+  pinsToFields,
+  pinsWithCost,
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import {
   IMPORT_FOLDERS_UNIT_ID,
   isIPythonResultName,
   isUserVariableName,
 } from '../../protocol/log/state-delta.ts';
 import { changedNames } from '../../protocol/log/undo-history.ts';
-import { IMPORTS_UNIT_ID } from '../supervisor/spare-standby.ts';
+import { IMPORTS_UNIT_ID } from '../supervisor/lazy-loading-on-standbys.ts';
 import {
   describeStateGaps,
   stateMetadataAfterLoad,

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StateUnit } from '../../protocol/log/entries.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { IMPORTS_UNIT_ID, importsMb } from '../supervisor/spare-standby.ts';
+import { IMPORTS_UNIT_ID, importsMb } from '../supervisor/lazy-loading-on-standbys.ts';
 import type { PreloadRequest } from './import-preloader.ts';
 
 type Table = ReadonlyMap<string, StateUnit>;

@@ -1,8 +1,8 @@
 import type { Delta, HistoryLimits, StateUnit } from '../../protocol/log/entries.ts';
-import { HistoryBudget } from '../../protocol/log/history-budget.ts';
-import type { HistoryCommand } from '../../protocol/log/history-command.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { unsavedCellsText } from '../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../protocol/log/reasons-to-keep-process.ts';
+import { HistoryBudget } from '../../protocol/log/undo-history-budget.ts';
+import type { HistoryCommand } from '../../protocol/log/undo-history-command.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
 import type { VariableSaver } from '../supervisor/perform-task.ts';
 import { planUndo, type UndoPlan } from './plan-variable-undo.ts';

@@ -1,6 +1,6 @@
-import { HistoryBudget } from '../../protocol/log/history-budget.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
-import { pinsOf } from '../../protocol/log/process-pins.ts';
+import { pinsOf } from '../../protocol/log/reasons-to-keep-process.ts';
+import { HistoryBudget } from '../../protocol/log/undo-history-budget.ts';
 import { describeStateGaps, sizeText, truncatedListText } from './target-state.ts';
 import type { UndoCommandDependencies } from './undo-magic-commands.ts';
 

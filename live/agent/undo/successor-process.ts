@@ -8,7 +8,7 @@ import { sortInLoadingOrder } from '../../protocol/log/state-delta.ts';
 import type { ApplyResult, KernelRuntime } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import { estimateSecondProcessMb } from '../supervisor/load-memory-estimate.ts';
-import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/memory-budget.ts';
+import type { MemoryGrant, SpareMemoryBudget } from '../supervisor/spare-ram-budget.ts';
 import type { SupervisedProcess } from '../supervisor/supervised-process.ts';
 import type { SuccessorLoadResult } from './prepare-undo-or-restore.ts';
 

@@ -7,7 +7,7 @@ import {
   pinsOf,
   unsavedCellsText,
   variablesWithAutograd,
-} from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { isIPythonResultName } from '../../protocol/log/state-delta.ts';
 import type { PastState } from '../../protocol/log/undo-history.ts';
 import type { StateMetadata } from '../../protocol/log/undo-history-format.ts';

@@ -1,11 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { StateUnit } from '../../protocol/log/entries.ts';
-import { HistoryBudget } from '../../protocol/log/history-budget.ts';
-import { type HistoryCommand, restoreArgumentsOf } from '../../protocol/log/history-command.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
+import { HistoryBudget } from '../../protocol/log/undo-history-budget.ts';
+import {
+  type HistoryCommand,
+  restoreArgumentsOf,
+} from '../../protocol/log/undo-history-command.ts';
 import type { OtherNotebookVariables } from '../../protocol/wire/messages.ts';
 import type { UndoCommandResult } from '../supervisor/events.ts';
-import { refuseReplayedUndo, refuseUndoOfOtherClient } from './accidental-undo.ts';
 import {
   assertVariablesSaved,
   partialRestoreTarget,
@@ -16,6 +18,7 @@ import {
   prepareUndoOrRestore,
   type StateChangeDependencies,
 } from './prepare-undo-or-restore.ts';
+import { refuseReplayedUndo, refuseUndoOfOtherClient } from './refuse-accidental-undo.ts';
 import {
   describeStateGaps,
   findTarget,

@@ -6,14 +6,14 @@ import {
   senderOf,
 } from '../../protocol/log/cell-sender.ts';
 import { formatUtcDay } from '../../protocol/log/entries.ts';
-import { historyCommandOf } from '../../protocol/log/history-command.ts';
 import type { KernelLogStateMachine } from '../../protocol/log/kernel-log.ts';
 import {
   pinsOf,
   unsavedCellsText,
   variablesWithAutograd,
-} from '../../protocol/log/process-pins.ts';
+} from '../../protocol/log/reasons-to-keep-process.ts';
 import { MAX_CHANGED_NAMES } from '../../protocol/log/undo-history.ts';
+import { historyCommandOf } from '../../protocol/log/undo-history-command.ts';
 import type { StateMetadata, StateOrigin } from '../../protocol/log/undo-history-format.ts';
 import type { UndoPlan } from './plan-variable-undo.ts';
 import {

@@ -5,7 +5,7 @@ import {
   hasTag,
   type NotebookJsonEditor,
 } from '../notebook/notebook-json-editor.ts';
-import type { SentCellEntry } from './cell-journal.ts';
+import type { SentCellEntry } from './sent-cells-journal.ts';
 
 export interface SelectedCell extends Pick<SentCellEntry, 'code' | 'place'> {
   /** Whether the cell has the tag `raises-exception`, so that later cells run even if it fails. */

@@ -3,7 +3,11 @@ import {
   type NotebookCell,
   type NotebookJsonEditor,
 } from '../notebook/notebook-json-editor.ts';
-import { type AppendedCellEntry, type ExecJournal, isCellInCurrentState } from './cell-journal.ts';
+import {
+  type AppendedCellEntry,
+  type ExecJournal,
+  isCellInCurrentState,
+} from './sent-cells-journal.ts';
 
 /** Keeps the cells that `--append` has added to a notebook in step with undos. */
 

@@ -8,7 +8,7 @@ import {
   WIDGET_VIEW_MIME_TYPE,
 } from '../../protocol/jupyter/widget-progress-bars.ts';
 import { cellSourceText, type NotebookJsonEditor } from '../notebook/notebook-json-editor.ts';
-import type { DisplayEntry } from './cell-journal.ts';
+import type { DisplayEntry } from './sent-cells-journal.ts';
 
 /** A cell that has run, with its outputs as the gateway has them. */
 export interface ExecutedCell {

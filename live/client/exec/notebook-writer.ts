@@ -14,21 +14,21 @@ import {
 import { absoluteNotebookName, openNotebookByName } from '../notebook/open-notebook.ts';
 import { isCellUnfinished } from '../stored-outputs.ts';
 import {
+  findAppendedCellIndex,
+  isAppendedCellOutOfSync,
+  syncAppendedCells,
+} from './cells-appended-to-notebook.ts';
+import { countsByCellId, recordUndosInJournal } from './cells-since-restart.ts';
+import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
+import type { SentCellOutcome } from './sent-cell.ts';
+import {
   type AppendedCellEntry,
   type ExecJournal,
   hasExecJournal,
   kernelsWithUnwrittenResults,
   type SentCellEntry,
   withExecJournal,
-} from './cell-journal.ts';
-import {
-  findAppendedCellIndex,
-  isAppendedCellOutOfSync,
-  syncAppendedCells,
-} from './cells-appended-to-notebook.ts';
-import { type ExecutedCell, outputsForCell, updateDisplays } from './display-updates.ts';
-import { countsByCellId, recordUndosInJournal } from './recent-cells.ts';
-import type { SentCellOutcome } from './sent-cell.ts';
+} from './sent-cells-journal.ts';
 import { addUnsavedCells, cellsBeyondState } from './unsaved-cells.ts';
 
 /** A sent cell that the gateway still does not list after this time is considered lost. */
@@ -328,7 +328,7 @@ export class NotebookWriter {
     const earlier = notebook.cells
       .slice(0, findAppendedCellIndex(notebook, entry))
       .filter((cell) => cell.cell_type === 'code' && !hasTag(cell, 'skip-execution'));
-    const { undefinedNames } = await import('./python-names.ts');
+    const { undefinedNames } = await import('./find-undefined-names.ts');
     const names = undefinedNames(entry.code, earlier.map(cellSourceText));
     if (names.length > 0)
       this.#note(
@@ -364,7 +364,7 @@ async function verdictOn(
   if (state === 'aborted' || error === undefined || UNREPEATABLE.includes(error)) return 'stopped';
   if (!SYNTAX_ERRORS.includes(error)) return 'failed';
   // A syntax error in an imported file comes after the cell's first lines have run.
-  return (await import('./python-names.ts')).hasSyntaxError(code) ? 'not-run' : 'failed';
+  return (await import('./find-undefined-names.ts')).hasSyntaxError(code) ? 'not-run' : 'failed';
 }
 
 /**

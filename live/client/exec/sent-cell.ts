@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client.ts';
+import type { GuestReplyMetadata } from '../../protocol/jupyter/guest-client-metadata.ts';
 import { buildMessage, newHeader } from '../../protocol/jupyter/headers.ts';
 import { parseObject, readField } from '../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../protocol/jupyter/message.ts';

@@ -1,16 +1,16 @@
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
 import type { OutputWithDisplayId } from '../../protocol/jupyter/output-collector.ts';
-import { historyCommandOf } from '../../protocol/log/history-command.ts';
+import { historyCommandOf } from '../../protocol/log/undo-history-command.ts';
 import type { NotebookFile } from '../notebook/notebook-file.ts';
 import {
   cellSourceText,
   type NotebookCell,
   newCodeCell,
 } from '../notebook/notebook-json-editor.ts';
-import { isCellInCurrentState } from './cell-journal.ts';
 import { indexForAppendedCell } from './cells-appended-to-notebook.ts';
+import { cellsSinceRestart, countsByCellId, undosIn } from './cells-since-restart.ts';
 import { outputsForCell } from './display-updates.ts';
-import { cellsSinceRestart, countsByCellId, undosIn } from './recent-cells.ts';
+import { isCellInCurrentState } from './sent-cells-journal.ts';
 
 /** What nbformat allows. VS Code sends a URI instead. */
 const CELL_ID = /^[\w-]{1,64}$/;

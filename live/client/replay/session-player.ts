@@ -5,8 +5,8 @@ import { parseHeader, parseObject } from '../../protocol/jupyter/json-fields.ts'
 import type { Channel, JupyterMessage } from '../../protocol/jupyter/message.ts';
 import { noteKindOf, parseDisplayNote } from '../../protocol/jupyter/user-notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
-import { NO_MEMORY_REASON_VARIABLE, replayCellCode } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';
+import { NO_MEMORY_REASON_VARIABLE, replayCellCode } from './replayed-cell-code.ts';
 
 /** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
 export interface ReplayCell {

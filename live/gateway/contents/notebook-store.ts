@@ -13,7 +13,7 @@ import {
   type LastSeenVersion,
   type LastSeenVersionStore,
   newReaderId,
-} from './notebook-readers.ts';
+} from './last-seen-versions.ts';
 import type { TrustedNotebooks } from './trust.ts';
 import { findWorkspaceEntry, type UserWorkspace } from './user-files.ts';
 import type { WorkspaceEntry } from './workspace.ts';

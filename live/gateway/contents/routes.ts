@@ -8,6 +8,7 @@ import { CHECKPOINT_ID } from './checkpoints.ts';
 import { ContentsConverterThread } from './converter-thread.ts';
 import { streamFileDownload } from './download.ts';
 import { streamFolderAsTarGz } from './folder-download.ts';
+import { LastSeenVersionStore } from './last-seen-versions.ts';
 import {
   contentsModelOf,
   contentTypeOf,
@@ -16,11 +17,10 @@ import {
   respondWithContent,
   validationMessageField,
 } from './models.ts';
-import { updateSessionPathsAfterMove } from './moved-sessions.ts';
-import { LastSeenVersionStore } from './notebook-readers.ts';
 import { NotebookStore, sha256 } from './notebook-store.ts';
 import { checkedPathSegments, isHiddenPath } from './path-resolver.ts';
 import { FileRequestQueue } from './request-queue.ts';
+import { updateSessionPathsAfterMove } from './sessions-of-moved-files.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { ChunkedUploadTracker } from './uploads.ts';
 import {

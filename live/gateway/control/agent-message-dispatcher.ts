@@ -9,9 +9,9 @@ import { handleUserLoadReport, type UserLoadDependencies } from './cells/user-lo
 import type { WaitNotices } from './cells/wait-notices.ts';
 import type { MessageDelivery } from './delivery/delivery.ts';
 import type { PickDependencies } from './dependencies.ts';
+import { faultExcludesGpu, reportGpuMemory } from './hosts/gpu-memory-reports.ts';
 import type { HostRegistry } from './hosts/host-registry.ts';
 import type { PrewarmPools } from './hosts/prewarm-pools.ts';
-import { faultExcludesGpu, reportGpuMemory } from './hosts/shared-gpus.ts';
 import { excludeUnusableGpus } from './hosts/unusable-gpus.ts';
 import type { LifecycleRunner } from './kernel-actions/lifecycle-runner.ts';
 import type { KernelMessageRouter } from './kernel-actions/message-router.ts';

@@ -38,13 +38,13 @@ import { EffectDispatcher } from './effect-dispatcher.ts';
 import { HostDriftChecker } from './hosts/account-and-package-drift.ts';
 import { DrainedHosts, type DrainedHostsListener } from './hosts/drained-hosts.ts';
 import { ExpiringHostReplacer } from './hosts/expiring-hosts.ts';
+import { reportGpuMemory } from './hosts/gpu-memory-reports.ts';
+import { reportKeptGpus } from './hosts/gpus-held-between-cells.ts';
 import { HostRegistry, type HostRegistryCallbacks } from './hosts/host-registry.ts';
-import { reportKeptGpus } from './hosts/kept-gpus.ts';
 import { PartitionDetector } from './hosts/partition-detector.ts';
 import { PrewarmPools } from './hosts/prewarm-pools.ts';
 import type { Provisioner, ProvisionerHostView } from './hosts/provisioner.ts';
 import { ProvisioningController } from './hosts/provisioning-controller.ts';
-import { reportGpuMemory } from './hosts/shared-gpus.ts';
 import {
   type GiveUpReplicaCallback,
   kernelsRunningOn,

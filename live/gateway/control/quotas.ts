@@ -7,7 +7,7 @@ import { NbosError } from '../../../core/errors.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { countOwnStuckGpus } from '../../../core/gpus/stuck-gpus.ts';
 import { isShareable, processInContainer } from '../../../core/state/gpu.ts';
-import { decayFactor } from '../../../core/state/user-share.ts';
+import { decayFactor } from '../../../core/state/user-fair-share.ts';
 import type { QuotaChange, QuotaUsage, UserUsage } from '../../protocol/api/admin-types.ts';
 import { mapQuotaKinds, QUOTA_DEFINITIONS, type QuotaKind } from '../../protocol/api/quotas.ts';
 import type { KernelMeta, LogEntry } from '../../protocol/log/entries.ts';

@@ -14,7 +14,7 @@ import {
 import type { KeyPair } from '../../protocol/keys/keys.ts';
 import { StoreCipher } from '../../protocol/keys/store-encryption.ts';
 import type { HttpLimits } from '../http/limits.ts';
-import { SecretNameHistory } from './secret-names.ts';
+import { SecretNameHistory } from './secret-name-history.ts';
 
 const FORMAT = 1;
 const SEALED_AS = 'secrets';

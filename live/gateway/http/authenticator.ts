@@ -12,7 +12,7 @@ import { LoginThrottle } from './login-throttle.ts';
 import type { HttpMetrics } from './metrics.ts';
 import type { OneTimeAdminLink } from './one-time-link.ts';
 import { forbiddenError, HttpError } from './responses.ts';
-import { splitSecretPath } from './secret-path.ts';
+import { splitSecretPath } from './secret-in-url-path.ts';
 
 const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
 /** Begins the secret of a path that is a dashboard's key, and not a token's. */

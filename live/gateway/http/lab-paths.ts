@@ -1,5 +1,5 @@
 import { dashboardQueryString } from '../../protocol/api/dashboard-query.ts';
-import { routingPath } from './secret-path.ts';
+import { routingPath } from './secret-in-url-path.ts';
 
 /** Matches the path of a JupyterLab page, and captures its mode and its workspace. */
 export const LAB_PAGE_PATTERN =

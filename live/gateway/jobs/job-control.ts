@@ -12,6 +12,7 @@ import { notebookCopyAdvice } from '../control/kernels/working-directory.ts';
 import type { User } from '../users/known-users.ts';
 import type { UserTokenStore } from '../users/user-tokens.ts';
 import { assertJobAdmissible, resolveJobEnvironment } from './admission.ts';
+import { JobVariableCipher } from './env-var-cipher.ts';
 import { jobSharesGpu } from './gpu-sharing.ts';
 import { hasStartedCell } from './job-kernel.ts';
 import { jobRoleRulesOf } from './job-kind-rules.ts';
@@ -22,7 +23,6 @@ import { diskBytesOf, expiredJobs, trimLogs } from './retention.ts';
 import { JobSchedulingPass } from './scheduling-pass.ts';
 import { isJobHeld } from './state.ts';
 import { JobStore, type JobsFile } from './store.ts';
-import { JobVariableCipher } from './variable-cipher.ts';
 
 /** Dependencies of `JobControl`, the manager of batch jobs. */
 export interface JobControlOptions {

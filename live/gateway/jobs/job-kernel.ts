@@ -6,7 +6,7 @@ import { type GatewayCell, isUnstarted } from '../control/kernels/cell.ts';
 import { cellKey } from '../control/kernels/cell-queue.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { ReplicaRecord } from '../control/kernels/lifecycle-state.ts';
-import { EXIT_REPLY_SCHEMA } from './job-cell.ts';
+import { EXIT_REPLY_SCHEMA } from './job-execute-request.ts';
 import type { JobRecord } from './job-record.ts';
 import type { JobCellOutcome, JobKernelFacts, SilentJobHost } from './state.ts';
 import { noticeAsLogLine } from './wording.ts';

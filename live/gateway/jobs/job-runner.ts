@@ -26,9 +26,10 @@ import { isSuspended } from '../control/cells/scheduler-queries.ts';
 import type { ControlPlane } from '../control/control-plane.ts';
 import type { LiveKernel } from '../control/kernels/kernel.ts';
 import type { KernelClientHandle } from '../control/kernels/service-interface.ts';
+import type { JobVariableCipher } from './env-var-cipher.ts';
 import { jobResourcesOn, machineSpecOf } from './host-capacity.ts';
 import { JobIdleTracker, SHELL_ACTIVITY_SCHEMA } from './idle-tracker.ts';
-import { EXIT_REPLY_SCHEMA, jobExecuteRequest } from './job-cell.ts';
+import { EXIT_REPLY_SCHEMA, jobExecuteRequest } from './job-execute-request.ts';
 import {
   jobHostOf,
   jobKernelFactsOf,
@@ -49,7 +50,6 @@ import {
   type JobWaitReason,
 } from './state.ts';
 import type { JobStore } from './store.ts';
-import type { JobVariableCipher } from './variable-cipher.ts';
 import { errorText, jobWaitText, noticeAsLogLine } from './wording.ts';
 
 /** The services and callbacks that `JobControl` gives to each job. */

@@ -2,7 +2,7 @@ import { Counter, Gauge, type Registry } from 'prom-client';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { sharesGpu } from '../../../core/gpus/gpu-choice.ts';
-import { ParkingChangeDetector } from '../../../core/gpus/parking-watch.ts';
+import { ParkingChangeDetector } from '../../../core/gpus/parking-change-detector.ts';
 import { MEMORY_STATES, memoryByState, sumMb } from '../../../core/gpus/usage.ts';
 import { currentGpuUsage } from '../control/hosts/gpu-usage.ts';
 import { registerLabelledMetric, registerScrapedMetrics } from './scraped-metrics.ts';

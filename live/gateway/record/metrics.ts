@@ -3,7 +3,7 @@ import { Counter, Histogram, type Registry } from 'prom-client';
 import type { SchedulerEffect } from '../../../core/effects.ts';
 import type { SchedulerEvent } from '../../../core/events.ts';
 import { hasRepeatedStartFailures } from '../../../core/hosts/start-failures.ts';
-import { taskCompletionMs } from '../../../core/record/cell-row.ts';
+import { taskCompletionMs } from '../../../core/record/cells-csv-row.ts';
 import { existingGpuMillis } from '../../../core/state/cluster-totals.ts';
 import { startDelayMs } from '../../../core/state/execution.ts';
 import { PeriodicTimer } from '../../../util/async/periodic.ts';

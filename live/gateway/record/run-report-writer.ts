@@ -8,9 +8,9 @@ import {
   type CsvField,
   fillCellRow,
   taskCompletionMs,
-} from '../../../core/record/cell-row.ts';
-import { CellGpuTracker, GpuUsageSampler } from '../../../core/record/gpu-rows.ts';
-import { hostRow } from '../../../core/record/host-row.ts';
+} from '../../../core/record/cells-csv-row.ts';
+import { CellGpuTracker, GpuUsageSampler } from '../../../core/record/gpus-csv-rows.ts';
+import { hostRow } from '../../../core/record/hosts-csv-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { CELL_STEP_INDEX, type Execution, startDelayMs } from '../../../core/state/execution.ts';
 import { RunFolder } from '../../../traces/runs/run-folder.ts';

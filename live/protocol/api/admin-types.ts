@@ -1,9 +1,9 @@
 import type { IdleGpuState } from '../../../core/state/idle-gpu-state.ts';
 import type { CellOrJobOutcome } from '../../../core/status/cell-or-job-outcome.ts';
 import type { NotebookState, StateCounts } from '../../../core/status/notebook-state.ts';
-import type { GuestReplyMetadata } from '../jupyter/guest-client.ts';
+import type { GuestReplyMetadata } from '../jupyter/guest-client-metadata.ts';
 import type { CellSender } from '../log/cell-sender.ts';
-import type { PinKind } from '../log/process-pins.ts';
+import type { PinKind } from '../log/reasons-to-keep-process.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ReplicaProcessState } from '../wire/messages.ts';
 import type { FullDisk } from './full-disks.ts';

@@ -1,4 +1,9 @@
-import { caveatsOf, pinReason, unsavedCellsText, unsavedStateText } from '../log/process-pins.ts';
+import {
+  caveatsOf,
+  pinReason,
+  unsavedCellsText,
+  unsavedStateText,
+} from '../log/reasons-to-keep-process.ts';
 import { unsavedForShortageText } from '../log/state-loss-texts.ts';
 import type { SavedStateReport } from '../wire/messages.ts';
 

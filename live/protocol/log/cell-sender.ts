@@ -1,4 +1,4 @@
-import { isFromGuestClient } from '../jupyter/guest-client.ts';
+import { isFromGuestClient } from '../jupyter/guest-client-metadata.ts';
 import { encodeUtf8 } from '../jupyter/headers.ts';
 import { parseObject } from '../jupyter/json-fields.ts';
 import type { SubmitEntry } from './entries.ts';

@@ -8,7 +8,7 @@ import {
   isText,
   optional,
   type UnknownRecord,
-} from './value-checks.ts';
+} from './type-guards.ts';
 
 type Shape = Readonly<Record<string, (field: unknown) => boolean>>;
 

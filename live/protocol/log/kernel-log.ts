@@ -20,7 +20,7 @@ import type {
   UnfinishedCellSummary,
 } from './entry-and-cell-summaries.ts';
 import { type KernelLogState, STATE_FORMAT, validateSnapshotState } from './log-state.ts';
-import { pickPinFields } from './process-pins.ts';
+import { pickPinFields } from './reasons-to-keep-process.ts';
 import { RecentRequests } from './recent-requests.ts';
 import { abortsQueuedCells, stopsLateArrivingCell } from './stop-on-error.ts';
 import { UndoHistory } from './undo-history.ts';

@@ -9,9 +9,9 @@ import type {
 } from './entries.ts';
 import type { EndedCellSummary } from './entry-and-cell-summaries.ts';
 import { isDelta, isEntry, isKernelMeta } from './entry-validation.ts';
-import type { PinFields } from './process-pins.ts';
+import type { PinFields } from './reasons-to-keep-process.ts';
+import { isArrayOf, isCount, isObject, isText, optional } from './type-guards.ts';
 import { isHistory, type StoredHistory } from './undo-history-format.ts';
-import { isArrayOf, isCount, isObject, isText, optional } from './value-checks.ts';
 
 /** The format of a kernel's state in snapshots that this build writes, and the newest it reads. */
 export const STATE_FORMAT = 1;

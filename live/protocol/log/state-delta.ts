@@ -1,5 +1,5 @@
 import type { Blob, Delta, StateUnit, UnreplicatedVariable } from './entries.ts';
-import { pickPinFields } from './process-pins.ts';
+import { pickPinFields } from './reasons-to-keep-process.ts';
 
 /**
  * Operations on a kernel's state table, which maps ids to units (saved groups of variables), and on

@@ -11,7 +11,7 @@ import {
   unsavedCellsText,
   unsavedStateReasons,
   variablesWithAutograd,
-} from './process-pins.ts';
+} from './reasons-to-keep-process.ts';
 import { isIPythonResultName } from './state-delta.ts';
 
 /** Messages that tell users what is lost when a kernel's process ends. */

@@ -2,7 +2,7 @@ import { assertSupportedVersion } from '../../../util/files/format-version.ts';
 import { type CellSender, SENDER_KINDS } from './cell-sender.ts';
 import type { Delta, HistoryLimits, StateUnit } from './entries.ts';
 import { isDelta, isHistoryLimits } from './entry-validation.ts';
-import { hasShape, isArrayOf, isCount, isText, optional } from './value-checks.ts';
+import { hasShape, isArrayOf, isCount, isText, optional } from './type-guards.ts';
 
 /**
  * Format version of the undo history inside a kernel's state. It is versioned separately, so that

@@ -9,9 +9,9 @@ import {
   type SubmitEntry,
   shutdownStateName,
 } from './entries.ts';
-import { HistoryBudget, MAX_HISTORY_SNAPSHOT_BYTES } from './history-budget.ts';
-import { pickPinFields } from './process-pins.ts';
+import { pickPinFields } from './reasons-to-keep-process.ts';
 import { fileBlobsOf, isUserVariableName } from './state-delta.ts';
+import { HistoryBudget, MAX_HISTORY_SNAPSHOT_BYTES } from './undo-history-budget.ts';
 import {
   HISTORY_FORMAT,
   type StateLabel,

@@ -20,7 +20,7 @@ import type {
   UndoHistorySizeReport,
   UnfinishedCellSummary,
 } from '../log/entry-and-cell-summaries.ts';
-import type { PinFields } from '../log/process-pins.ts';
+import type { PinFields } from '../log/reasons-to-keep-process.ts';
 import type { StateMetadata } from '../log/undo-history-format.ts';
 import type { BetweenCellGpuReason } from './between-cell-gpu.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
@@ -30,8 +30,8 @@ import type {
   SealedGatewayState,
 } from './gateway-leadership.ts';
 import type { HostGpuMemoryReport } from './gpu-memory.ts';
+import type { HelperProcessFacts } from './helper-process-report.ts';
 import type { PortForwardAnswer, PortForwardOperation } from './port-forward.ts';
-import type { HelperProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
 import type { UserLimits, UserResourceUsage } from './user-resource-usage.ts';
 

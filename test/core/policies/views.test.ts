@@ -6,7 +6,7 @@ import { fairPolicy } from '../../../core/policies/fair.ts';
 import { lcpPolicy } from '../../../core/policies/lcp.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
 import { SchedulerCore } from '../../../core/scheduler.ts';
-import { currentUserShare, refreshUserShare } from '../../../core/state/user-share.ts';
+import { currentUserShare, refreshUserShare } from '../../../core/state/user-fair-share.ts';
 import { guardPolicy } from '../../../sim/policy-guard.ts';
 import type { RunSummary } from '../../../sim/record/summary.ts';
 import { simulateToFolder } from '../../../sim/simulate.ts';

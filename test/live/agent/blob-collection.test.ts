@@ -6,8 +6,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ReplicatedBlobStore } from '../../../live/agent/blobs/blobs.ts';
 import { spillInlineBlobs } from '../../../live/agent/kernel/state/state-update-blobs.ts';
+import { ReplicaStateTable } from '../../../live/agent/replica/log-state-and-blobs.ts';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
-import { ReplicaStateTable } from '../../../live/agent/replica/state-table.ts';
 import {
   type SaveSchedulerDependencies,
   StoreSaveScheduler,

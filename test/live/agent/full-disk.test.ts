@@ -5,11 +5,11 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { RaftEntry } from '../../../core/raft/index.ts';
 import { maxSaveBytesOfDisk } from '../../../live/agent/blobs/spare-disk.ts';
-import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import {
   DiskFullOverflowFile,
   type LevelDbOperation,
-} from '../../../live/agent/raft/overflow-file.ts';
+} from '../../../live/agent/raft/disk-full-overflow-file.ts';
+import { LevelDbLogStore } from '../../../live/agent/raft/log-store.ts';
 import { DiskBallast, retryWithDiskBallast } from '../../../util/files/disk-ballast.ts';
 import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { missingPython } from '../../system/e2e/parts.ts';

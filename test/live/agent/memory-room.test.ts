@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { availableHostMemory } from '../../../live/agent/supervisor/available-memory.ts';
-import { SpareMemoryBudget } from '../../../live/agent/supervisor/memory-budget.ts';
+import { SpareMemoryBudget } from '../../../live/agent/supervisor/spare-ram-budget.ts';
 import { spareMb } from '../../../live/protocol/wire/host-ram-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
 

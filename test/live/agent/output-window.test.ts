@@ -8,7 +8,7 @@ import type { OutputBufferLimits } from '../../../live/agent/kernel/limits.ts';
 import { KernelOutputBuffer } from '../../../live/agent/kernel/output-buffer.ts';
 import { LinkFaultInjector } from '../../../live/agent/links/fault-injector.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
-import { OutputWindow } from '../../../live/agent/links/output-window.ts';
+import { OutputWindow } from '../../../live/agent/links/output-flow-control.ts';
 import { OutputForwarder } from '../../../live/agent/replica/output-forwarder.ts';
 import { decodeUtf8, encodeUtf8 } from '../../../live/protocol/jupyter/headers.ts';
 import { newKeyPair } from '../../../live/protocol/keys/keys.ts';

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Router } from 'zeromq';
-import { isGatewayListening } from '../../../live/agent/links/standby-probe.ts';
+import { isGatewayListening } from '../../../live/agent/links/is-gateway-listening.ts';
 
 test('a link port answers the probe; a silent or closed port does not', async () => {
   const router = new Router({ linger: 0 });

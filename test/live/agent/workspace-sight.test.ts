@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { isMarkerVisible } from '../../../live/agent/workspace-probe.ts';
+import { isMarkerVisible } from '../../../live/agent/shared-workspace-probe.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbw-'));
 const MARK = '.nbos-doctor-0123456789ab';

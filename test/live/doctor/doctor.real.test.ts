@@ -9,7 +9,7 @@ import {
   DEFAULT_DOCKER_SETTINGS,
   type DockerSettings,
 } from '../../../live/agent/container/docker-settings.ts';
-import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
+import { diagnoseContainerExit } from '../../../live/doctor/diagnose-kernel-deaths.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { testWithPart } from '../../support/skip.ts';
 import {

@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { DEFAULT_DOCKER_SETTINGS } from '../../../live/agent/container/docker-settings.ts';
 import { isOlderVersion } from '../../../live/doctor/checks/container-engine.ts';
-import { diagnoseContainerExit } from '../../../live/doctor/dead-kernels.ts';
+import { diagnoseContainerExit } from '../../../live/doctor/diagnose-kernel-deaths.ts';
 import type { DoctorFinding } from '../../../live/doctor/finding.ts';
 import { type Answers, FakeEngine, HEALTHY, logPiece } from './fake-engine.ts';
 import { failingEngine, findingsOf, subjectWith, withEngine } from './subject-kit.ts';

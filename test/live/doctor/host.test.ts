@@ -20,7 +20,7 @@ import { checkClockSkew } from '../../../live/doctor/checks/clock-skew.ts';
 import { checkDiskSpace } from '../../../live/doctor/checks/disk.ts';
 import { checkNodeVersion, checkOpenFilesLimit } from '../../../live/doctor/checks/node.ts';
 import { storeDeniedResult } from '../../../live/doctor/checks/store.ts';
-import { findKernelDeaths } from '../../../live/doctor/dead-kernels.ts';
+import { findKernelDeaths } from '../../../live/doctor/diagnose-kernel-deaths.ts';
 import { runDoctorChecks } from '../../../live/doctor/doctor.ts';
 import { type DoctorCheck, okResult, problemResult } from '../../../live/doctor/finding.ts';
 import {

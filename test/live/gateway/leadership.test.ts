@@ -12,7 +12,7 @@ import {
 } from '../../../live/gateway/leadership/leader-election.ts';
 import { VoterPromiseTracker } from '../../../live/gateway/leadership/voter-promises.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
-import { retryWhilePortTaken } from '../../../live/gateway/restarting-gateway.ts';
+import { retryWhilePortTaken } from '../../../live/gateway/restart-on-failure.ts';
 import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
 import {
   AllowList,

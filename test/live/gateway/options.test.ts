@@ -19,7 +19,7 @@ import { QUOTA_DEFINITIONS } from '../../../live/protocol/api/quotas.ts';
 import { INBOX_LIMIT_OPTIONS } from '../../../live/protocol/jupyter/inbox-limits.ts';
 import { StoreCipher } from '../../../live/protocol/keys/store-encryption.ts';
 import { openKernelStore } from '../../../live/site/resolve-cluster-settings.ts';
-import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-options.ts';
+import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-only-options.ts';
 import { parseSetArguments } from '../../../util/config/config.ts';
 import { PROJECT_ROOT } from '../../support/skip.ts';
 import { sources } from '../../system/repository/source-files.ts';

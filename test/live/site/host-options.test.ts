@@ -15,7 +15,7 @@ import {
   loadLiveConfig,
   parseAddressOption,
 } from '../../../live/site/resolve-cluster-settings.ts';
-import { storeUrlsInUse } from '../../../live/site/used-stores.ts';
+import { storeUrlsInUse } from '../../../live/site/store-urls-in-use.ts';
 
 /** How containers and other machines are described, and remembered. */
 const test = suite('options');

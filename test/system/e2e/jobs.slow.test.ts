@@ -17,7 +17,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { shellEnvForJob } from '../../../cli/live/jobs/job-kernelspec-and-env.ts';
-import { hostCpusAndMemory } from '../../../live/agent/gpu/host-ram-limit.ts';
+import { hostCpusAndMemory } from '../../../live/agent/gpu/read-host-ram-limit.ts';
 import type { JobStatus } from '../../../live/protocol/api/job-types.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';

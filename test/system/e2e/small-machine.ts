@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { memoryCgroups } from '../../../live/agent/gpu/host-ram-limit.ts';
+import { memoryCgroups } from '../../../live/agent/gpu/read-host-ram-limit.ts';
 import { readPidsFile } from '../../../live/agent/kernel/process-tree/descendants.ts';
 import { tryOrDefault } from '../../../live/agent/kernel/process-tree/process-tree.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';

@@ -3,7 +3,7 @@ import { mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { DiskFullOverflowFile } from '../../../live/agent/raft/overflow-file.ts';
+import { DiskFullOverflowFile } from '../../../live/agent/raft/disk-full-overflow-file.ts';
 import { ownCache } from '../../support/own-cache.ts';
 import { testWithPart } from '../../support/skip.ts';
 import { missingKernel } from './parts.ts';

@@ -3,13 +3,13 @@ import { MAX_USER_JOBS_PER_GPU } from '../../../core/allocation/sweep-job-admiss
 import { REPLAN_INTERVAL_MS, SHORT_QUEUE_LENGTH } from '../../../core/cells/replanning.ts';
 import { MAX_RANKING_PERIOD_MS } from '../../../core/fair-share/ranks.ts';
 import { withMarginMb } from '../../../core/gpus/memory-booking.ts';
-import type { Execution } from '../../../core/state/execution.ts';
 import type {
   PlannerWaitCause,
   PreemptionObjection,
   WaitReport,
-} from '../../../core/state/plan.ts';
-import { cellWaitText } from '../../../core/wait-text.ts';
+} from '../../../core/state/cell-plan-types.ts';
+import type { Execution } from '../../../core/state/execution.ts';
+import { cellWaitText } from '../../../core/wait-reason-text.ts';
 import { excuses } from './excuses.ts';
 
 /** The scheduler learns of the driver by readings and heartbeats, so a reason may lag this long. */

@@ -24,7 +24,7 @@ import { GpuAccessGuard } from '../../../live/agent/gpu/gpu-access-guard.ts';
 import type { GpuFeatureTester, TrialVerdict } from '../../../live/agent/gpu/gpu-feature-gate.ts';
 import type { KernelGpuHandle } from '../../../live/agent/gpu/kernel-gpu-handle.ts';
 import type { MakeRoomResult } from '../../../live/agent/gpu/ledger/make-room.ts';
-import { HelperGpuClient } from '../../../live/agent/kernel/process-gpu-client.ts';
+import { HelperGpuClient } from '../../../live/agent/kernel/kernel-gpu-operations.ts';
 import { GpuFailureHistory } from '../../../live/gateway/control/cells/gpu-failure-history.ts';
 import { sharedGpuClaimFor } from '../../../live/gateway/control/cells/shared-gpu-claim.ts';
 import { buildRunConfig } from '../../../sim/policy-file.ts';

@@ -4,8 +4,8 @@ import type { OptionDefinition, OptionGroup } from '../../../core/config/option.
 import { OPTIONS } from '../../../core/config/options.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
 import { INTERNAL_OPTIONS } from '../../../live/site/internal-options.ts';
-import { COMMON_OPTIONS_BY_GOAL } from '../../../live/site/operator-options.ts';
-import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-options.ts';
+import { COMMON_OPTIONS_BY_GOAL } from '../../../live/site/options-by-operator-goal.ts';
+import { SIMULATOR_OPTIONS } from '../../../live/site/simulator-only-options.ts';
 import { legalValuesText } from '../../../util/config/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 

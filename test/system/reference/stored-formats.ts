@@ -11,11 +11,11 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'header of a [trace](trace-formats.md#the-native-format)',
     ],
     'traces/native/columns-file-format.ts': ['`columns.bin`', 'binary copy of a trace'],
-    'traces/formats/recorded-cells.ts': [
+    'traces/formats/recorder-log-importer.ts': [
       '`~/.nbos-cells/*.jsonl`',
       'logs of [the recorder](trace-formats.md#the-recorder)',
     ],
-    'live/client/exec/cell-journal.ts': [
+    'live/client/exec/sent-cells-journal.ts': [
       '`~/.local/state/nbos/cells/*.json`',
       'the cells that `nbos exec` has appended to a notebook',
     ],
@@ -64,7 +64,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/kernel-hosts.json`',
       'the hosts of each kernel that has variables',
     ],
-    'live/gateway/control/hosts/rental-list.ts': [
+    'live/gateway/control/hosts/rented-machines-file.ts': [
       '`gateway/rented-hosts.json`',
       'rented machines, and whether renting has stopped',
     ],
@@ -86,7 +86,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'GPU-seconds by user and day',
     ],
     'live/gateway/grants/user-secrets.ts': ['`gateway/secrets.json`', 'encrypted secrets of users'],
-    'live/gateway/grants/secret-names.ts': [
+    'live/gateway/grants/secret-name-history.ts': [
       '`gateway/secret-names.json`',
       'names of present and former secrets',
     ],
@@ -94,7 +94,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/jobs.json`',
       'commands, states and results of jobs',
     ],
-    'live/gateway/contents/notebook-readers.ts': [
+    'live/gateway/contents/last-seen-versions.ts': [
       '`gateway/notebook-readers/`',
       'fingerprints of the cells that each client has read',
     ],
@@ -122,7 +122,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`parking-trials.json`',
       'whether parking works on this host',
     ],
-    'cli/live/serve/joined-host.ts': [
+    'cli/live/serve/joined-host-arguments.ts': [
       '`joined/joined.json`',
       'id, gateway and flags of an invited host',
     ],
@@ -131,7 +131,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       "a voter's copy of gateway state",
     ],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
-    'live/agent/raft/overflow-file.ts': ['`log/overflow`', 'writes that found the disk full'],
+    'live/agent/raft/disk-full-overflow-file.ts': [
+      '`log/overflow`',
+      'writes that found the disk full',
+    ],
     'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
     'live/protocol/log/entries.ts': ['kernel log entry', 'cells and state changes'],
     'live/protocol/log/undo-history-format.ts': [

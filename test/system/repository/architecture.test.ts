@@ -231,8 +231,8 @@ const LIFECYCLE = 'live/gateway/control/kernels/lifecycle/';
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS = [
   /^core\/(backoff|kernels\/replica-count)\.ts$/,
-  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|silent-host-grace|state-loss-texts|process-pins|entry-and-cell-summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
-  /^core\/state\/(adoption-capacity|session)\.ts$/,
+  /^(core\/errors|live\/(protocol\/(exit-diagnosis|log\/(entries|silent-host-grace|state-loss-texts|reasons-to-keep-process|entry-and-cell-summaries))|gateway\/(limits|control\/kernels\/(execute-request|replica-start-request))))\.ts$/,
+  /^core\/state\/(room-for-running-work|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,
 ];
 

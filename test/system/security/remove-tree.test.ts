@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { removeTree } from '../../../live/agent/kernel/remove-tree.ts';
+import { removeTree } from '../../../live/agent/kernel/remove-folder-tree.ts';
 import { supportsFolderHandles } from '../../../util/files/open-folder.ts';
 import { testWithPart } from '../../support/skip.ts';
 

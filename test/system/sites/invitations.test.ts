@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { joiningAgentArguments } from '../../../cli/live/serve/joined-host.ts';
+import { joiningAgentArguments } from '../../../cli/live/serve/joined-host-arguments.ts';
 import { askToJoin, refreshTlsPin } from '../../../live/client/ask-to-join.ts';
 import {
   HostEnroller,

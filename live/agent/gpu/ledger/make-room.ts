@@ -7,7 +7,7 @@ import {
   UNALLOCATABLE_GPU_MB,
 } from '../../../../core/gpus/memory-booking.ts';
 import type { GpuMemoryRequest } from '../../kernel/memory-requests/request.ts';
-import type { HostGpuLedger } from './host-gpus.ts';
+import type { HostGpuLedger } from './host-gpu-ledger.ts';
 import { type NeighbourDependencies, sharedGpuOf } from './neighbour-memory.ts';
 
 const POLL_MS = 200;

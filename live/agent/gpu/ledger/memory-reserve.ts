@@ -1,7 +1,7 @@
 import { availableGpuMb, DRIVER_RESERVE_MB } from '../../../../core/gpus/memory-booking.ts';
 import type { GpuMemoryMeter } from './gpu-meter.ts';
-import type { HostGpuLedger } from './host-gpus.ts';
-import type { SharedGpuArbiter } from './shared-gpus.ts';
+import type { HostGpuLedger } from './host-gpu-ledger.ts';
+import type { SharedGpuArbiter } from './shared-gpu-arbiter.ts';
 
 /**
  * Asks idle processes to empty their caches, and then to park, on each GPU where a running cell has

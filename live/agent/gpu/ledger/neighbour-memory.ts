@@ -3,7 +3,7 @@ import { occupiedMb, occupiesGpu } from '../../../../core/gpus/memory-booking.ts
 import { isShareable } from '../../../../core/state/gpu.ts';
 import type { NeighbourGpuMemory } from '../../kernel/memory-requests/request.ts';
 import type { GpuMemoryMeter } from './gpu-meter.ts';
-import type { HostGpuLedger } from './host-gpus.ts';
+import type { HostGpuLedger } from './host-gpu-ledger.ts';
 import type { KernelGpuUsage, NeighbourMemoryView } from './lease-and-usage-records.ts';
 
 const NONE: NeighbourGpuMemory = { idleMb: 0, busyMb: 0 };

@@ -2,7 +2,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { killOrphanedCgroup } from '../process-tree/cgroup.ts';
 import { signalProcess, tryOrDefault } from '../process-tree/process-tree.ts';
-import { removeTree } from '../remove-tree.ts';
+import { removeTree } from '../remove-folder-tree.ts';
 import { readProcessStartTime } from './os-process.ts';
 
 /**

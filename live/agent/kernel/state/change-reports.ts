@@ -8,12 +8,12 @@ import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { parseInChunks } from '../../../protocol/log/chunked-json.ts';
 import type { Blob, Delta } from '../../../protocol/log/entries.ts';
 import { isDelta } from '../../../protocol/log/entry-validation.ts';
-import { pickPinFields } from '../../../protocol/log/process-pins.ts';
-import { isArrayOf, isCount, isDuration, isText } from '../../../protocol/log/value-checks.ts';
+import { pickPinFields } from '../../../protocol/log/reasons-to-keep-process.ts';
+import { isArrayOf, isCount, isDuration, isText } from '../../../protocol/log/type-guards.ts';
 import {
   type HelperProcessFacts,
   parseProcessFacts,
-} from '../../../protocol/wire/process-facts.ts';
+} from '../../../protocol/wire/helper-process-report.ts';
 import { KERNEL_LIMITS } from '../limits.ts';
 import { type BlobSpoolFolders, moveSpooledBlobs } from './spooled-blobs.ts';
 

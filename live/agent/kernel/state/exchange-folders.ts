@@ -3,7 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { retryWithDiskBallast } from '../../../../util/files/disk-ballast.ts';
 import type { StateExchangeFolders } from '../launcher.ts';
-import { removeTree } from '../remove-tree.ts';
+import { removeTree } from '../remove-folder-tree.ts';
 
 /**
  * Creates the state exchange directories for a kernel that runs as the agent's user, and so reads

@@ -2,7 +2,7 @@ import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import type { Blob, Delta } from '../../../protocol/log/entries.ts';
-import { isCount } from '../../../protocol/log/value-checks.ts';
+import { isCount } from '../../../protocol/log/type-guards.ts';
 import type { StateExchangeFolders } from '../launcher.ts';
 import type { CellRunRequest, StateUpdate } from '../runtime.ts';
 import {

@@ -1,7 +1,7 @@
 import { DELAY_REASONS } from '../../../../core/delay-reasons.ts';
 import type { AbortExecution, ExecuteCell, ReplyToCell } from '../../../../core/effects.ts';
-import { hasRoomToAdopt } from '../../../../core/state/adoption-capacity.ts';
 import { deviceIdsInBits } from '../../../../core/state/gpu.ts';
+import { hasRoomToAdopt } from '../../../../core/state/room-for-running-work.ts';
 import type { CellOrJobOutcome } from '../../../../core/status/cell-or-job-outcome.ts';
 import { runInBackground } from '../../../../util/async/background.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';

@@ -9,14 +9,14 @@ import {
   type NotebookState,
   notebookState,
 } from '../../../../core/status/notebook-state.ts';
-import type { ExplanationAudience } from '../../../../core/wait-text.ts';
+import type { ExplanationAudience } from '../../../../core/wait-reason-text.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
 import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import { isErrorReply } from '../../../protocol/log/stop-on-error.ts';
 import type { PickDependencies } from '../dependencies.ts';
 import { type GatewayCell, isUnstarted } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isSavingAfterShutdown } from '../kernels/retained-kernels.ts';
+import { isSavingAfterShutdown } from '../kernels/reopen-closed-kernels.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import { variableLoadProgressText, type WaitNotices } from './wait-notices.ts';
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../../core/errors.ts';
 import { buildStreamNote } from '../../../protocol/jupyter/user-notes.ts';
-import { unsavedCellsText } from '../../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { SaveCheckAnswer } from '../../../protocol/wire/messages.ts';
 import type { MessageDelivery } from '../delivery/delivery.ts';
 import type { PickDependencies } from '../dependencies.ts';

@@ -1,6 +1,6 @@
 import type { AbortReason, LossesBeforeCellStart } from '../../../protocol/log/entries.ts';
-import { historyCommandOf } from '../../../protocol/log/history-command.ts';
 import { isStoppedByLoss } from '../../../protocol/log/stop-on-error.ts';
+import { historyCommandOf } from '../../../protocol/log/undo-history-command.ts';
 import type { GatewayCell } from '../kernels/cell.ts';
 import { cellSourceOf, hasExecutionCount } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

@@ -6,7 +6,7 @@ import {
 } from '../../../../core/state/execution.ts';
 import { schedulerCellStatusOf } from '../../../../core/status/notebook-state.ts';
 import { STATE_LABELS, WAITING_FOR_LABELS } from '../../../../core/status/state-labels.ts';
-import { type ExplanationAudience, FREE_GPU_ADVICE } from '../../../../core/wait-text.ts';
+import { type ExplanationAudience, FREE_GPU_ADVICE } from '../../../../core/wait-reason-text.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
 import { readField } from '../../../protocol/jupyter/json-fields.ts';
 import { buildDisplayNote, type UserNote } from '../../../protocol/jupyter/user-notes.ts';

@@ -1,4 +1,4 @@
-import type { GuestReplyMetadata } from '../../../protocol/jupyter/guest-client.ts';
+import type { GuestReplyMetadata } from '../../../protocol/jupyter/guest-client-metadata.ts';
 import { encodeUtf8 } from '../../../protocol/jupyter/headers.ts';
 import { parseObject } from '../../../protocol/jupyter/json-fields.ts';
 import { isSameCellSender, SENDER_LABELS, senderOf } from '../../../protocol/log/cell-sender.ts';

@@ -3,7 +3,7 @@ import { gpusText } from '../../../../core/number-text.ts';
 import type { SchedulerCore } from '../../../../core/scheduler.ts';
 import { gpuTypeText, isOfGpuType } from '../../../../core/state/gpu-type-matching.ts';
 import { STATE_LABELS } from '../../../../core/status/state-labels.ts';
-import type { ExplanationAudience } from '../../../../core/wait-text.ts';
+import type { ExplanationAudience } from '../../../../core/wait-reason-text.ts';
 import { HOST_SHORTAGE_HINT } from '../../../protocol/api/host-shortage.ts';
 import { cellOrJobNoun } from '../../../protocol/api/job-types.ts';
 import {

@@ -1,5 +1,5 @@
-import type { WaitReport } from '../../../../core/state/plan.ts';
-import { cellWaitText, type ExplanationAudience } from '../../../../core/wait-text.ts';
+import type { WaitReport } from '../../../../core/state/cell-plan-types.ts';
+import { cellWaitText, type ExplanationAudience } from '../../../../core/wait-reason-text.ts';
 import { gbText } from '../../../protocol/wire/gpu-memory.ts';
 import type { HostRegistry } from '../hosts/host-registry.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';

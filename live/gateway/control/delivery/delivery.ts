@@ -11,9 +11,9 @@ import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { AttachedClient, ClientTransport } from '../kernels/service-interface.ts';
 import { withFixedSessionId } from './fixed-session-id.ts';
 import { type JupyterExecutionState, statusMessage } from './jupyter-replies.ts';
+import { ReplayBudget, type ReplayLimits } from './message-buffer-budget.ts';
 import { droppedMessagesNote, messagesMissedBy } from './missed-messages.ts';
 import { replayEarlierOutputs } from './redisplay-outputs.ts';
-import { ReplayBudget, type ReplayLimits } from './replay-budget.ts';
 
 export interface DeliveryOptions extends ReplayLimits {
   links: AgentConnections;

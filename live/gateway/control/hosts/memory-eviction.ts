@@ -1,4 +1,4 @@
-import { byTerminationOrder } from '../../../../core/gpus/termination-order.ts';
+import { byTerminationOrder } from '../../../../core/gpus/process-termination-order.ts';
 import { reserveMb as reserveOf, spareMb } from '../../../protocol/wire/host-ram-reserve.ts';
 
 /** Chooses the processes that end when memory is short. All sizes are in MB. */

@@ -6,7 +6,7 @@ import { PeriodicTimer } from '../../../../util/async/periodic.ts';
 import type { HostDifference } from '../../../protocol/api/admin-types.ts';
 import type { GatewayLimits } from '../../limits.ts';
 import type { Provisioner, ProvisionerHostView } from './provisioner.ts';
-import type { RentalsFile, RentedMachineRecord } from './rental-list.ts';
+import type { RentalsFile, RentedMachineRecord } from './rented-machines-file.ts';
 
 /** Starts and stops machines. Both calls reject on failure, and promptly after `signal` aborts. */
 export interface CloudProvider {

@@ -6,7 +6,7 @@ import type { HostStatus, HostStatusState } from '../../../protocol/api/admin-ty
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './host-registry.ts';
 import { isShortOfMemory } from './memory-eviction.ts';
-import type { RentedMachineRecord } from './rental-list.ts';
+import type { RentedMachineRecord } from './rented-machines-file.ts';
 import { schedulingStatusText } from './scheduling-status.ts';
 import { kernelsRunningOn } from './silent-hosts.ts';
 import { unusableGpusNote } from './unusable-gpus.ts';

@@ -14,7 +14,7 @@ import {
   PREWARM_PYTHON_HASH_SEED,
   UNFINISHED_FORK_SESSION_TYPE,
 } from '../../../protocol/log/entries.ts';
-import { unsavedCellsText } from '../../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { User } from '../../users/known-users.ts';
 import type { CellEffectRunner } from '../cells/cell-effect-runner.ts';
 import type { GpuRequestLimits } from '../cells/gpu-request-limits.ts';
@@ -49,7 +49,7 @@ import {
   queueReopenedNotice,
   retainedKernelsOverQuota,
   shutdownStateOf,
-} from '../kernels/retained-kernels.ts';
+} from '../kernels/reopen-closed-kernels.ts';
 import type {
   ClientLeaveReason,
   ClientTransport,

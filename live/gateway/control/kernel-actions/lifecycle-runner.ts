@@ -22,7 +22,7 @@ import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
 import { stepLifecycle } from '../kernels/lifecycle/step.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
 import type { ArchivedKernels } from './archived-kernels.ts';
-import { memoryPressureEvents } from './memory-relief.ts';
+import { memoryPressureEvents } from './host-memory-pressure.ts';
 import type { KernelMessageRouter } from './message-router.ts';
 
 const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';

@@ -13,7 +13,11 @@ import {
 import { parseObject, readField } from '../../../protocol/jupyter/json-fields.ts';
 import type { JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import { defaultCellResources, shutdownStateName } from '../../../protocol/log/entries.ts';
-import { caveatsOf, unsavedCellsText, withoutCaveats } from '../../../protocol/log/process-pins.ts';
+import {
+  caveatsOf,
+  unsavedCellsText,
+  withoutCaveats,
+} from '../../../protocol/log/reasons-to-keep-process.ts';
 import { jupyterMessageToFrames } from '../../../protocol/wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../../protocol/wire/fork.ts';
 import type { User } from '../../users/known-users.ts';
@@ -32,7 +36,7 @@ import { currentCellResources } from '../kernels/cell.ts';
 import { GPU_TYPE_SCHEMA, resourcesOfGpus } from '../kernels/execute-request.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyNotHibernate } from '../kernels/lifecycle/hibernation-checks.ts';
-import { shutdownStateOf } from '../kernels/retained-kernels.ts';
+import { shutdownStateOf } from '../kernels/reopen-closed-kernels.ts';
 import type { AttachedClient } from '../kernels/service-interface.ts';
 import type { QuotaEnforcer } from '../quotas.ts';
 

@@ -5,7 +5,7 @@ import type { Blob, StateUnit } from '../../../protocol/log/entries.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { KernelTable } from '../kernels/kernel-table.ts';
 import type { ReplicaRecord } from '../kernels/lifecycle-state.ts';
-import { isSavingAfterShutdown } from '../kernels/retained-kernels.ts';
+import { isSavingAfterShutdown } from '../kernels/reopen-closed-kernels.ts';
 import { copyVariables, type ForkDependencies } from './forks.ts';
 
 /**

@@ -5,14 +5,14 @@ import {
   type ResourceVector,
   ZERO_RESOURCES,
 } from '../../../../core/state/resources.ts';
-import { isFromGuestClient } from '../../../protocol/jupyter/guest-client.ts';
+import { isFromGuestClient } from '../../../protocol/jupyter/guest-client-metadata.ts';
 import { BUFFER_OVERHEAD_BYTES, type JupyterMessage } from '../../../protocol/jupyter/message.ts';
 import type { KernelMeta, SubmitEntry } from '../../../protocol/log/entries.ts';
 import {
   HISTORY_COMMAND_PRECHECK,
   historyCommandOf,
   restoreArgumentsOf,
-} from '../../../protocol/log/history-command.ts';
+} from '../../../protocol/log/undo-history-command.ts';
 import { isBetweenCellGpuRequest } from '../../../protocol/wire/between-cell-gpu.ts';
 import { parseSchedulingHints, type SchedulingHints } from './scheduling-hints.ts';
 

@@ -1,7 +1,7 @@
 import { JOB_SESSION_ID } from '../../../protocol/api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../../protocol/api/saving-status.ts';
 import type { KernelMeta } from '../../../protocol/log/entries.ts';
-import { lossesAndCaveats, withoutCaveats } from '../../../protocol/log/process-pins.ts';
+import { lossesAndCaveats, withoutCaveats } from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { SavedStateReport } from '../../../protocol/wire/messages.ts';
 import type { GatewayCell } from './cell.ts';
 import { KernelCellQueue } from './cell-queue.ts';

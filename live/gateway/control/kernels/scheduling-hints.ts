@@ -1,5 +1,8 @@
 import { normalizeGpuSizeText } from '../../../../core/state/gpu-type-matching.ts';
-import { HISTORY_MAGIC_PATTERN, historyCommandOf } from '../../../protocol/log/history-command.ts';
+import {
+  HISTORY_MAGIC_PATTERN,
+  historyCommandOf,
+} from '../../../protocol/log/undo-history-command.ts';
 
 /**
  * Parses scheduling hints in a cell's code: `# nbos: gpus=2 background`, `%%gpus 2` and `%gpus 2`.

@@ -30,7 +30,7 @@ import {
   unavailableError,
   wrongHostError,
 } from '../../http/responses.ts';
-import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
+import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-in-url-path.ts';
 import type { JobControl } from '../../jobs/job-control.ts';
 import { jobRoutes } from '../../jobs/routes.ts';
 import type { LeaderElection } from '../../leadership/leader-election.ts';
@@ -42,10 +42,10 @@ import type { AppServer } from '../app-proxy/app-server.ts';
 import { appRoutes } from '../app-proxy/routes.ts';
 import { exportRoutes } from '../lab/export.ts';
 import { nbgitpullerRoutes } from '../lab/nbgitpuller.ts';
+import { PythonToolRunner } from '../lab/python-tool-runner.ts';
 import { labRoutes } from '../lab/routes.ts';
 import type { ServedJupyterLab } from '../lab/served-jupyterlab.ts';
 import { terminalRoutes } from '../lab/terminals.ts';
-import { PythonToolRunner } from '../lab/tool-runner.ts';
 import { errorPage, signOutPage } from '../openid/pages.ts';
 import type { OpenIdSignIn } from '../openid/sign-in.ts';
 import { adminRoutes } from './admin-routes.ts';

@@ -8,7 +8,7 @@ import type {
   JournalPosition,
 } from '../../record/journal-files.ts';
 import type { User } from '../../users/known-users.ts';
-import { policyRoute } from './policy-route.ts';
+import { policyRoute } from './policy-bundle-route.ts';
 
 const POSITION = /^(\d+(?:-\d+)?):(\d{1,15})$/;
 const PART = /^\d+(?:-\d+)?$/;

@@ -5,7 +5,7 @@ import { WorkspaceFileOperations } from '../../contents/workspace.ts';
 import type { KernelService, KernelSpecs } from '../../control/kernels/service-interface.ts';
 import type { HttpLimits } from '../../http/limits.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import { splitSecretPath } from '../../http/secret-path.ts';
+import { splitSecretPath } from '../../http/secret-in-url-path.ts';
 
 type Spec = KernelSpecs['specs'][string];
 

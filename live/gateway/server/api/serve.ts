@@ -20,7 +20,7 @@ import { listen } from '../../http/listen.ts';
 import { type HttpMetrics, registerHttpMetrics } from '../../http/metrics.ts';
 import type { OneTimeAdminLink } from '../../http/one-time-link.ts';
 import { unavailableError } from '../../http/responses.ts';
-import { isLoopback } from '../../http/secret-path.ts';
+import { isLoopback } from '../../http/secret-in-url-path.ts';
 import type { WorkspaceSettings } from '../../users/folders.ts';
 import type { UserTokenStore } from '../../users/user-tokens.ts';
 import type { WorkloadControl } from '../../workloads/workloads.ts';

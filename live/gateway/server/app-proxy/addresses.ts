@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { NbosError } from '../../../../core/errors.ts';
 import { basePathOf } from '../../http/base-path.ts';
 import { HttpError, wrongHostError } from '../../http/responses.ts';
-import { isHostHeaderAllowed, isLoopback } from '../../http/secret-path.ts';
+import { isHostHeaderAllowed, isLoopback } from '../../http/secret-in-url-path.ts';
 
 /** A gateway that has dropped root cannot open a lower port. */
 const FIRST_UNPRIVILEGED = 1_024;

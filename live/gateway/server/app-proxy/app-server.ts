@@ -22,7 +22,7 @@ import {
 import { AppSessions } from './app-sessions.ts';
 import { type AppSignInDependencies, authorizeAppRequest } from './app-sign-in.ts';
 import { relayToApp } from './relay.ts';
-import { UserPortHttpAgent, type UserPortsDependencies } from './user-ports.ts';
+import { UserPortHttpAgent, type UserPortsDependencies } from './user-port-http-agent.ts';
 
 const MAX_EXCHANGES_PER_USER = 512;
 const EXPIRY_CHECK_MS = 10_000;

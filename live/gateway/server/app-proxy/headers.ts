@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
-import { isLoopback } from '../../http/secret-path.ts';
+import { isLoopback } from '../../http/secret-in-url-path.ts';
 import { type ProxyTarget, parseProxyTarget } from './proxy-target.ts';
 
 /** Decides which headers pass between a browser and an app. */

@@ -2,7 +2,7 @@ import { type IncomingMessage, type ServerResponse, request as send } from 'node
 import { pipeline } from 'node:stream/promises';
 import { HttpError } from '../../http/responses.ts';
 import { headersForApp, headersForBrowser, type ProxyEndpoints } from './headers.ts';
-import type { UserPortHttpAgent, UserPortRequestOptions } from './user-ports.ts';
+import type { UserPortHttpAgent, UserPortRequestOptions } from './user-port-http-agent.ts';
 
 const UPGRADE = { connection: 'Upgrade', upgrade: 'websocket' };
 /** Two pipelines on a TLS socket exceed the 10 listeners above which Node warns of a leak. */

@@ -2,7 +2,7 @@ import { jobIdOf } from '../../../protocol/api/job-name.ts';
 import { withoutVsCodeIds } from '../../../protocol/api/vscode-session-path.ts';
 import { isBrowserNavigation } from '../../http/authenticator.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import { splitSecretPath } from '../../http/secret-path.ts';
+import { splitSecretPath } from '../../http/secret-in-url-path.ts';
 import type { JobControl } from '../../jobs/job-control.ts';
 import type { AppServer } from './app-server.ts';
 import { SIGN_IN_BEGIN_PATH, SIGN_IN_FINISH_PATH, SIGN_IN_TICKET_PATH } from './app-sign-in.ts';

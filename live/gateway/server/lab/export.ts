@@ -2,7 +2,7 @@ import { basename, join } from 'node:path';
 import { fileHeaders } from '../../contents/download.ts';
 import type { UserFileAccess } from '../../contents/user-files.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
-import type { PythonToolRunner } from './tool-runner.ts';
+import type { PythonToolRunner } from './python-tool-runner.ts';
 
 /** nbconvert's formats that make one file, and need no other program. */
 const FORMATS = { html: { output_mimetype: 'text/html' }, script: { output_mimetype: '' } };

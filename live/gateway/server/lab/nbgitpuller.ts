@@ -3,7 +3,7 @@ import type { UserFileAccess } from '../../contents/user-files.ts';
 import { NBGITPULLER_PATHS } from '../../http/lab-paths.ts';
 import { type ApiContext, HttpError, type Route } from '../../http/responses.ts';
 import { renderPlainPage } from '../openid/pages.ts';
-import type { PythonToolRunner } from './tool-runner.ts';
+import type { PythonToolRunner } from './python-tool-runner.ts';
 
 /** Only ASCII, so that no name can imitate another. Git's other transports can run commands. */
 const REPOSITORY = /^((https?|git|file):\/\/(?![^/]*@)|ssh:\/\/\w|\w+@\w[\w.-]*:|\/)[!-~]{1,500}$/;

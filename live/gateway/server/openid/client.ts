@@ -1,7 +1,7 @@
 import * as client from 'openid-client';
 import { z } from 'zod';
 import { forbiddenError, HttpError } from '../../http/responses.ts';
-import { isLoopback } from '../../http/secret-path.ts';
+import { isLoopback } from '../../http/secret-in-url-path.ts';
 import type { IdentityProviderAccount } from '../../users/known-users.ts';
 import { authorizedUserName, mergedClaims, type OpenIdClaims } from './claims.ts';
 

@@ -15,7 +15,7 @@ import {
   unavailableError,
   wrongHostError,
 } from '../../http/responses.ts';
-import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-path.ts';
+import { isHostHeaderAllowed, redactUrl, routingPath } from '../../http/secret-in-url-path.ts';
 import type { LabNonKernelSockets } from '../lab/non-kernel-sockets.ts';
 import { ClientWebSocket } from './connection.ts';
 import { ClientWebSocketRegistry } from './connection-registry.ts';

@@ -121,7 +121,7 @@ class Cards:
         return list(notes)
 
     def state(self) -> str:
-        """See `CudaFacts` in live/agent/kernel/process-gpu-client.ts."""
+        """See `CudaFacts` in live/agent/kernel/kernel-gpu-operations.ts."""
         if self.error:
             return 'broken'
         if self.has_started:

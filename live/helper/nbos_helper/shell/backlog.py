@@ -200,7 +200,7 @@ class Backlog:
             CARDS.has_started or any(each.cards for each in registry.index.notable.values()))
 
     def need(self) -> str:
-        """See `unsaved` of `CudaFacts` in live/agent/kernel/process-gpu-client.ts."""
+        """See `unsaved` of `CudaFacts` in live/agent/kernel/kernel-gpu-operations.ts."""
         if (copies := self.copies) is not None:
             is_all = copies.is_complete and self.unchecked <= self.reached
             return 'copied' if is_all else 'partly-copied'

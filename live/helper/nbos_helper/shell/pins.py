@@ -42,7 +42,7 @@ SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
 
 class Pin(NamedTuple):
-    # A `PinKind` of live/protocol/log/process-pins.ts.
+    # A `PinKind` of live/protocol/log/reasons-to-keep-process.ts.
     kind: str
     # The variable or place, or '' for a thread, a child or a widget.
     name: str

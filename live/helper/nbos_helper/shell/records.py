@@ -142,7 +142,7 @@ def note_problems() -> None:
 
 
 def pin_fields(pins: list[Pin]) -> dict[str, list[str]]:
-    """The pins as fields of a delta: see `PinFields` in live/protocol/log/process-pins.ts."""
+    """The pins as fields of a delta: see `PinFields` in live/protocol/log/reasons-to-keep-process.ts."""
     details = {'pinKinds': [pin.kind for pin in pins], 'pinVariables': [pin.name for pin in pins]}
     return {'pinned': [pin.line() for pin in pins], **(details if pins else {})}
 
@@ -249,7 +249,7 @@ def delta_after_cell(reached):
 
 
 def cuda_facts() -> dict:
-    """The `CudaFacts` of live/agent/kernel/process-gpu-client.ts."""
+    """The `CudaFacts` of live/agent/kernel/kernel-gpu-operations.ts."""
     # Looking at the children costs time, so a kernel without CUDA leaves that to `measure`.
     obstacle = CARDS.error or (why_not_park() if CARDS.has_started else Parking.refusal)
     return {'state': CARDS.state(), 'usedMb': CARDS.used_bytes >> 20, 'unsaved': BACKLOG.need(),

@@ -9,7 +9,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { whyNoBpftool } from '../../../../live/agent/gpu/bpftool.ts';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
 import { testWithPart } from '../../../support/skip.ts';
 
 const missing = process.getuid?.() === 0 ? whyNoBpftool() : 'cgroups of the tests need root';

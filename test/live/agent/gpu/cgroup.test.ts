@@ -18,8 +18,11 @@ import {
   setDeviceAccess,
 } from '../../../../live/agent/gpu/devices-cgroup.ts';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
-import { findOpenDevices, processTreesOf } from '../../../../live/agent/gpu/open-devices.ts';
+import {
+  findOpenDevices,
+  processTreesOf,
+} from '../../../../live/agent/gpu/find-open-gpu-devices.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbc-'));
 const ID = 'ab'.repeat(32);

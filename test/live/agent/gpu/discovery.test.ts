@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { cdiDevices, type EngineCdiInfo } from '../../../../live/agent/gpu/cdi.ts';
 import { majorMinorOf, statDeviceNodes } from '../../../../live/agent/gpu/device-node.ts';
 import { findGpus, usableGpuMemoryMb } from '../../../../live/agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
 import {
   findNvidiaSmi,
   gpuUuidsByPid,

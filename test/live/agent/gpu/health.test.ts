@@ -18,8 +18,8 @@ import type {
 } from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
 import { GpuHealthMonitor } from '../../../../live/agent/gpu/gpu-health.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
-import { hostRamLimitMb } from '../../../../live/agent/gpu/host-ram-limit.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
+import { hostRamLimitMb } from '../../../../live/agent/gpu/read-host-ram-limit.ts';
 import { AGENT_LIMITS } from '../../../../live/agent/limits.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbh-'));

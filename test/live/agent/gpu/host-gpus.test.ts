@@ -7,7 +7,7 @@ import type {
   GpuConsumer,
 } from '../../../../live/agent/gpu/access-control-types.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
-import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpu-ledger.ts';
 import type { GpuLedgerSettings } from '../../../../live/agent/gpu/ledger/lease-and-usage-records.ts';
 
 const WHOLE = { shared: false, vramMb: 0 };

@@ -3,7 +3,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
 import { GpuAccessGuard } from '../../../../live/agent/gpu/gpu-access-guard.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
 import { testWithPart } from '../../../support/skip.ts';
 import { missingEngines, startEngines } from '../container/engines.ts';
 import { deviceContainer, missingDevices, pretendDevices } from './device-container.ts';

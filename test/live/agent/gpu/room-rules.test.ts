@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert';
 import { UNALLOCATABLE_GPU_MB } from '../../../../core/gpus/memory-booking.ts';
 import { GpuMemoryMeter } from '../../../../live/agent/gpu/ledger/gpu-meter.ts';
-import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpu-ledger.ts';
 import { freeMemoryForAllocation } from '../../../../live/agent/gpu/ledger/make-room.ts';
-import { SharedGpuArbiter } from '../../../../live/agent/gpu/ledger/shared-gpus.ts';
+import { SharedGpuArbiter } from '../../../../live/agent/gpu/ledger/shared-gpu-arbiter.ts';
 import { virtualSuite } from '../../../support/virtual-time.ts';
 
 const test = virtualSuite('who may have the room on a shared GPU');

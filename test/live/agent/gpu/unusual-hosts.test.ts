@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { findGpus } from '../../../../live/agent/gpu/discovery.ts';
-import { HostGpuAccess } from '../../../../live/agent/gpu/host-access.ts';
+import { HostGpuAccess } from '../../../../live/agent/gpu/host-gpu-access.ts';
 import { gpuUuidsByPid, type NvidiaQueryOptions } from '../../../../live/agent/gpu/nvidia-smi.ts';
 import { FakeEngine, HEALTHY } from '../../doctor/fake-engine.ts';
 import { findingsOf, subjectWith, withEngine } from '../../doctor/subject-kit.ts';

@@ -39,7 +39,7 @@ import type { AgentHello, AgentNotification } from '../../../../live/protocol/wi
 import {
   assertGrantsEnforceable,
   resolveGrantSettings,
-} from '../../../../live/site/grant-options.ts';
+} from '../../../../live/site/account-and-dataset-options.ts';
 import { PROJECT_ROOT } from '../../../support/skip.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'nbos-grants-'));

@@ -34,7 +34,7 @@ const FIRST = 'a service of root comes before kernels; what a terminal has start
 
 /** nice value of the session of a new process that put its session first */
 async function askedFirst(options: SpawnOptions): Promise<string> {
-  const module = new URL('../../../../live/launch/session-priority.js', import.meta.url).href;
+  const module = new URL('../../../../live/launch/raise-cpu-priority.js', import.meta.url).href;
   const code = `(await import('${module}')).raiseSessionPriority();
     console.log((await import('node:fs')).readFileSync('/proc/self/autogroup', 'utf8'))`;
   const child = spawn(process.execPath, ['--input-type=module', '-e', code], options);

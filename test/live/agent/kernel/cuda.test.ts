@@ -3,7 +3,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NbosError } from '../../../../core/errors.ts';
-import { HelperGpuClient } from '../../../../live/agent/kernel/process-gpu-client.ts';
+import { HelperGpuClient } from '../../../../live/agent/kernel/kernel-gpu-operations.ts';
 
 test.before.each(() => mock.timers.enable({ apis: ['setTimeout'] }));
 test.after.each(() => mock.timers.reset());

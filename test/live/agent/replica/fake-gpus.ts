@@ -11,7 +11,7 @@ import {
   NO_GPU_NEED,
   type ParkResult,
   type ProcessGpuClient,
-} from '../../../../live/agent/kernel/process-gpu-client.ts';
+} from '../../../../live/agent/kernel/kernel-gpu-operations.ts';
 import type { CellRunRequest } from '../../../../live/agent/kernel/runtime.ts';
 import type { FakePython } from './fake-python.ts';
 

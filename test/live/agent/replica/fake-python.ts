@@ -7,7 +7,7 @@ import type {
   KernelRuntime,
   StateUpdate,
 } from '../../../../live/agent/kernel/runtime.ts';
-import { IMPORTS_UNIT_ID } from '../../../../live/agent/supervisor/spare-standby.ts';
+import { IMPORTS_UNIT_ID } from '../../../../live/agent/supervisor/lazy-loading-on-standbys.ts';
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { Delta, StateUnit } from '../../../../live/protocol/log/entries.ts';
 

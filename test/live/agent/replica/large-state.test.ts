@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPLICA_LIMITS } from '../../../../live/agent/replica/options.ts';
-import { unsavedCellsText } from '../../../../live/protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../../../live/protocol/log/reasons-to-keep-process.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { HUGE } from './fake-python.ts';
 import { startOf, type World } from './world.ts';

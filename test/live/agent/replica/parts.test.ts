@@ -12,7 +12,7 @@ import {
   parseIdentity,
   parseSnapshotData,
 } from '../../../../live/agent/raft/identity.ts';
-import { ReplicaStateTable } from '../../../../live/agent/replica/state-table.ts';
+import { ReplicaStateTable } from '../../../../live/agent/replica/log-state-and-blobs.ts';
 import {
   IsolationFence,
   isolatedForMs,

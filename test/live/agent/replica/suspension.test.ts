@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpus.ts';
+import { HostGpuLedger } from '../../../../live/agent/gpu/ledger/host-gpu-ledger.ts';
 import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { decisionOf, nextEpoch, started } from './driver.ts';
 import { startOf, submitOf } from './world.ts';

@@ -9,7 +9,7 @@ import { reopenReplica, startNewReplica } from '../../../../live/agent/replica/o
 import { REPLICA_LIMITS, type ReplicaLimits } from '../../../../live/agent/replica/options.ts';
 import type { HostStoreSaver } from '../../../../live/agent/saving/host-saver.ts';
 import { brokenInvariant } from '../../../../live/agent/supervisor/invariants.ts';
-import { SpareMemoryBudget } from '../../../../live/agent/supervisor/memory-budget.ts';
+import { SpareMemoryBudget } from '../../../../live/agent/supervisor/spare-ram-budget.ts';
 import type { KernelMeta, StartEntry, SubmitEntry } from '../../../../live/protocol/log/entries.ts';
 import { parseEntry } from '../../../../live/protocol/log/entry-codec.ts';
 import type { AgentNotification, MemberAddress } from '../../../../live/protocol/wire/messages.ts';

@@ -8,7 +8,7 @@ import {
   hasExecJournal,
   isCellInCurrentState,
   withExecJournal,
-} from '../../../../live/client/exec/cell-journal.ts';
+} from '../../../../live/client/exec/sent-cells-journal.ts';
 import {
   NotebookJsonEditor,
   newCodeCell,

@@ -7,13 +7,13 @@ import { journalPartsSince } from '../../../../cli/live/replay/actions.ts';
 import { NbosError } from '../../../../core/errors.ts';
 import { POLICIES } from '../../../../core/policies/index.ts';
 import type { KernelListener } from '../../../../live/client/remote-kernel.ts';
-import { replayCellCode } from '../../../../live/client/replay/cell-code.ts';
 import { WorkloadClock } from '../../../../live/client/replay/clock.ts';
 import {
   assertSessionsFitHost,
   buildReplaySessions,
   planTensorSizes,
 } from '../../../../live/client/replay/plan.ts';
+import { replayCellCode } from '../../../../live/client/replay/replayed-cell-code.ts';
 import {
   playSession,
   type ReplayKernel,

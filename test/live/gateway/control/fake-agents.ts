@@ -9,7 +9,7 @@ import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/heade
 import type { JupyterMessage } from '../../../../live/protocol/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../../live/protocol/log/entries.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
-import { maxPinKeepLevel } from '../../../../live/protocol/log/process-pins.ts';
+import { maxPinKeepLevel } from '../../../../live/protocol/log/reasons-to-keep-process.ts';
 import { DEFAULT_GRACE_PERIOD } from '../../../../live/protocol/log/silent-host-grace.ts';
 import { jupyterMessageToFrames } from '../../../../live/protocol/wire/codec.ts';
 import type {

@@ -1,10 +1,10 @@
 import { pino } from 'pino';
 import type { ProvisionerHostView } from '../../../../live/gateway/control/hosts/provisioner.ts';
-import type { RentalsFile } from '../../../../live/gateway/control/hosts/rental-list.ts';
 import {
   type CloudProvider,
   MachineRentals,
 } from '../../../../live/gateway/control/hosts/rentals.ts';
+import type { RentalsFile } from '../../../../live/gateway/control/hosts/rented-machines-file.ts';
 import { fileInMemory, pause } from './control-plane-kit.ts';
 import type { FakeAgents } from './fake-agents.ts';
 

@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { ReplayBudget } from '../../../../live/gateway/control/delivery/replay-budget.ts';
+import { ReplayBudget } from '../../../../live/gateway/control/delivery/message-buffer-budget.ts';
 import { ReplayBuffer } from '../../../../live/gateway/control/kernels/replay-buffer.ts';
 import { GATEWAY_LIMITS } from '../../../../live/gateway/limits.ts';
 import { buildMessage, newHeader } from '../../../../live/protocol/jupyter/headers.ts';

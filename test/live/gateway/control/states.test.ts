@@ -10,7 +10,7 @@ import { historyOfJournalPart } from '../../../../core/record/journal-history.ts
 import { notebookStateText, outcomeText } from '../../../../core/status/state-labels.ts';
 import { GatewayAdmin } from '../../../../live/gateway/admin.ts';
 import { JournalChunkReader } from '../../../../live/gateway/record/journal-files.ts';
-import { KernelFactsRecorder } from '../../../../live/gateway/record/kernel-facts.ts';
+import { KernelFactsRecorder } from '../../../../live/gateway/record/kernel-state-recorder.ts';
 import {
   NOTEBOOK_REPLY_MSG_TYPE,
   NOTEBOOK_REQUEST_MSG_TYPE,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { redactUrl } from '../../../../live/gateway/http/secret-path.ts';
+import { redactUrl } from '../../../../live/gateway/http/secret-in-url-path.ts';
 import {
   FIRST_ADMIN_NAME,
   openUserTokenStore,

@@ -9,7 +9,7 @@ import {
   unsavedCellsText,
   unsavedStateText,
   variablesWithAutograd,
-} from '../../../../live/protocol/log/process-pins.ts';
+} from '../../../../live/protocol/log/reasons-to-keep-process.ts';
 import { hibernationLossSentences } from '../../../../live/protocol/log/state-loss-texts.ts';
 import type { SavedStateReport } from '../../../../live/protocol/wire/messages.ts';
 

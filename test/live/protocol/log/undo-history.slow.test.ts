@@ -5,9 +5,9 @@ import { textOnlyCellMessages } from '../../../../live/agent/kernel/connection/c
 import { findTarget } from '../../../../live/agent/undo/target-state.ts';
 import { runUndoCommand } from '../../../../live/agent/undo/undo-magic-commands.ts';
 import type { Delta, StateUnit, SubmitEntry } from '../../../../live/protocol/log/entries.ts';
-import { historyCommandOf } from '../../../../live/protocol/log/history-command.ts';
 import { KernelLogStateMachine } from '../../../../live/protocol/log/kernel-log.ts';
 import { fileBlobsOf } from '../../../../live/protocol/log/state-delta.ts';
+import { historyCommandOf } from '../../../../live/protocol/log/undo-history-command.ts';
 import { currentAndHistoryUnits } from '../../../../live/protocol/log/undo-history-format.ts';
 import { FIRST_SEED, seedCount } from '../../../support/seeds.ts';
 import { append, beginCell, NO_CHANGE, ROOMY } from './logged-cells.ts';

@@ -2,7 +2,7 @@ import {
   hasRoomToAdopt,
   hasRoomToReserve,
   isInService,
-} from '../../../../../core/state/adoption-capacity.ts';
+} from '../../../../../core/state/room-for-running-work.ts';
 import type { KernelReport } from '../../../../protocol/wire/messages.ts';
 import { currentCellResources, gpuBitSetOf } from '../cell.ts';
 import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../execute-request.ts';

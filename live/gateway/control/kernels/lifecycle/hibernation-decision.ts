@@ -1,5 +1,8 @@
 import type { HibernationReason } from '../../../../protocol/api/admin-types.ts';
-import { maxPinKeepLevel, unsavedStateText } from '../../../../protocol/log/process-pins.ts';
+import {
+  maxPinKeepLevel,
+  unsavedStateText,
+} from '../../../../protocol/log/reasons-to-keep-process.ts';
 import type { LifecycleContext, LifecycleView } from './context.ts';
 import { hasMajorityWithout, strandedReplica } from './stranded-replica.ts';
 

@@ -1,7 +1,7 @@
-import { hasRoomToReserve, isInService } from '../../../../../core/state/adoption-capacity.ts';
+import { hasRoomToReserve, isInService } from '../../../../../core/state/room-for-running-work.ts';
 import { isBeingMoved } from '../../../../../core/state/session.ts';
 import { JOB_SESSION_ID } from '../../../../protocol/api/job-types.ts';
-import { unsavedCellsText } from '../../../../protocol/log/process-pins.ts';
+import { unsavedCellsText } from '../../../../protocol/log/reasons-to-keep-process.ts';
 import { isEndless } from '../../../../protocol/log/silent-host-grace.ts';
 import type { GatewayLimits } from '../../../limits.ts';
 import type { GatewayCell } from '../cell.ts';

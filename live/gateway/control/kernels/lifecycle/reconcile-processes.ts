@@ -1,4 +1,4 @@
-import { caveatsOf } from '../../../../protocol/log/process-pins.ts';
+import { caveatsOf } from '../../../../protocol/log/reasons-to-keep-process.ts';
 import type { ReplicaRecord } from '../lifecycle-state.ts';
 import { replicaStartRequest } from '../replica-start-request.ts';
 import { type LifecycleContext, notifyScheduler, requestFromHost } from './context.ts';

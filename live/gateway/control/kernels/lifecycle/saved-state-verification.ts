@@ -1,5 +1,5 @@
 import type { SchedulerState } from '../../../../../core/state/state.ts';
-import { isPinned, wouldMoveLoseState } from '../../../../protocol/log/process-pins.ts';
+import { isPinned, wouldMoveLoseState } from '../../../../protocol/log/reasons-to-keep-process.ts';
 import { lostWithProcessText } from '../../../../protocol/log/state-loss-texts.ts';
 import type { SavedStateReport } from '../../../../protocol/wire/messages.ts';
 import type { UntimedEvent } from '../../scheduler-loop.ts';

@@ -9,7 +9,7 @@ import type { ControlPlane } from '../../../../../live/gateway/control/control-p
 import { kernelDependsOnHost } from '../../../../../live/gateway/control/hosts/host-shortage.ts';
 import { SpareHostProvisioner } from '../../../../../live/gateway/control/hosts/spare-host-provisioner.ts';
 import type { LiveKernel } from '../../../../../live/gateway/control/kernels/kernel.ts';
-import { needsFreshStart } from '../../../../../live/gateway/control/kernels/retained-kernels.ts';
+import { needsFreshStart } from '../../../../../live/gateway/control/kernels/reopen-closed-kernels.ts';
 import { shutdownStateName } from '../../../../../live/protocol/log/entries.ts';
 import { SuspensionsServe } from '../../../../support/suspensions-serve.ts';
 import {

@@ -1,6 +1,6 @@
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
-import { withAmpleHosts } from '../../sim/ample-hosts.ts';
+import { withAmpleHosts } from '../../sim/ample-cores-and-ram.ts';
 import { fitToCluster } from '../../sim/fit-to-cluster.ts';
 import { buildRunConfig, resolvePolicy } from '../../sim/policy-file.ts';
 import type { ClusterToCheckAgainst } from '../../traces/inspect/check.ts';

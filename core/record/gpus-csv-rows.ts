@@ -9,7 +9,7 @@ import {
 import { deviceIdsInBits } from '../state/gpu.ts';
 import { leasedDeviceBits } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import type { CsvField } from './cell-row.ts';
+import type { CsvField } from './cells-csv-row.ts';
 
 /** Samples get rarer where a run would need many more rows than this. */
 const MAX_ROWS = 50_000;

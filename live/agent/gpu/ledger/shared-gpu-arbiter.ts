@@ -10,7 +10,7 @@ import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
 import type { IdleGpuState } from '../../../../core/state/idle-gpu-state.ts';
 import type { GpuMemoryUse } from '../../../protocol/wire/gpu-memory.ts';
 import type { GpuMemoryMeter } from './gpu-meter.ts';
-import type { HostGpuLedger } from './host-gpus.ts';
+import type { HostGpuLedger } from './host-gpu-ledger.ts';
 import type { GpuLeaseRecord } from './lease-and-usage-records.ts';
 
 /** What can use a kernel's GPU between cells. `activity` is threads and children. */

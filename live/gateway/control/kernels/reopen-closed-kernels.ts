@@ -1,4 +1,4 @@
-import { isFromGuestClient } from '../../../protocol/jupyter/guest-client.ts';
+import { isFromGuestClient } from '../../../protocol/jupyter/guest-client-metadata.ts';
 import type { KernelMeta, ShutdownStateRef } from '../../../protocol/log/entries.ts';
 import type { NotebookIdentity } from '../../../protocol/notebook/notebook-identity.ts';
 import type { LiveKernel } from './kernel.ts';

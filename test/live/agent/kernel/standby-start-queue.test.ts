@@ -1,7 +1,7 @@
 import { setImmediate as settled } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { StandbyStartQueue } from '../../../../live/agent/kernel/start-queue.ts';
+import { StandbyStartQueue } from '../../../../live/agent/kernel/standby-start-queue.ts';
 
 function queued(startQueue: StandbyStartQueue) {
   const start = { hurry: new AbortController(), hasBegun: false, fail: () => {} };

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import type { UserUsage } from '../../live/protocol/api/admin-types.ts';
 import type { NamedGpuHolder } from '../../live/protocol/api/gpu-usage.ts';
 import { mapQuotaKinds } from '../../live/protocol/api/quotas.ts';
-import { freeGpusText, usageRows } from '../../web/home-text.ts';
+import { freeGpusText, usageRows } from '../../web/free-gpus-and-usage-text.ts';
 
 const usage = (some: Partial<UserUsage>) =>
   ({ ...mapQuotaKinds(() => ({ used: 0, most: 0 })), ...some }) as UserUsage;

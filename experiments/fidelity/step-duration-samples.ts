@@ -12,7 +12,7 @@ import type {
 } from '../../core/events.ts';
 import type { GpuHandoverReport } from '../../core/state/idle-gpu-state.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import { prewarmRenewalSamples } from './prewarm-renewal.ts';
+import { prewarmRenewalSamples } from './prewarm-renewal-samples.ts';
 import { type JournalPart, replayJournalPart } from './read-journal.ts';
 
 /** Durations in ms, one per occurrence in a live run, of each step that the simulator models. */

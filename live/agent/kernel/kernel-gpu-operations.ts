@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { finishesWithin } from '../../../util/async/with-timeout.ts';
-import { isCount } from '../../protocol/log/value-checks.ts';
+import { isCount } from '../../protocol/log/type-guards.ts';
 
 /**
  * Result of moving a process's GPU state to or from host memory. After `refused` the process is

@@ -5,7 +5,7 @@ import type { HostType } from '../../core/config/options.ts';
 import { batchFcfsPolicy } from '../../core/policies/batch-fcfs.ts';
 import { type ResourceVector, resourceVector } from '../../core/state/resources.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { withAmpleHosts } from '../../sim/ample-hosts.ts';
+import { withAmpleHosts } from '../../sim/ample-cores-and-ram.ts';
 import { ZERO_OVERHEAD_OPTIONS } from '../../sim/chance/zero-overhead.ts';
 import { buildRunConfig } from '../../sim/run-config.ts';
 import type { Trace } from '../../traces/native/trace.ts';

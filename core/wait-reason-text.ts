@@ -4,7 +4,7 @@ import type {
   PlannerWaitCause,
   PreemptionObjection,
   WaitReport,
-} from './state/plan.ts';
+} from './state/cell-plan-types.ts';
 
 /**
  * The messages that explain why a cell waits for GPUs. Cell notes, the status, `nbos explain` and

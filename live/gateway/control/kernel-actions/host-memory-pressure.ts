@@ -1,4 +1,7 @@
-import { maxPinKeepLevel, unsavedStateText } from '../../../protocol/log/process-pins.ts';
+import {
+  maxPinKeepLevel,
+  unsavedStateText,
+} from '../../../protocol/log/reasons-to-keep-process.ts';
 import type { LiveHost } from '../hosts/host-registry.ts';
 import {
   chooseEmergencyEvictions,

@@ -11,7 +11,7 @@ import { ControlPlane } from '../../../live/gateway/control/control-plane.ts';
 import {
   RestartingGateway,
   type RestartingGatewayOptions,
-} from '../../../live/gateway/restarting-gateway.ts';
+} from '../../../live/gateway/restart-on-failure.ts';
 import { keyProof } from '../../../live/protocol/keys/key-proof.ts';
 import { allowKey, newKeyPair, readPublicKey } from '../../../live/protocol/keys/keys.ts';
 import { LinkClient } from '../../../live/protocol/wire/link-client.ts';

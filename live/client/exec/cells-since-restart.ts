@@ -1,5 +1,5 @@
 import type { CellRecord } from '../../protocol/api/admin-types.ts';
-import type { ExecJournal } from './cell-journal.ts';
+import type { ExecJournal } from './sent-cells-journal.ts';
 
 /** Reads what the gateway's list of a kernel's recent cells says about the notebook. */
 

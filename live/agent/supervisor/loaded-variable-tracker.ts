@@ -5,7 +5,7 @@ import {
   sortInLoadingOrder,
 } from '../../protocol/log/state-delta.ts';
 import type { ApplyResult, UnloadableUnit } from '../kernel/runtime.ts';
-import { IMPORTS_UNIT_ID } from './spare-standby.ts';
+import { IMPORTS_UNIT_ID } from './lazy-loading-on-standbys.ts';
 
 /** A unit (group of saved variables) that a process could not load, with the error message. */
 export interface FailedUnit {

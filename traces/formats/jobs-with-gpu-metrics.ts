@@ -8,9 +8,9 @@ import {
   warnOfUnmatchedGpuActivity,
 } from './dcgm.ts';
 import type { LabelLookup } from './dcgm-hardware.ts';
+import { importMetricsOnly } from './gpu-metrics-importer.ts';
 import type { TraceFormat } from './import-options.ts';
 import type { ImportContext, ImportResult } from './importer.ts';
-import { importMetricsOnly } from './metrics-only.ts';
 import { addSampledSession, splitAtGaps } from './sampled-sessions.ts';
 
 /** How to read a job's id from the labels of a DCGM time series. */

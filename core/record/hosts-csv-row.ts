@@ -1,6 +1,6 @@
 import { type Host, installedGpuMillis } from '../state/host.ts';
 import type { SchedulerState } from '../state/state.ts';
-import type { CsvField } from './cell-row.ts';
+import type { CsvField } from './cells-csv-row.ts';
 
 const GPU_MS_PER_HOUR = 1000 * 3_600_000;
 

@@ -5,7 +5,8 @@ import {
   occupiesGpu,
 } from '../gpus/memory-booking.ts';
 import { isLongCellWithoutGpuMemory } from '../gpus/process-tracking.ts';
-import { contendedSaveMs, moveMs } from '../gpus/time-estimates.ts';
+import { contendedSaveMs, moveMs } from '../gpus/save-and-move-estimates.ts';
+import type { CellPlan, GpuMemoryShortage, PlannerWaitCause } from '../state/cell-plan-types.ts';
 import type { Execution } from '../state/execution.ts';
 import {
   hasCudaStarted,
@@ -15,7 +16,6 @@ import {
   type TrackedProcess,
 } from '../state/gpu.ts';
 import { type Host, isGpuOpenForSharing } from '../state/host.ts';
-import type { CellPlan, GpuMemoryShortage, PlannerWaitCause } from '../state/plan.ts';
 import type { SchedulerState } from '../state/state.ts';
 import {
   candidateGpuSizeMb,

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert';
 import type { StartedProcess } from '../../../../live/agent/kernel/launcher.ts';
+import { StallGuard } from '../../../../live/agent/kernel/pause-cells-on-agent-stall.ts';
 import type { RuntimeOptions } from '../../../../live/agent/kernel/runtime.ts';
-import { StallGuard } from '../../../../live/agent/kernel/stall-guard.ts';
 import { IsolationFence } from '../../../../live/agent/supervisor/isolation-fence.ts';
 import {
   DEFAULT_GRACE_PERIOD,

@@ -1,6 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { hasSyntaxError, undefinedNames } from '../../../../live/client/exec/python-names.ts';
+import {
+  hasSyntaxError,
+  undefinedNames,
+} from '../../../../live/client/exec/find-undefined-names.ts';
 
 /** Code, and the names that it reads from earlier cells. */
 const READS: Record<string, string> = {

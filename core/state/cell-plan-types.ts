@@ -21,7 +21,7 @@ export interface CellPlan {
   readonly isOverflow: boolean;
 }
 
-/** The rule that keeps a cell from starting. `wait-text.ts` has the message for each cause. */
+/** The rule that keeps a cell from starting. `wait-reason-text.ts` words each cause. */
 export type PlannerWaitCause =
   /** no host that the cell can use has enough idle GPUs */
   | 'no-gpus'

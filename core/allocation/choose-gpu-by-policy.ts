@@ -13,13 +13,13 @@ import {
   countLongCellsOnGpu,
   type PlacementCandidate,
 } from './candidates.ts';
+import type { HandoverStepKind } from './handover.ts';
 import {
   type GpuStartOffer,
   gpuBusyForMs,
   gpuMoveCostMs,
   isMemoryNeedUnknown,
-} from './gpu-start-offers.ts';
-import type { HandoverStepKind } from './handover.ts';
+} from './start-time-on-each-gpu.ts';
 import { uncommittedMb } from './thrashing-prevention.ts';
 
 /** Lets the policy choose among the shared GPUs that the scheduler's rules allow. */

@@ -24,6 +24,7 @@ import {
   setDeviceAccess,
 } from './devices-cgroup.ts';
 import type { DiscoveredGpu, GpuInventory } from './discovery.ts';
+import { findOpenDevices, processTreesOf } from './find-open-gpu-devices.ts';
 import { describeExternalProcess } from './ledger/external-processes.ts';
 import type { ForeignGpuProcess, GpuMemoryReading } from './ledger/gpu-meter.ts';
 import { listGpuProcesses, type NvidiaGpuProcess, NvidiaHealthChecker } from './nvidia-health.ts';
@@ -39,7 +40,6 @@ import {
   splitSmiFields,
   splitSmiLines,
 } from './nvidia-smi.ts';
-import { findOpenDevices, processTreesOf } from './open-devices.ts';
 
 /** Device files that CUDA opens beside those of its GPUs. */
 const COMMON_NODES = ['/dev/nvidiactl', '/dev/nvidia-uvm', '/dev/nvidia-uvm-tools'];
