@@ -25,7 +25,7 @@ const pageText = (key: string | undefined, hasLab: boolean): string => `<!doctyp
 <title>NotebookOS</title>${key ? `\n<base href="t/${key}/">` : ''}
 <link rel="stylesheet" href="web/page.css">
 <div id="page"${hasLab ? ' data-lab' : ''}></div>
-<script type="module" src="web/dashboard-page.js"></script>
+<script type="module" src="web/page.js"></script>
 <noscript>This page needs JavaScript. "nbos status" shows the same in a terminal.</noscript>
 </html>
 `;

@@ -142,7 +142,7 @@ def note_problems() -> None:
 
 
 def pin_fields(pins: list[Pin]) -> dict[str, list[str]]:
-    """The pins as fields of a delta: see `PinFields` in live/protocol/log/reasons-to-keep-process.ts."""
+    """The pins as the `PinFields` of live/protocol/log/reasons-to-keep-process.ts."""
     details = {'pinKinds': [pin.kind for pin in pins], 'pinVariables': [pin.name for pin in pins]}
     return {'pinned': [pin.line() for pin in pins], **(details if pins else {})}
 
