@@ -238,12 +238,12 @@ print(np.__version__)`;
 print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0], day,
       masked.sum(), counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)),
       np.array([1, 1]) / [3, 0])`;
-  const said = await cell('old', reading, WITH_NOTES);
-  const lines = said.split('\n').filter((line) => !line.includes('waiting for the kernel'));
-  const notes = lines.filter((line) => line.startsWith('NotebookOS:'));
-  const values = lines.filter((line) => !notes.includes(line)).join('\n');
-  assert.is(values, '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]');
-  assert.match(notes.join('\n'), /^NotebookOS: this kernel has a new process.*numpy was 1\.24.*$/);
+  const stopped = await cell('old', reading, WITH_NOTES).catch(({ message }) => message);
+  assert.match(stopped, /^StateChanged: .*\n- this kernel has a new process.*numpy was 1\.24/m);
+  assert.is(
+    await cell('old', reading, WITH_NOTES),
+    '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]',
+  );
 });
 
 live("the doctor checks the agent's machine, and `nbos` in a kernel says what to use", async () => {
