@@ -26,6 +26,8 @@ const REGRESSIONS = Object.values({
   'a restart ends a later cell, whose report has overtaken it': [367_039],
   'cells are suspended without end for a kernel on a silent host': [397_163],
   'a cell is given up although its host is heard again': [341_819],
+  'a notebook is reopened while the host of its only copy is away': [1_200_176, 1_200_368],
+  'the retention ends while a notebook is being reopened': [1_200_167, 1_200_283],
 }).flat();
 const JOB_REGRESSIONS = Object.values({
   'a result changes, or a job runs again, under the next gateway': [1, 17],

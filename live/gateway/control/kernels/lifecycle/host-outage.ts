@@ -56,17 +56,21 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: ReplicaRecord):
   return position.applied >= Math.max(resetAt, ...ends);
 }
 
-/** Whether the kernel has variables or named states, and its user has not asked for a restart. */
-export function hasStateToKeep({ meta, life, report, cellQueue: line }: LiveKernel): boolean {
-  const isDiscarded = life.restart?.isApplied === false && !life.restart.keepsVariables;
-  if (meta.sessionType === JOB_SESSION_ID || isDiscarded) return false;
+/** Whether a pending restart gives up the variables. One after a shutdown keeps them for `%undo`. */
+function isDiscardingState({ life: { restart } }: LiveKernel): boolean {
+  return restart?.isApplied === false && !restart.keepsVariables;
+}
+
+/** Whether the kernel has variables or named states that its user has not given up. */
+export function hasStateToKeep(kernel: LiveKernel): boolean {
+  const { meta, report, cellQueue: line } = kernel;
+  if (meta.sessionType === JOB_SESSION_ID || isDiscardingState(kernel)) return false;
   return (line.executed > 0 && line.count > 0) || report.hasNamedStates === true;
 }
 
 /** Whether continuing without the kernel's only replica would lose variables, or gain nothing. */
 export function isIrreplaceable(kernel: LiveKernel, replica: ReplicaRecord): boolean {
-  if (!kernel.hasOneLog || !replica.joined || kernel.life.restart?.isApplied === false)
-    return false;
+  if (!kernel.hasOneLog || !replica.joined || isDiscardingState(kernel)) return false;
   if (replica.isExpiring) return false;
   const mayRun = [...kernel.cells.values()].some(
     ({ state, mayHaveBegun, ending }) =>

@@ -129,6 +129,7 @@ export class Swarm {
   #drained = '';
   #kernels = 0;
   #gateways = 1;
+  #reboots = 0;
   readonly #happened = new Set<string>();
   readonly #sweep: Sweep | undefined;
   readonly #site: Site;
@@ -366,11 +367,14 @@ export class Swarm {
         this.#refusals.push(`the gateway asks without end: ${this.history.slice(-4)}`);
         await new Promise(() => undefined);
       }
-      const gateways = this.#gateways;
+      const [gateways, reboots] = [this.#gateways, this.#reboots];
       if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
       if (this.#grows && ['start-replica', 'change-members'].includes(asked.t))
         await pause(this.#draw(40));
-      if (this.#isSingle && this.#gateways > gateways) throw new NbosError('link-lost', 'closed');
+      // After a reboot, a late START would count as a cell that may have begun on a booting host.
+      const isStart = asked.t === 'propose' && asked.entries.some(({ type }) => type === 'start');
+      if ((this.#isSingle && this.#gateways > gateways) || (isStart && this.#reboots > reboots))
+        throw new NbosError('link-lost', 'closed');
       const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
       this.history.push(
         `${performance.now()}     ${host} ${asked.t} ${kernel.startsWith('00000000') ? kernel.slice(-3) : ''} ${member}`,
@@ -435,14 +439,19 @@ export class Swarm {
     const wished = `00000000-0000-0000-0000-${String(++this.#kernels).padStart(12, '0')}`;
     const request = { spec: 'python3', user: USER, path, name: '', type: 'notebook', id: path };
     const former = this.#newest(path);
-    const isDue = former?.state === 'retained' && !this.#kernelOf(former).lostQuorum;
-    const startsEmpty = former?.state === 'retained' && needsFreshStart(this.#kernelOf(former));
+    const retained = former?.state === 'retained' ? this.#kernelOf(former) : undefined;
+    const isFree = retained?.lostQuorum === false;
+    const startsEmpty = retained !== undefined && needsFreshStart(retained);
+    const removedAt = retained?.meta.removedAt ?? 0;
     const model = await controlPlane.kernels
       .create({ ...request, env: { KERNEL_ID: wished } })
       .catch((error) => assert.match(error.code, /^(quota|kernel-failed)$/, error.stack));
     if (model === undefined) return;
     const known = this.#notebooks.find(({ kernel }) => kernel === model.id);
-    if (isDue) assert.ok(known, `${path} did not get its kernel back`);
+    // The request waits while the kernel is saving, and the retention may end meanwhile.
+    const keptMs = this.#options.limits!.keepDeletedDays! * 86_400_000;
+    if (isFree && Date.now() < removedAt + keptMs)
+      assert.ok(known, `${path} did not get its kernel back`);
     if (known !== undefined) {
       assert.is(known.state, 'retained');
       this.#notebooks.push(...this.#notebooks.splice(this.#notebooks.indexOf(known), 1));
@@ -708,6 +717,7 @@ export class Swarm {
     const early = (): string[] =>
       this.#existing.filter((host) => !this.#down.has(host) && !late.includes(host));
     if (isReboot) {
+      this.#reboots++;
       agents.powerOff();
       for (const host of early()) agents.boot(host);
     }
