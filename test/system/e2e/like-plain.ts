@@ -108,7 +108,10 @@ export const PROBES: readonly Probe[] = [
   { code: 'graph.nodes, options, calendar.firstweekday(), os.getenv("CUDA_HOME")' },
   { code: 'store.graph.nodes, store.jobs.queue, store.text.getvalue()' },
   { code: 'store.add(), store.recent(), store.db.execute("select * from rows").fetchall()' },
-  { code: 'graphs.depth()', cause: /not repeated: .*graphs\.set_depth/ },
+  {
+    code: 'graphs.depth()',
+    cause: /not repeated: .*graphs\.set_depth|May differ .*graphs\._hidden/,
+  },
   { code: 'remote.client.nodes', cause: /has made `remote\.client` anew/ },
   { code: 'table.sum(), table.size, len(rows), rows[-1:]' },
   ...[

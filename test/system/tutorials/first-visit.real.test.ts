@@ -72,7 +72,11 @@ async function follow(server: Server, browser: Browser): Promise<void> {
   for (const step of rest) {
     if (step.kind !== 'cell') throw new Error('other steps');
     await kernelIsIdle(page, WAIT_MS);
+    // Each cell must end before the next is sent, because `%undo` refuses in a Run All.
+    const ended = page.locator('.jp-InputPrompt').getByText(/^\[\d+\]/);
+    const count = await ended.count();
     await run(page, step.code);
+    await ended.nth(count).waitFor();
     if (step.shown) await page.getByText(step.shown).waitFor();
   }
   await picture(page, 'first-visit.png', 760);
