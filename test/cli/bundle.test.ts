@@ -18,7 +18,9 @@ test('the command runs from its bundle, and reports a bug with source files and 
 
 test('the bundle of nbos plan imports journal code without loading the whole gateway', () => {
   const folder = join(PROJECT_ROOT, 'dist', 'bundle');
-  const loaded = new Set(readdirSync(folder).filter((name) => /^plan-\w+\.js$/.test(name)));
+  const loaded = new Set(
+    readdirSync(folder).filter((name) => /^plan-capacity-\w+\.js$/.test(name)),
+  );
   let code = '';
   for (const name of loaded) {
     const text = readFileSync(join(folder, name), 'utf8');
