@@ -85,8 +85,8 @@ export function activityLinesOf(happenings: readonly ActivityEvent[]): ActivityL
 }
 
 /**
- * Keeps only the first report of each cell that a server's stop ended, from events that are newest
- * first. Until another cell has run, each new gateway reports that cell again.
+ * Drops duplicate events for a cell that a server restart interrupted, keeping the oldest. Each
+ * further restart records that cell again until another has run. `happenings` is newest first.
  */
 function withoutRepeatedStops(happenings: readonly ActivityEvent[]): ActivityEvent[] {
   const isStop = ({ outcome }: ActivityEvent): boolean =>

@@ -453,7 +453,8 @@ export class HostReplicas {
     const { options, notify } = this.#deps;
     try {
       await this.#open(kernel, true, '', undefined);
-      // From a report made any earlier, the gateway would take the log's old cells for new ones.
+      // Finish replaying the Raft log before the agent reports this kernel. Otherwise the gateway
+      // would treat the replayed cells as new, and answer them again.
       await this.#replicas.get(kernel)?.settled();
     } catch (error) {
       const reason = asNbosError(error);

@@ -56,7 +56,10 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: ReplicaRecord):
   return position.applied >= Math.max(resetAt, ...ends);
 }
 
-/** Whether a pending restart gives up the variables. One after a shutdown keeps them for `%undo`. */
+/**
+ * Whether a restart is pending that discards the kernel's variables. The restart that reopens a
+ * closed notebook does not: it keeps them for `%undo`.
+ */
 function isDiscardingState({ life: { restart } }: LiveKernel): boolean {
   return restart?.isApplied === false && !restart.keepsVariables;
 }
