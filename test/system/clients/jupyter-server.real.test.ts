@@ -7,7 +7,7 @@ import { PROJECT_ROOT, testWithPart } from '../../support/skip.ts';
 import { System } from '../e2e/system.ts';
 import { JUPYTER_BIN, JUPYTER_PYTHON, missingJupyter, runProgram } from './python.ts';
 
-const SOURCE = join(dirname(JUPYTER_BIN), 'jupyter_server-2.21.1');
+const SOURCE = join(dirname(JUPYTER_BIN), 'jupyter_server-2.21.3');
 const SERVICES = ['contents', 'kernels', 'sessions', 'kernelspecs'];
 const missing =
   missingJupyter ||
