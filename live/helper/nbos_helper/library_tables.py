@@ -6,11 +6,9 @@ Comparing a table with its copy shows what has changed since, whoever changed it
 
 import contextlib
 import gc
-import importlib
 import itertools
 import re
 import sys
-import threading
 import types
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping
@@ -18,6 +16,7 @@ from typing import Any
 
 from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
+from .import_watch import AroundModule, is_initializing, watch_imports
 from .internals import addresses
 from .naming import EXPORTS, is_installed, is_of_library, module_names, modules_stamp, type_name
 from .problems import MAY_LOSE_SETTINGS, losing
@@ -114,13 +113,16 @@ class LibraryTables:
         # Called after each import, even if the number of modules is the same, as after a reload.
         self.after_import_or_reload: list[Callable[[], None]] = []
         # Given the name of each module, nested or not. What it returns is called after the import.
-        self.around_module: Callable[[str], Callable[[], None] | None] = lambda name: None
+        self.around_module: AroundModule = lambda name: None
 
     def start(self, ignored_packages: frozenset) -> None:
-        """Of the modules that are loaded already, only namespaces and classes are watched."""
+        """Of the modules that are loaded already, only namespaces and classes are watched.
+
+        A cell often imports a library and sets it up at once, so a copy cannot wait for its end.
+        """
         self.ignored = ignored_packages
         self.adopt(is_deep=False)
-        watch_imports(self.begin_import, self.end_import)
+        watch_imports(self.begin_import, self.around_module, self.end_import)
 
     def begin_import(self) -> None:
         self.registries = {table: dict.__len__(table.entries) for table in self.registries}
@@ -147,7 +149,7 @@ class LibraryTables:
             module = sys.modules.get(name)
             is_module = issubclass(type(module), types.ModuleType)
             names = object.__getattribute__(module, '__dict__') if is_module else {}
-            if getattr(names.get('__spec__'), '_initializing', False):
+            if is_initializing(names):
                 self.stamp = None
                 continue
             self.modules.add(name)
@@ -275,44 +277,6 @@ def namespace_of(owner: Any) -> dict:
     except Exception:
         return {}
     return attributes if type(attributes) is dict else {}
-
-
-def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> None:
-    """Calls back around each outermost import of the main thread.
-
-    A cell often imports a library and sets it up at once, so the cell's end is too late for a copy.
-    The lock around an import is replaced rather than the import, which would show in tracebacks.
-    """
-    machinery: Any = importlib._bootstrap
-    main, depth = threading.main_thread().ident, [0]
-
-    class Watching(machinery._ModuleLockManager):
-        after: Callable[[], None] | None = None
-
-        def __enter__(self) -> None:
-            super().__enter__()
-            if threading.get_ident() == main:
-                if depth[0] == 0:
-                    on_begin()
-                depth[0] += 1
-                with losing(MAY_LOSE_SETTINGS):
-                    self.after = LIBRARIES.around_module(self._name)
-
-        def __exit__(self, *raised: object) -> None:
-            super().__exit__(*raised)
-            if threading.get_ident() != main:
-                return
-            try:
-                if self.after:
-                    with losing(MAY_LOSE_SETTINGS):
-                        self.after()
-                if depth[0] == 1:
-                    with losing(MAY_LOSE_SETTINGS):
-                        on_end()
-            finally:
-                depth[0] -= 1
-
-    machinery._ModuleLockManager = Watching
 
 
 LIBRARIES = LibraryTables()

@@ -12,6 +12,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 
+from .import_watch import is_import_frame
 from .kernel import HELPER
 from .sandbox import WATCHED, Sandbox, attempt_of, refuse
 
@@ -53,8 +54,7 @@ def is_own_work() -> bool:
     """Whether the helper reopens a file, or imports a module after a trial of its own."""
     frame = sys._getframe()
     while frame is not None:
-        if (frame.f_code.co_filename in REOPENING_MODULES
-                or frame.f_code.co_name == '_find_and_load'):
+        if frame.f_code.co_filename in REOPENING_MODULES or is_import_frame(frame):
             return True
         frame = frame.f_back
     return False

@@ -7,6 +7,7 @@ import sys
 import types
 
 from .class_making import BY_NAME_ONLY
+from .import_watch import is_initializing
 from .packages import PACKAGE_FOLDERS
 
 # Of the standard library.
@@ -98,8 +99,10 @@ def can_be_found(name, module):
     file = getattr(module, '__file__', None)
     if not isinstance(file, str) or is_installed(file):
         return True
-    is_listed = sys.modules.get(name) is module
-    return is_listed and importlib._bootstrap._find_spec(name, None) is not None
+    # `importlib.util.find_spec` would answer with the spec of the loaded module.
+    return sys.modules.get(name) is module and any(
+        finder.find_spec(name, None, None) is not None
+        for finder in list(sys.meta_path) if hasattr(finder, 'find_spec'))
 
 
 def is_listed_module(module: types.ModuleType) -> bool:
@@ -195,8 +198,7 @@ def loaded(name):
     module = sys.modules.get(name)
     if module is None or is_lazy(module):
         return None
-    spec = module_names(module).get('__spec__')
-    return None if getattr(spec, '_initializing', False) else module
+    return None if is_initializing(module_names(module)) else module
 
 
 def the_shell():

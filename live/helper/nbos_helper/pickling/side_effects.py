@@ -16,6 +16,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+from ..import_watch import is_import_frame
 from ..naming import class_name
 
 PICKLING_METHODS = ('__getstate__', '__reduce__', '__reduce_ex__')
@@ -88,7 +89,7 @@ def watcher(cls: type) -> Callable:
 def is_importing(frame: types.FrameType | None) -> bool:
     """An import must not be broken off, and its effects happen only once."""
     while frame is not None and frame.f_code is not call_profiled.__code__:
-        if frame.f_code.co_name == '_find_and_load':
+        if is_import_frame(frame):
             return True
         frame = frame.f_back
     return False

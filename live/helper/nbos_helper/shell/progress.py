@@ -8,6 +8,8 @@ import threading
 import time
 from collections.abc import Collection, Iterator
 
+from ..import_watch import is_import_frame
+
 
 def load_progress() -> dict[str, object]:
     """A LoadProgress of agent/kernel/runtime.ts."""
@@ -20,8 +22,7 @@ def module_in_import(thread: int) -> str:
     name = ''
     frame = sys._current_frames().get(thread)
     while frame is not None:
-        code = frame.f_code
-        if code.co_name == '_find_and_load' and 'importlib' in code.co_filename:
+        if is_import_frame(frame):
             name = str(frame.f_locals.get('name', name))
         frame = frame.f_back
     return name
